@@ -13,7 +13,9 @@ from typing import Any
 from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver import Chrome, ChromeOptions
 from selenium.webdriver.chrome.service import Service
+from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.remote.webelement import WebElement
 
 from .clusters import wait_until
@@ -90,8 +92,18 @@ class Browser:
         self.wait(f"a click on {css} with {text!r}", lambda: self.one(css, text).click() or True)
 
     def press(self, *keys: str) -> None:
-        """Keys for whatever has the focus, which the page may be just replacing: then none was pressed."""
-        self.wait("the focus", lambda: self.chrome.switch_to.active_element.send_keys(*keys) or True)
+        """Keys as a keyboard sends them: to the page, which knows where its focus is. Control, Shift and Alt stay down
+        until the end."""
+        actions, held = ActionChains(self.chrome), []
+        for key in "".join(keys):
+            actions.key_down(key)
+            if key in (Keys.CONTROL, Keys.SHIFT, Keys.ALT):
+                held.append(key)
+            else:
+                actions.key_up(key)
+        for key in held:
+            actions.key_up(key)
+        actions.perform()
 
     def hold(self, key: str, code: int, repeats: int) -> None:
         """Go on holding a key that is down, as the keyboard tells it; then let it go."""
