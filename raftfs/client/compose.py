@@ -91,7 +91,8 @@ class ComposeCalls(Calls):
             number: part if isinstance(part, SeekableBody) else BytesBody(part)
             for number, part in enumerate(asked) if isinstance(part, (bytes, bytearray, memoryview, SeekableBody))
         }  # fmt: skip
-        inline = sum(body.size for body in new_bodies.values()) <= limits.INLINE_BYTES_MAX
+        room = limits.PATCH_BYTES_MAX if len(asked) <= limits.PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
+        inline = sum(body.size for body in new_bodies.values()) <= room
         file_parts = [
             FilePart(text="") if number in new_bodies else to_file_part(part) for number, part in enumerate(asked)
         ]

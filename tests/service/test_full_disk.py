@@ -27,6 +27,7 @@ from raftfs.server.state.commands import (
     CommitFile,
     Copy,
     MakeDirectory,
+    PatchFile,
     Remove,
     Rename,
     SetMetadata,
@@ -275,6 +276,7 @@ async def test_an_upload_whose_bytes_are_there_is_finished_on_a_full_cluster(tmp
 def test_every_command_is_known_to_need_room_or_not() -> None:
     """A new one is refused on full disks, unless it is in FITS_ALWAYS: that is to be decided, and noted here."""
     needing = {MakeDirectory, Rename, Copy, SetMetadata, UploadBegin, CommitFile, Append, Undelete, Transaction}
+    needing.add(PatchFile)
     assert needing | set(FITS_ALWAYS) == set(get_args(Command))
     assert takes_room(CommitFile("/f", 1, data=b"1"))
     assert not takes_room(CommitFile("/f", 1, upload=1)), "its bytes have found their place"

@@ -295,9 +295,10 @@ class Comparison(RuleBasedStateMachine):
         upload = sorted(self.model.uploads)[to % len(self.model.uploads)]
         ranges, copied = [], ()
         for content in (found.content, upload) if also_own else (found.content,):
-            chunks = self.driver.reader.whole_chunks(content, 0, 2**40 if content == upload else found.stat.size, 9)
+            stop = 2**40 if content == upload else found.stat.size
+            chunks, _ = self.driver.reader.whole_chunks(content, 0, stop, 9)
             if chunks:
-                offset, chunk = chunks[first % len(chunks)]
+                _, offset, chunk = chunks[first % len(chunks)]
                 ranges.append(ContentRange(content, offset, chunk.length))
                 copied = (*copied, chunk)
         if ranges:

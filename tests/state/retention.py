@@ -12,23 +12,34 @@ from .model import Model
 # Each query finds what must not be.
 _REFERENCES = {
     "the count of versions that share a content is wrong": """
-        SELECT id, count(*) FROM (SELECT content AS id FROM version UNION ALL SELECT content FROM version_past)
+        SELECT id, count(*) FROM (SELECT content AS id FROM version UNION ALL SELECT content FROM version_past
+            UNION ALL SELECT base FROM series)
         WHERE id IS NOT NULL GROUP BY id
         HAVING count(*) != 1 + coalesce((SELECT more FROM content_share WHERE content = id), 0)""",
     "a share of a content that no version has": """
         SELECT content FROM content_share WHERE content NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION
-            SELECT content FROM version_past WHERE content IS NOT NULL)""",
+            SELECT content FROM version_past WHERE content IS NOT NULL UNION SELECT base FROM series)""",
     "bytes that nobody refers to": """
         SELECT id FROM content WHERE id NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION
+            SELECT content FROM version_past WHERE content IS NOT NULL UNION
+            SELECT base FROM series UNION SELECT content FROM patch)""",
+    "a patched content that no version has": """
+        SELECT content FROM patched WHERE content NOT IN (
+            SELECT content FROM version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL)""",
+    "a series that no content shows, or over a patched one": """
+        SELECT id FROM series WHERE id NOT IN (SELECT series FROM patched) OR base IN (SELECT content FROM patched)""",
+    "a patch without a series or without bytes": """
+        SELECT content FROM patch WHERE content NOT IN (SELECT id FROM content)
+        OR series NOT IN (SELECT id FROM series UNION SELECT content FROM content_freed)""",
     "chunks or appended bytes that nobody refers to": """
         SELECT content FROM (SELECT content FROM content_chunk UNION SELECT content FROM content_appended)
         WHERE content NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION
-            SELECT id FROM upload UNION SELECT content FROM content_freed)""",
+            SELECT id FROM upload UNION SELECT content FROM content_freed UNION SELECT base FROM series)""",
     "the count of holds of a chunk is wrong": """
         SELECT digest FROM chunk c WHERE holds != (SELECT count(*) FROM content_chunk WHERE digest = c.digest)""",
     "a chunk that is needed and not listed": """

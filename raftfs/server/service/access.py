@@ -310,6 +310,10 @@ class Access:
                 yield "writer", command.path
                 if command.upload is not None:
                     yield from self._rights_to_upload(command.upload)
+            case commands.PatchFile():
+                yield from self._needed_rights(command.file)
+                for source in command.file.sources:
+                    yield "reader", source.path
             case commands.Rename():
                 yield from self._rights_to_remove(command.source)
                 yield from self._rights_to_remove(command.target)

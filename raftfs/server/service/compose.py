@@ -1,45 +1,37 @@
 """Composition: a new version of a file, made of ranges of existing versions, the bytes of uploads, and new bytes.
 
-Chunks that lie completely in a range are not copied; the new version refers to them, too. The bytes between them (where
-a range begins or ends within a chunk, and bytes that are stored in the database) are read and become new chunks. If
-they are few, they become one chunk with a neighbour, so that a file that is patched again and again does not end up in
-tiny chunks.
+A file that is another one with a few bytes overwritten gets patches: one command, and no chunk. Every other one is put
+together in an upload (``filling``).
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
-from contextlib import aclosing, asynccontextmanager
-from functools import partial
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from typing import TypeAlias
 
 import msgspec
 
 from raftfs import limits
-from raftfs.errors import Conflict, InvalidRequest, NotFound, TooLarge, UploadNotFound
+from raftfs.errors import Conflict, InvalidRequest, NotFound, Pruned, TooLarge, UploadNotFound
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.access import require
-from raftfs.server.service.chunkwriter import ChunkSender
-from raftfs.server.service.options import ReadInfo, WriteOptions
-from raftfs.server.service.ports import Context
-from raftfs.server.service.proposals import Proposer
-from raftfs.server.service.reads import OpenFile, ReadMemory
-from raftfs.server.service.replicas import Replicas
+from raftfs.server.service.filling import Filling, Range
+from raftfs.server.service.folding import Folder, fullness
+from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.uploads import Uploads
 from raftfs.server.state import (
-    ChunkRef,
     Command,
     CommitFile,
-    ContentRange,
     FileVersion,
-    Reader,
+    Patch,
+    PatchFile,
     Result,
     Source,
-    Stat,
     UploadAbort,
-    UploadChunk,
-    UploadCopy,
 )
+from raftfs.server.state.patches import PATCHES_SINCE
 
 
 class Slice(msgspec.Struct, frozen=True):
@@ -63,26 +55,16 @@ Composition: TypeAlias = tuple[CommitFile, Sequence[Part]]
 """A command for the new file, whose size and content are still missing, and the parts of which the file is made."""
 
 
-class _Range(msgspec.Struct, frozen=True):
-    """Bytes [start, stop) of a version or an upload."""
-
-    version: FileVersion
-    start: int
-    stop: int
-
-
-Read: TypeAlias = Callable[[_Range, int, int], AsyncGenerator[bytes, None]]
+Ready: TypeAlias = CommitFile | PatchFile
+"""A command for the new file that has its content."""
 
 
 class Composer:
     """Makes files out of parts, on the leader."""
 
-    def __init__(
-        self, context: Context, proposer: Proposer, replicas: Replicas, sender: ChunkSender, uploads: Uploads
-    ) -> None:
-        self._reader, self._proposer, self._replicas = context.reader, proposer, replicas
-        self._sender, self._uploads = sender, uploads
-        self._memory = ReadMemory()
+    def __init__(self, filling: Filling, folder: Folder, uploads: Uploads) -> None:
+        self._reader, self._proposer, self._sender = filling.reader, filling.proposer, filling.sender
+        self._filling, self._folder, self._uploads = filling, folder, uploads
 
     async def compose(self, command: CommitFile, parts: Sequence[Part], write: WriteOptions) -> Result:
         """Make the file that ``command`` describes, except for size and content, out of these parts. Raises as
@@ -94,7 +76,7 @@ class Composer:
         return result
 
     async def propose(
-        self, asked: Sequence[Composition], command: Callable[[list[CommitFile]], Command], mark: bytes,
+        self, asked: Sequence[Composition], command: Callable[[list[Ready]], Command], mark: bytes,
         write: WriteOptions,
     ) -> Result:  # fmt: skip
         """Compose the files in ``asked``, and propose a single command that makes all of them. ``command``: builds it
@@ -109,23 +91,34 @@ class Composer:
                 return done
             tries += 1
             try:
-                async with self._completed(asked, write) as ready:
-                    return await self._proposer.propose(
+                # Patches only at first: of two files of a transaction, only one could continue those of their source.
+                async with self._completed(asked, write, may_patch=tries == 1) as ready:
+                    result = await self._proposer.propose(
                         command(ready), timeout_s=write.timeout_s, key=write.key, mark=mark
                     )
-            except Conflict:  # a source has changed meanwhile
+            except (Conflict, Pruned):  # a source has changed meanwhile
                 if tries == limits.COMPOSE_TRIES_MAX:
                     raise
+            else:
+                for one in ready:
+                    if isinstance(one, PatchFile):
+                        self._folder.note_patch(one.file.path)
+                return result
 
     @asynccontextmanager
-    async def _completed(self, asked: Sequence[Composition], write: WriteOptions) -> AsyncIterator[list[CommitFile]]:
+    async def _completed(
+        self, asked: Sequence[Composition], write: WriteOptions, *, may_patch: bool
+    ) -> AsyncIterator[list[Ready]]:
         """Yield the completed commands, to be proposed inside the ``with`` block: each has its bytes, or an upload that
         holds them. If a source has changed by then, the proposal raises Conflict, and the files must be composed
         anew."""
         begun, held = list[int](), list[int]()
-        async with self._uploads.slot(write), self._sender.memory.take(3 * limits.CHUNK_BYTES):
+        async with self._uploads.slot(write):
             try:
-                ready = [await self._complete(command, parts, begun, held, write) for command, parts in asked]
+                ready, room = list[Ready](), limits.PATCH_BYTES_MAX if may_patch else 0
+                for command, parts in asked:
+                    ready.append(one := await self._complete(command, parts, begun, held, write, room))
+                    room -= _length(one.patches) if isinstance(one, PatchFile) else 0
                 await self._sender.wait_for_copies([*begun, *held])
                 yield ready
             except BaseException:
@@ -137,40 +130,73 @@ class Composer:
                         self._uploads.abort(upload)
 
     async def _complete(
-        self, command: CommitFile, parts: Sequence[Part], begun: list[int], held: list[int], write: WriteOptions
-    ) -> CommitFile:
-        """Return the command with its content: the bytes themselves if they are few, else an upload that has them. New
-        uploads are added to ``begun``, those that the file uses up to ``held``."""
+        self, command: CommitFile, parts: Sequence[Part], begun: list[int], held: list[int], write: WriteOptions,
+        patch_room: int,
+    ) -> Ready:  # fmt: skip
+        """Return the command with its content: the bytes themselves if they are few, patches of up to ``patch_room``
+        bytes, or else an upload. New uploads are added to ``begun``, those that the file uses up to ``held``."""
         with self._reader.snapshot():
             ranges = [self._open(part, held) for part in parts]
-        sources = [
-            Source(part.path, one.version.stat.revision)
+        sources = {
+            Source(part.path, one.version.stat.revision): one.version
             for part, one in zip(parts, ranges, strict=True)
             if isinstance(part, Slice) and part.revision is None
-        ]
+        }
         size = sum(one.stop - one.start for one in ranges)
         if size > limits.FILE_BYTES_MAX:
             raise TooLarge(f"a file has at most {limits.FILE_BYTES_MAX} bytes, not {size}", outcome="not_applied")
-        command = msgspec.structs.replace(command, size=size, sources=sources)
+        command = msgspec.structs.replace(command, size=size, sources=[*sources])
         if size <= limits.INLINE_BYTES_MAX:
-            data = b"".join([piece for one in ranges async for piece in self._read(one, one.start, one.stop)])
-            return msgspec.structs.replace(command, data=data)
-        upload = await self._uploads.begin(command.path, write)
-        begun.append(upload)
-        await _Filler(self._reader, self._proposer, self._sender, upload, write, self._read).run(ranges)
+            pieces = [piece for one in ranges async for piece in self._filling.read(one, one.start, one.stop)]
+            return msgspec.structs.replace(command, data=b"".join(pieces))
+        timeout_s = self._proposer.timeout_s(write.timeout_s)
+        patches = _as_patches(parts, ranges) if len(sources) == 1 else []
+        if 0 < _length(patches) <= patch_room and await self._takes_patches(sources[command.sources[0]], timeout_s):
+            return PatchFile(command, patches)
+        await self._fold_sources(ranges, timeout_s)
+        async with self._sender.memory.take(3 * limits.CHUNK_BYTES):
+            begun.append(upload := await self._uploads.begin(command.path, write))
+            await self._filling.fill(upload, ranges, write, limits.COMPOSE_WRITTEN_BYTES_MAX)
         return msgspec.structs.replace(command, upload=upload)
 
-    def _open(self, part: Part, held: list[int]) -> _Range:
+    async def _takes_patches(self, source: FileVersion, timeout_s: float) -> bool:
+        """Return True if a version can get patches. If those that it has are in the way, wait until they are folded."""
+        if self._reader.applied().version < PATCHES_SINCE:
+            return False
+
+        def is_free() -> bool:
+            patched = self._reader.patched(source.content)
+            return patched is None or (patched.goes_on(source.stat.size) and fullness(patched) < 2)
+
+        if not is_free():
+            await self._folder.fold(source.content, timeout_s)
+        return is_free()
+
+    async def _fold_sources(self, ranges: Sequence[Range], timeout_s: float) -> None:
+        """Fold the sources of which many patched chunks would have to be written anew: that is done once for all their
+        copies, and goes on if the request ends."""
+        lengths = Counter[int]()
+        for one in ranges:
+            lengths[one.version.content] += one.stop - one.start
+        for content, length in lengths.items():
+            while (patched := self._reader.patched(content)) is not None and (
+                min(patched.chunks, length // limits.CHUNK_BYTES) > limits.COMPOSE_PATCHED_CHUNKS_MAX
+            ):
+                await self._folder.fold(content, timeout_s)
+                if self._reader.patched(content) == patched:
+                    break
+
+    def _open(self, part: Part, held: list[int]) -> Range:
         """Return the bytes of a part, after checking the caller's right to read them."""
         if isinstance(part, bytes):
-            return _Range(FileVersion(_stat(len(part)), 0, part), 0, len(part))
+            return Range.whole(0, len(part), part)
         if isinstance(part, Held):
             upload = self._reader.find_upload(part.upload)
             if upload is None:
                 raise UploadNotFound(f"there is no upload {part.upload}", outcome="not_applied")
             self._proposer.access.allow(UploadAbort(upload.id))
             held.append(upload.id)
-            return _Range(FileVersion(_stat(upload.offset), upload.id, None), 0, upload.offset)
+            return Range.whole(upload.id, upload.offset)
         require("reader", part.path)
         version = self._reader.open(part.path, part.revision)
         if version is None:
@@ -181,102 +207,21 @@ class Composer:
             raise InvalidRequest(
                 f"{part.path} has {size} bytes, not those from {part.offset} to {stop}", outcome="not_applied"
             )
-        return _Range(version, part.offset, stop)
-
-    def _read(self, one: _Range, start: int, stop: int) -> AsyncGenerator[bytes, None]:
-        opened = OpenFile(one.version, ReadInfo(0, False, None), self._reader, self._replicas, self._memory)
-        return opened.read(start, stop)
+        return Range(version, part.offset, stop)
 
 
-class _Filler:
-    """Puts ranges into an empty upload, one behind the other. Not in the upload yet are the chunks in ``_references``,
-    which it will refer to, and behind them ``_buffer``, which will become chunks."""
-
-    def __init__(
-        self, reader: Reader, proposer: Proposer, sender: ChunkSender, upload: int, write: WriteOptions, read: Read
-    ) -> None:
-        self._reader, self._proposer, self._sender = reader, proposer, sender
-        self._upload, self._write, self._read = upload, write, read
-        self._offset = self._written = 0  # length of the upload; bytes that were written anew for it
-        self._references: list[ContentRange] = []
-        self._buffer = bytearray()
-
-    async def run(self, ranges: Sequence[_Range]) -> None:
-        for one in ranges:
-            await self._add_range(one)
-        await self._flush_buffer()
-        await self._flush_references()
-
-    async def _add_range(self, one: _Range) -> None:
-        """Add a range: refer to its chunks, and buffer the bytes between them."""
-        at, more = one.start, True
-        while more:
-            chunks = self._reader.whole_chunks(one.version.content, at, one.stop, limits.COMPOSE_CHUNKS_MAX)
-            for offset, chunk in chunks:
-                await self._buffer_range(one, at, offset)
-                at = offset + chunk.length
-                if chunk.length < limits.SEALED_BYTES_MIN or 0 < len(self._buffer) < limits.SEALED_BYTES_MIN:
-                    await self._buffer_range(one, offset, at)
-                else:
-                    await self._flush_buffer()
-                    self._refer_to(ContentRange(one.version.content, offset, chunk.length))
-            more = len(chunks) == limits.COMPOSE_CHUNKS_MAX
-            if more:
-                await self._flush_references()
-        await self._buffer_range(one, at, one.stop)
-
-    async def _buffer_range(self, one: _Range, start: int, stop: int) -> None:
-        """Read bytes of a range into the buffer, and write a chunk when it has enough."""
-        if start == stop:
-            return
-        async with aclosing(self._read(one, start, stop)) as pieces:
-            async for piece in pieces:
-                self._buffer += piece
-                if len(self._buffer) >= 2 * limits.CHUNK_BYTES:  # the rest is enough for a neighbour
-                    await self._write_chunk(bytes(self._buffer[: limits.CHUNK_BYTES]))
-                    del self._buffer[: limits.CHUNK_BYTES]
-
-    async def _flush_buffer(self) -> None:
-        """Make chunks of about equal length of the waiting bytes."""
-        while self._buffer:
-            length = -(-len(self._buffer) // -(-len(self._buffer) // limits.CHUNK_BYTES))
-            await self._write_chunk(bytes(self._buffer[:length]))
-            del self._buffer[:length]
-
-    async def _write_chunk(self, data: bytes) -> None:
-        """Make new bytes durable as a chunk, and add that to the upload."""
-        await self._flush_references()
-        self._written += len(data)
-        if self._written > limits.COMPOSE_WRITTEN_BYTES_MAX:
-            raise TooLarge(
-                f"more than {limits.COMPOSE_WRITTEN_BYTES_MAX} bytes of this are in small pieces and would have to be "
-                "written anew: compose fewer files at once",
-                outcome="not_applied",
-            )
-        sender = self._sender
-        (digest,) = await sender.digests(data)
-        with sender.pinned(digest):
-            again = partial(sender.send, {digest: data}, self._write)
-            command = UploadChunk(self._upload, self._offset, ChunkRef(digest, len(data)))
-            self._note_extended(await sender.refer(command, await again(), again, self._write))
-
-    def _refer_to(self, more: ContentRange) -> None:
-        last = self._references[-1] if self._references else None
-        if last is not None and (last.content, last.start + last.length) == (more.content, more.start):
-            self._references[-1] = ContentRange(last.content, last.start, last.length + more.length)
-        else:
-            self._references.append(more)
-
-    async def _flush_references(self) -> None:
-        if self._references:
-            ranges, self._references = self._references, []
-            command = UploadCopy(self._upload, self._offset, ranges)
-            self._note_extended(await self._proposer.propose(command, timeout_s=self._write.timeout_s))
-
-    def _note_extended(self, result: Result) -> None:
-        assert result.upload is not None, "the state machine answers these commands with the upload"
-        self._offset = result.upload.offset
+def _as_patches(parts: Sequence[Part], ranges: Sequence[Range]) -> list[Patch]:
+    """Return the new bytes of a file whose other bytes keep the place that they have in a present file. Empty for every
+    other file, and for one that is too long for patches."""
+    patches, at = list[Patch](), 0
+    for part, one in zip(parts, ranges, strict=True):
+        if isinstance(part, bytes):
+            patches += [Patch(at, part)] if part else []
+        elif isinstance(part, Held) or part.revision is not None or (one.start != at and one.start < one.stop):
+            return []
+        at += one.stop - one.start
+    return patches if at <= limits.PATCHED_FILE_BYTES_MAX else []
 
 
-def _stat(size: int) -> Stat:
-    return Stat("", False, 0, size, 0, 0, 0)
+def _length(patches: Sequence[Patch]) -> int:
+    return sum(len(patch.data) for patch in patches)

@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 FITS_ALWAYS = (
     commands.Remove, commands.Forget, commands.Prune, commands.SetSettings, commands.SetQuota, commands.SnapshotCreate,
     commands.SnapshotDelete, commands.UploadAbort, commands.UploadExpire, commands.UploadChunk,
-    commands.UploadCopy, commands.CompactAppends,
+    commands.UploadCopy, commands.CompactAppends, commands.FoldPatches,
     commands.SwitchVersion, commands.TokenCreate, commands.TokenRevoke, commands.LeaseAcquire, commands.LeaseRenew,
     commands.LeaseRelease, commands.LockSet, commands.SetClock, commands.ShareCreate, commands.ShareRevoke,
     commands.Place,

@@ -121,8 +121,8 @@ class Files:
         return msgspec.structs.replace(page, entries=entries), info
 
     async def _with_digests(self, entry: Exported, revision: int, info: ReadInfo) -> Exported:
-        """Compute the digests that an entry lacks: where a file has only the beginning of a chunk, no digest of that
-        part is stored."""
+        """Compute the digests that an entry lacks: where a file has only the beginning of a chunk, or patches over it,
+        no digest of these bytes is stored."""
         version = self._reader.open(entry.stat.path, revision)
         if version is None:
             raise NotFound(f"nothing is at {entry.stat.path}")

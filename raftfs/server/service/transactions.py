@@ -9,7 +9,7 @@ import msgspec
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.chunkwriter import ChunkSender
 from raftfs.server.service.compaction import AppendCompactor
-from raftfs.server.service.compose import Composer, Part
+from raftfs.server.service.compose import Composer, Part, Ready
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
@@ -63,7 +63,7 @@ class Transactions:
     ) -> Result:
         files = {n: one for n, one in enumerate(command.operations) if n in composed and isinstance(one, CommitFile)}
 
-        def with_content(ready: list[CommitFile]) -> Transaction:
+        def with_content(ready: list[Ready]) -> Transaction:
             made = dict(zip(files, ready, strict=True))
             operations = [made.get(n, one) for n, one in enumerate(command.operations)]
             return msgspec.structs.replace(command, operations=operations)

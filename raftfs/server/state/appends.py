@@ -10,6 +10,7 @@ from raftfs.server.state import namespace
 from raftfs.server.state.commands import Append, Code, CompactAppends, Result
 from raftfs.server.state.filetimes import OF_BYTES, without
 from raftfs.server.state.namespace import Version
+from raftfs.server.state.patches import find_patched
 from raftfs.server.state.pieces import append_inline, content_size, read_pieces
 from raftfs.server.state.quotas import Amount
 from raftfs.server.state.refusals import Refused, check_path, check_range
@@ -80,7 +81,7 @@ class Appends:
     def _is_outgrown(self, old: Version) -> bool:
         """Return True if the content has more bytes than this version shows, as another version was appended to."""
         assert old.content is not None
-        return old.size > 0 and content_size(self._db, old.content) != old.size
+        return old.size > 0 and content_size(self._db, old.content) > old.size
 
     def _check_fork(self, old: Version) -> None:
         """Refuse to make a content of its own for this version (see ``_fork``) if it has too many pieces."""
@@ -122,6 +123,9 @@ class Appends:
         the last one it may use only the beginning."""
         assert old.content is not None
         content = self._meta.next_content()
+        if (patched := find_patched(self._db, old.content)) is not None:
+            row = (content, patched.series, patched.last, patched.size)
+            self._db.execute("INSERT INTO patched VALUES (?, ?, ?, ?)", row)
         for piece in read_pieces(self._db, old.content, 0, old.size):
             length = min(piece.length, old.size - piece.offset)
             if piece.data is not None:

@@ -10,6 +10,7 @@ import sqlite3
 from collections.abc import Iterable, Set
 from typing import Literal, NamedTuple
 
+from raftfs.server.state.patches import has_patches
 from raftfs.server.state.schema import ROOT_INODE
 
 _VERSIONS = (
@@ -53,6 +54,11 @@ def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUs
     for content, offset, digest, length in db.execute("SELECT content, offset, digest, length FROM content_chunk"):
         if digest in digests:
             places.setdefault(content, []).append((offset, length))
+    if has_patches(db):
+        for content, base, size in db.execute("SELECT content, base, size FROM patched JOIN series ON id = series"):
+            if base in places:
+                shown = [(offset, length) for offset, length in places[base] if offset < size]
+                places[content] = shown + places.get(content, [])
     found = []
     for inode, revision, size, content, live in db.execute(_VERSIONS):
         # After appends, an old version shows only the beginning of the content.

@@ -3,7 +3,8 @@
 A new file gets a new content; copies, changes of metadata and appends share it. When the last version that refers to a
 content is pruned, the inline bytes with which the file was made are deleted at once. Its chunks and appended bytes are
 deleted in steps of a limited number, as a file may have millions. A chunk that no content refers to any more is deleted
-from the table, and the chunk store may then delete its bytes.
+from the table, and the chunk store may then delete its bytes. A series of patches refers to its base as a version does,
+and ends with the last content that shows it.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from __future__ import annotations
 import sqlite3
 
 from raftfs.server.state.packing import PackWriter
+from raftfs.server.state.patches import Patched, find_patched, has_patches
 
 
 class Contents:
@@ -39,11 +41,24 @@ class Contents:
                 self._db.execute("DELETE FROM content_share WHERE content = ?", (content,))
             return
         self.drop_first(content)
+        if (patched := find_patched(self._db, content)) is not None:
+            self.leave_series(patched)
         self._db.execute(
             "INSERT INTO content_freed SELECT :id WHERE EXISTS (SELECT 1 FROM content_chunk WHERE content = :id)"
             " OR EXISTS (SELECT 1 FROM content_appended WHERE content = :id)",
             {"id": content},
         )
+
+    def leave_series(self, patched: Patched) -> None:
+        """Take a content out of its series, as it is folded or deleted."""
+        self._db.execute("DELETE FROM patched WHERE content = ?", (patched.content,))
+        self._db.execute(
+            "UPDATE series SET newest = NULL WHERE id = ? AND newest = ?", (patched.series, patched.content)
+        )
+        if not self._db.execute("SELECT 1 FROM patched WHERE series = ?", (patched.series,)).fetchone():
+            self._db.execute("DELETE FROM series WHERE id = ?", (patched.series,))
+            self._db.execute("INSERT INTO content_freed VALUES (?)", (patched.series,))
+            self.release(patched.base)
 
     def drop_first(self, content: int) -> None:
         """Delete the inline bytes with which a content was made."""
@@ -53,7 +68,8 @@ class Contents:
         self._db.execute("DELETE FROM content WHERE id = ?", (content,))
 
     def free(self, limit: int) -> int:
-        """Delete up to ``limit`` pieces of contents that no version refers to. Returns how many rows it took."""
+        """Delete up to ``limit`` pieces of contents that no version refers to, and patches of series that have
+        ended. Returns how many rows it took."""
         done = 0
         while done < limit:
             freed = self._db.execute("SELECT content FROM content_freed ORDER BY content LIMIT 1").fetchone()
@@ -61,6 +77,7 @@ class Contents:
                 break
             done += drop_chunks(self._db, freed[0], limit=limit - done)
             done += self._drop_appended(freed[0], limit - done)
+            done += self._drop_patches(freed[0], limit - done)
             if done < limit:
                 self._db.execute("DELETE FROM content_freed WHERE content = ?", freed)
             done += 1
@@ -72,6 +89,16 @@ class Contents:
             "SELECT offset FROM content_appended WHERE content = :id ORDER BY offset LIMIT :limit)",
             {"id": content, "limit": limit},
         ).rowcount
+
+    def _drop_patches(self, series: int, limit: int) -> int:
+        if not has_patches(self._db):
+            return 0
+        query = "SELECT * FROM patch WHERE series = ? ORDER BY offset, length, content LIMIT ?"
+        rows = self._db.execute(query, (series, limit)).fetchall()
+        self._db.executemany("DELETE FROM patch WHERE series = ? AND offset = ? AND length = ? AND content = ?", rows)
+        for *_, content in rows:
+            self.drop_first(content)
+        return len(rows)
 
 
 def drop_chunks(db: sqlite3.Connection, content: int, *, start: int = 0, limit: int = -1) -> int:

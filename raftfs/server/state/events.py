@@ -24,6 +24,7 @@ from raftfs.server.state.commands import (
     Copy,
     Forget,
     MakeDirectory,
+    PatchFile,
     Remove,
     Rename,
     Result,
@@ -82,7 +83,7 @@ def describe(command: Command, result: Result) -> list[Change]:
     are not listed."""
     source, done = None, result.code
     match command:
-        case CommitFile() | Append():
+        case CommitFile() | PatchFile() | Append():
             kind, done = ("created" if done is Code.CREATED else "modified"), Code.OK
         case MakeDirectory():
             kind = "created"

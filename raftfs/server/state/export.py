@@ -19,7 +19,8 @@ from raftfs.server.state.commands import ChunkRef, Stat
 from raftfs.server.state.listing import Query, Tree, Walk, decode_place, encode_place
 from raftfs.server.state.namespace import Version
 from raftfs.server.state.packs import Database
-from raftfs.server.state.pieces import Piece, read_pieces
+from raftfs.server.state.patches import read_content
+from raftfs.server.state.pieces import Piece
 
 _ENTRY_BYTES = 300  # estimated size of an entry in the response, without path, metadata, chunks and data
 _CHUNK_REF_BYTES = 80  # the same for a chunk
@@ -44,7 +45,7 @@ class Exported(msgspec.Struct, frozen=True):
     on the next page.
 
     Inline bytes are listed as chunks, too. ``data``: the bytes of a small file, if they were asked for. Where a file
-    has only a part of a chunk, its digest is empty: a client that needs one has to read the bytes.
+    has only a part of a chunk, or patches over it, its digest is empty: a client that needs one has to read the bytes.
     """
 
     stat: Stat
@@ -127,7 +128,7 @@ class Export(msgspec.Struct, frozen=True):
         stat = namespace.to_stat(self._path(names), version)
         if version.content is None:
             return Exported(stat)
-        pieces = read_pieces(db, version.content, offset, version.size, room + 1)
+        pieces = read_content(db, version.content, offset, version.size, room + 1)
         chunks = tuple(_described(db, pieces[:room], offset, version.size))
         more = offset + sum(chunk.length for chunk in chunks) < version.size
         wanted = self.since is not None and version.rev_from > self.since and version.size <= limits.INLINE_BYTES_MAX
@@ -173,7 +174,7 @@ def _described(db: Database, pieces: list[Piece], begin: int, size: int) -> Iter
             continue
         if piece.digest is not None:
             whole = db.execute("SELECT length FROM chunk WHERE digest = ?", (piece.digest,)).fetchone()[0]
-            yield ChunkRef(piece.digest if length == whole else b"", length)
+            yield ChunkRef(piece.digest if length == whole and not piece.patches else b"", length)
             continue
         for at in range(0, length, limits.CHUNK_BYTES):
             part = (piece.data or b"")[at : min(at + limits.CHUNK_BYTES, length)]

@@ -17,7 +17,7 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from raftfs.limits import CHUNK_BYTES
-from raftfs.server.state.commands import ChunkRef
+from raftfs.server.state.commands import ChunkRef, Patch
 from raftfs.server.state.packs import LENGTH, Database
 
 _PIECES: Final = (
@@ -39,12 +39,13 @@ _SIZE: Final = (
 
 class Piece(NamedTuple):
     """A piece of a content: ``length`` bytes from ``offset`` on. They are either ``data``, or the first bytes of the
-    chunk ``digest``."""
+    chunk ``digest`` with ``patches`` over them, the oldest first."""
 
     offset: int
     length: int
     digest: bytes | None
     data: bytes | None
+    patches: tuple[Patch, ...] = ()
 
     @property
     def end(self) -> int:
@@ -115,14 +116,14 @@ def append_inline(db: sqlite3.Connection, content: int, offset: int, data: bytes
     db.execute("REPLACE INTO content_appended VALUES (?, ?, ?)", (content, offset, data))
 
 
-def find_inline_run(db: Database, content: int, stop: int) -> InlineRun | None:
+def find_inline_run(db: Database, content: int, begin: int, stop: int) -> InlineRun | None:
     """Return the inline bytes between the last chunk before ``stop`` and ``stop``, at most the first CHUNK_BYTES of
-    them. None if there are none."""
+    them. None if there are none. ``begin``: where the content's own pieces begin."""
     before = db.execute(
         "SELECT offset + length FROM content_chunk WHERE content = ? AND offset < ? ORDER BY offset DESC LIMIT 1",
         (content, stop),
     ).fetchone()
-    start = 0 if before is None else before[0]
+    start = begin if before is None else before[0]
     if start >= stop:
         return None
     stop = min(stop, start + CHUNK_BYTES)

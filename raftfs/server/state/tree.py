@@ -94,14 +94,18 @@ class Tree:
         check_path(command.path, self.meta.rules)
         check_metadata(command.metadata, self.meta.rules)
         self.check_content(command)
-        if command.path == paths.ROOT:
-            raise Refused(Code.IS_A_DIRECTORY, "/ is a directory")
+        _refuse_root(command.path)
         parent, name = paths.split(command.path)
         chain = self._directories.get(parent)
         if chain is None or command.sources or (chain[-1], name) in self._rows.names:
             self._rows.insert()  # the command reads some of those that wait
         elif self._rows.ahead.lookup(parent, chain[-1], name) is None and self._needs_no_check(command):
             return self._add_file(command, chain, name)
+        return self.commit(command, self.check_commit(command), self.take_content(command))
+
+    def check_commit(self, command: CommitFile) -> ResolvedPath:
+        """Refuse a new version that the tree does not allow; return where its file is or will be."""
+        _refuse_root(command.path)
         resolved = self.resolve(command.path, command.parents)
         old = resolved.present
         if old is not None and old.is_directory:
@@ -115,15 +119,18 @@ class Tree:
             self._check_source(source)
         if command.upload is not None:
             self._uploads.check_complete(command.upload, command.size)
+        return resolved
 
-        revision = self.meta.next_revision()
+    def commit(self, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
+        """Make a new version that was checked, with this content."""
+        old, revision = resolved.present, self.meta.next_revision()
         new = Version(
             inode=old.inode if old else self.meta.next_inode(),
             rev_from=revision,
             size=command.size,
             created_ms=old.created_ms if old else self.meta.clock_ms,
             modified_ms=self.meta.clock_ms,
-            content=self.take_content(command),
+            content=content,
             content_type=command.content_type,
             metadata=namespace.encode_metadata(command.metadata),
         )
@@ -170,9 +177,13 @@ class Tree:
         """Return the id of a content with the command's bytes, which no version has yet. Ends the command's upload."""
         if command.upload is not None:
             return self._uploads.finish(command.upload)
-        content = self.meta.next_content()
         assert command.data is not None
-        self._rows.add("content", (content, self.contents.packs.add(content, command.data)))
+        return self.add_content(command.data)
+
+    def add_content(self, data: bytes) -> int:
+        """Return the id of a new small content."""
+        content = self.meta.next_content()
+        self._rows.add("content", (content, self.contents.packs.add(content, data)))
         return content
 
     def remove(self, command: Remove) -> Result:
@@ -316,6 +327,11 @@ class Tree:
         namespace.end_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
         if resolved.present.is_directory:
             self.clear_cache()
+
+
+def _refuse_root(path: str) -> None:
+    if path == paths.ROOT:
+        raise Refused(Code.IS_A_DIRECTORY, "/ is a directory")
 
 
 def require(path: str, present: Version | None) -> Version:

@@ -16,8 +16,10 @@ from raftfs.server.state.commands import (
     Command,
     CommitFile,
     CompactAppends,
+    FoldPatches,
     Forget,
     LockSet,
+    PatchFile,
     Place,
     SetClock,
     ShareCreate,
@@ -39,6 +41,8 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     ShareCreate: 4,
     ShareRevoke: 4,
     Place: 4,
+    PatchFile: 4,
+    FoldPatches: 4,
 }
 """Command → the format that added it; 1 for those that are not listed."""
 
@@ -86,6 +90,16 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
         # Which members hold which chunks (see ``placement``); no row: all hold all. data is msgpack.
         """CREATE TABLE placement (
             id INTEGER PRIMARY KEY CHECK (id = 1), number INTEGER NOT NULL, data BLOB NOT NULL)""",
+        # Small overwrites of files (see ``patches``). The bytes of a patch are the content ``content``.
+        """CREATE TABLE series (
+            id INTEGER PRIMARY KEY, base INTEGER NOT NULL, newest INTEGER, patches INTEGER NOT NULL,
+            bytes INTEGER NOT NULL, chunks INTEGER NOT NULL)""",
+        """CREATE TABLE patch (
+            series INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL, content INTEGER NOT NULL,
+            PRIMARY KEY (series, offset, length, content)) WITHOUT ROWID""",
+        """CREATE TABLE patched (
+            content INTEGER PRIMARY KEY, series INTEGER NOT NULL, last INTEGER NOT NULL, size INTEGER NOT NULL)""",
+        "CREATE INDEX patched_by_series ON patched (series)",
     ),
 }
 """Format → the SQL statements that change the tables of the format before it into its own. Every node runs them in one

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.options import ReadOptions
-from raftfs.server.state.commands import Append, Command, CommitFile, Copy, Placement, Remove
+from raftfs.server.state.commands import Append, Command, CommitFile, Copy, PatchFile, Placement, Remove
 from raftfs.testing.invariants import Violation
 from raftfs.testing.simulation.promises import Promises
 
@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 
 _PREFIX: Final = "/large"
 _CHUNKS_MAX: Final = 10_000
+OVERWRITES: Final = "-over"
+"""The end of the name of a block that does not follow the others, but replaces their bytes from OVERWRITTEN_AT on."""
+OVERWRITTEN_AT: Final = 1000
 Blocks = tuple[str, ...]
 """The content of a file, as the names of its blocks."""
 
@@ -45,7 +48,11 @@ def block(name: str) -> bytes:
 
 @lru_cache(1024)
 def fingerprint(blocks: Blocks) -> bytes:
-    return hash_chunk(b"".join(map(block, blocks)))
+    data = bytearray()
+    for name in blocks:
+        at = OVERWRITTEN_AT if name.endswith(OVERWRITES) else len(data)
+        data[at : at + len(block(name))] = block(name)
+    return hash_chunk(bytes(data))
 
 
 class LargeContents:
@@ -57,7 +64,7 @@ class LargeContents:
     def follow(self, command: Command, key: str) -> tuple[str, bytes | None] | None:
         """Follow a command that was carried out. Return the path that it changed, and the fingerprint of the new
         content, None for no file. Return None for a command that changes no large file."""
-        match command:
+        match command.file if isinstance(command, PatchFile) else command:
             case CommitFile(path=path, sources=sources) if path.startswith(_PREFIX):
                 made = [*(name for source in sources for name in self._blocks[source.path]), _new_block(key)]
             case Append(path=path) if path.startswith(_PREFIX):

@@ -1,5 +1,5 @@
-"""A simulated client of large files, whose bytes are in chunks: it uploads, appends, composes, copies, removes and
-reads them.
+"""A simulated client of large files, whose bytes are in chunks: it uploads, appends, composes, overwrites, copies,
+removes and reads them.
 
 Several of them share few contents, so that a chunk is often put again while it is about to be deleted. Reads have to
 return the right bytes or an error.
@@ -13,13 +13,13 @@ from typing import Any, Final
 from raftfs.errors import RaftfsError
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.body import Body
-from raftfs.server.service.compose import Slice
+from raftfs.server.service.compose import Part, Slice
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state import Append, CommitFile, Copy
 from raftfs.testing.simulation.client import Client, Work
 from raftfs.testing.simulation.judge import Seen, Written
-from raftfs.testing.simulation.largefiles import block
+from raftfs.testing.simulation.largefiles import OVERWRITES, OVERWRITTEN_AT, block
 
 _BLOCKS: Final = ("33000.a", "33000.b", "34000.c", "40000.d", "70000.e")  # each is longer than INLINE_BYTES_MAX
 _LONG: Final = "1050000.f"  # long enough that a composed file refers to its chunk
@@ -34,7 +34,9 @@ class UploadingClient(Client):
             path, other = self._rng.choice(self._paths), self._rng.choice(self._paths)
             name = self._rng.choice(_BLOCKS) if self._rng.random() < 0.95 else _LONG
             dice = self._rng.random()
-            if dice < 0.35:
+            if dice < 0.1:
+                await self._overwrite(path, self._rng.choice(_SHORT) + OVERWRITES)
+            elif dice < 0.35:
                 await self._put(CommitFile(path, 0), name)
             elif dice < 0.45:
                 await self._put(Append(path, 0), name)
@@ -75,6 +77,17 @@ class UploadingClient(Client):
         await self._do(
             f"compose {path} of {source} and {name}", name,
             lambda service, write: service.composer.compose(CommitFile(path, 0), [Slice(source), block(name)], write),
+        )  # fmt: skip
+
+    async def _overwrite(self, path: str, name: str) -> None:
+        parts: list[Part] = [
+            Slice(path, 0, OVERWRITTEN_AT),
+            block(name),
+            Slice(path, OVERWRITTEN_AT + len(block(name))),
+        ]
+        await self._do(
+            f"overwrite {path} with {name}", name,
+            lambda service, write: service.composer.compose(CommitFile(path, 0), parts, write),
         )  # fmt: skip
 
     async def _copy(self, source: str, target: str) -> None:
