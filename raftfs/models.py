@@ -434,6 +434,44 @@ class LockList(_Answer):
     locks: list[LockEntry]
 
 
+class DelegationRequest(_Request):
+    """The body of ``POST /v1/delegations``: the holder of the ``lease`` with this ``token`` wants to decide all locks
+    of the file at ``path`` by itself. ``number`` is one that it has not used for a delegation under this lease."""
+
+    path: str
+    lease: str
+    token: int
+    number: _Place
+
+
+class DelegatedLock(_Request):
+    """A lock that a delegate has decided; the fields are those of ``POST /v1/locks``."""
+
+    type: Literal["read", "write"]
+    owner: _Place
+    start: _Place
+    stop: _Place
+
+
+class DelegationReturn(DelegationRequest):
+    """The body of ``POST /v1/delegations/return``. ``locks`` replace those that the lease had on the file; without the
+    field, these stay."""
+
+    locks: list[DelegatedLock] | None = Field(default=None, max_length=limits.DELEGATED_LOCKS_MAX)
+
+
+class DelegationEntry(_Answer):
+    """A delegation of a lease. ``recalled``: another client waits for it to be given back."""
+
+    path: str
+    number: int
+    recalled: bool
+
+
+class DelegationList(_Answer):
+    delegations: list[DelegationEntry]
+
+
 class TransferRequest(_Request):
     """The body of ``POST /v1/cluster/leader``. ``to`` is the id of the new leader; null stands for the member with the
     newest log."""

@@ -76,6 +76,8 @@ ROUTES: Final = {
     "leases": Route("/v1/leases", {"GET": Need.RIGHTS, "POST": Need.PATHS}),
     "lease": Route("/v1/leases/{name}", {"PATCH": Need.PATHS, "DELETE": Need.PATHS}, "/v1/leases/(.*)"),
     "locks": Route("/v1/locks", {"GET": Need.PATHS, "POST": Need.PATHS}),
+    "delegations": Route("/v1/delegations", {"GET": Need.PATHS, "POST": Need.PATHS}),
+    "delegations/return": Route("/v1/delegations/return", _CHANGE),
     "whoami": Route("/v1/whoami", _STATUS),
     "cluster": Route("/v1/cluster", _STATUS),
     # Forwarders ask for the leader, and have no token of their own.

@@ -14,6 +14,7 @@ from raftfs.testing.inprocess import InProcessCluster
 
 from .web import AUTH, ROOT, ask, let_in
 
+_DELEGATION = {"path": "/theirs/job", "lease": "/theirs/job", "token": 1, "number": 1}
 UPLOAD = f"/v1/uploads/{32 * 'a'}"
 MOVE = {"from": "/theirs/f", "to": "/theirs/g"}
 REQUESTS: dict[tuple[str, str], tuple[str, bytes | dict[str, Any] | None]] = {
@@ -64,6 +65,9 @@ REQUESTS: dict[tuple[str, str], tuple[str, bytes | dict[str, Any] | None]] = {
     ("lease", "DELETE"): ("/v1/leases/theirs/job", None),
     ("locks", "GET"): ("/v1/locks?path=/theirs/job", None),
     ("locks", "POST"): ("/v1/locks", {"path": "/theirs/job", "type": "write", "lease": "/theirs/job", "token": 1}),
+    ("delegations", "GET"): ("/v1/delegations?lease=/theirs/job&token=1", None),
+    ("delegations", "POST"): ("/v1/delegations", _DELEGATION),
+    ("delegations/return", "POST"): ("/v1/delegations/return", _DELEGATION),
     ("whoami", "GET"): ("/v1/whoami", None),
     ("cluster", "GET"): ("/v1/cluster", None),
     ("cluster/leader", "GET"): ("/v1/cluster/leader", None),

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from raftfs.server.state import Claim, Code, LeaseAcquire, LeaseRelease, Lock, LockSet
+from raftfs.server.state import Claim, Code, Delegate, GiveBack, LeaseAcquire, LeaseRelease, Lock, LockSet, OwnLock
 
 from .driver import Driver
 
@@ -98,3 +98,44 @@ def test_ranges_are_what_a_list_of_bytes_says(driver: Driver, seed: int) -> None
                 assert (name, number) not in seen[place]
                 seen[place][name, number] = held
         assert seen == model
+
+
+def test_a_delegation_keeps_all_locks_away_until_it_is_given_back(driver: Driver) -> None:
+    one, other = lease(driver), lease(driver, "/other")
+    driver.do(LockSet("/f", one, 1, "read", 0, 5))
+    driver.refused(Delegate("/f", other, 1), Code.LEASE_HELD)
+    assert driver.do(Delegate("/f", one, 1)).code is Code.OK, "its own locks are not in the way"
+    driver.refused(Delegate("/f", other, 1), Code.LEASE_HELD)
+    for claim in (one, other):
+        assert driver.do(LockSet("/f", claim, 2, "read", 50, 60), key=claim.name).code is Code.DELEGATED
+    assert driver.do(GiveBack("/f", one, 1, [OwnLock(3, True, 0, 10)])).code is Code.OK
+    assert locks(driver) == [(0, 10, "write", 3, "/one")]
+    assert driver.do(LockSet("/f", other, 2, "read", 50, 60), key="/other").code is Code.OK, "not remembered"
+
+
+def test_a_late_return_ends_no_newer_delegation(driver: Driver) -> None:
+    one, other = lease(driver), lease(driver, "/other")
+    driver.do(LockSet("/f", one, 1, "read", 0, 5))
+    driver.do(Delegate("/f", one, 2))
+    for late in (GiveBack("/f", one, 1, []), GiveBack("/f", other, 2, [OwnLock(1, True, 0, 9)])):
+        assert driver.do(late).code is Code.OK
+    assert [found.number for found in driver.reader.delegations(one, driver.now_ms)] == [2]
+    driver.do(GiveBack("/f", one, 2))
+    assert (driver.reader.delegation("/f", driver.now_ms), locks(driver)) == (None, [(0, 5, "read", 1, "/one")])
+
+
+def test_a_delegation_ends_with_its_lease(driver: Driver) -> None:
+    driver.do(Delegate("/f", one := lease(driver), 1))
+    driver.now_ms += TTL_MS
+    assert driver.do(Delegate("/f", lease(driver, "/other"), 1)).code is Code.OK
+    driver.refused(GiveBack("/f", one, 1, [OwnLock(1, True, 0, 9)]), Code.LEASE_LOST)
+    assert locks(driver) == []
+
+
+@pytest.mark.parametrize(
+    "wrong", [[OwnLock(1, True, 5, 5)], [OwnLock(-1, True, 0, 5)], [OwnLock(1, True, 0, 5)] * 2,
+              [OwnLock(number, False, 0, 5) for number in range(101)]],
+)  # fmt: skip
+def test_locks_that_cannot_be_are_not_taken_back(driver: Driver, wrong: list[OwnLock]) -> None:
+    driver.do(Delegate("/f", one := lease(driver), 1))
+    driver.refused(GiveBack("/f", one, 1, wrong), Code.INVALID)

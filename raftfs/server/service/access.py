@@ -23,7 +23,7 @@ from raftfs.errors import Forbidden, InvalidPath, RaftfsError, Unauthorized, Una
 from raftfs.http.rates import RateLimiter
 from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.server.service.ports import Context
-from raftfs.server.state import Lease, Lock, Reader, Share, Token, commands
+from raftfs.server.state import Lease, Reader, Share, Token, commands
 from raftfs.server.state.commands import Command, Grant
 from raftfs.server.state.tokens import ROLES
 
@@ -306,6 +306,9 @@ class Access:
                 yield "writer", command.name
             case commands.LockSet():
                 yield ("writer" if command.kind == "write" else "reader"), command.path
+            case commands.Delegate() | commands.GiveBack():
+                yield "writer", command.path
+                yield "writer", command.lease.name
             case commands.CommitFile() | commands.Append():
                 yield "writer", command.path
                 if command.upload is not None:
@@ -382,14 +385,11 @@ class Access:
     def leases(self) -> list[Lease]:
         """Return the leases that are held and that the present caller may know of."""
         caller = _caller.get()
-        return [one for one in self._reader.leases(self._now_ms()) if caller is None or caller.may("reader", one.name)]
+        return [
+            one for one in self._reader.leases(self.lease_time_ms()) if caller is None or caller.may("reader", one.name)
+        ]
 
-    def locks(self, path: str) -> list[Lock]:
-        """Return the locks on a file. Raises Forbidden."""
-        require("reader", path)
-        return self._reader.locks(path, self._now_ms())
-
-    def _now_ms(self) -> int:
+    def lease_time_ms(self) -> int:
         """Return the time by which leases end: that of the state or, if no command has moved it for a while, the
         cluster's."""
         return max(self._reader.clock_ms(), self._consensus.clocks.time_ms())

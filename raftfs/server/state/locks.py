@@ -9,7 +9,8 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
-from raftfs.server.state.commands import Code, Lock, LockSet, Result
+from raftfs.server.state.commands import Code, Delegate, GiveBack, Lock, LockSet, Result
+from raftfs.server.state.delegations import DELEGATIONS_SINCE, find_delegation
 from raftfs.server.state.leases import Leases
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.schema import INTEGER_MAX, Meta
@@ -20,6 +21,7 @@ LOCKS_SINCE: Final = COMMANDS_SINCE[LockSet]
 
 _KINDS: Final = ("none", "read", "write")
 _COLUMNS: Final = "start, stop, is_write, lock.token, owner, lease.name, lease.holder"
+_INSERT: Final = "INSERT INTO lock (path, start, stop, is_write, token, owner) VALUES (?, ?, ?, ?, ?, ?)"
 _ALIVE: Final = "FROM lock JOIN lease ON lease.token = lock.token AND expires_at_ms > :now WHERE path = :path"
 
 
@@ -30,7 +32,7 @@ def list_locks(db: sqlite3.Connection, path: str, now_ms: int) -> list[Lock]:
 
 
 class Locks:
-    """Carries out ``LockSet``, which does not change the tree's revision."""
+    """Carries out ``LockSet``, ``Delegate`` and ``GiveBack``, which do not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta, leases: Leases) -> None:
         self._db, self._meta, self._leases = db, meta, leases
@@ -38,6 +40,8 @@ class Locks:
     def set(self, command: LockSet) -> Result:
         self._check(command)
         token = self._leases.check(command.lease).token
+        if command.kind != "none":
+            self._refuse_delegated(command.path)
         mine = []
         for lock in list_locks(self._db, command.path, self._meta.clock_ms):
             if lock.stop <= command.start or command.stop <= lock.start:
@@ -45,13 +49,8 @@ class Locks:
             if (lock.token, lock.owner) == (token, command.owner):
                 mine.append(lock)
             elif command.kind == "write" or (command.kind == "read" and lock.is_write):
-                raise Refused(
-                    Code.LEASE_HELD, f"{lock.holder} has locked bytes {lock.start} to {lock.stop} of {command.path}"
-                )
-        self._db.execute(
-            "DELETE FROM lock WHERE token NOT IN (SELECT token FROM lease WHERE expires_at_ms > ?)",
-            (self._meta.clock_ms,),
-        )
+                raise _held(lock, command.path)
+        self._drop_ended("lock")
         for lock in mine:
             self._db.execute(
                 "DELETE FROM lock WHERE path = ? AND start = ? AND token = ? AND owner = ?",
@@ -63,20 +62,75 @@ class Locks:
             self._add(command, token, command.start, command.stop, is_write=command.kind == "write")
         return Result(Code.OK, self._meta.revision)
 
+    def _refuse_delegated(self, path: str) -> None:
+        if self._meta.version >= DELEGATIONS_SINCE and (found := find_delegation(self._db, path, self._meta.clock_ms)):
+            raise Refused(Code.DELEGATED, f"{found.holder} decides the locks of {path} at the moment")
+
+    def delegate(self, command: Delegate) -> Result:
+        path, now_ms = command.path, self._meta.clock_ms
+        check_path(path, self._meta.rules)
+        check_range("number", command.number, 0, INTEGER_MAX)
+        token = self._leases.check(command.lease).token
+        if (found := find_delegation(self._db, path, now_ms)) is not None:
+            raise Refused(Code.LEASE_HELD, f"the locks of {path} are delegated to {found.holder}")
+        for lock in list_locks(self._db, path, now_ms):
+            if lock.token != token:
+                raise _held(lock, path)
+        (count,) = self._db.execute(
+            "SELECT count(*) FROM (SELECT token FROM lock UNION ALL SELECT token FROM delegation)"
+            " JOIN lease USING (token) WHERE expires_at_ms > ?",
+            (now_ms,),
+        ).fetchone()
+        if count >= self._meta.rules.leases_max:
+            raise Refused(Code.INVALID, f"there are {count} locks and delegations already: release some")
+        self._drop_ended("delegation")
+        self._db.execute("INSERT INTO delegation VALUES (?, ?, ?)", (path, token, command.number))
+        return Result(Code.OK, self._meta.revision)
+
+    def give_back(self, command: GiveBack) -> Result:
+        path, locks = command.path, command.locks
+        check_path(path, self._meta.rules)
+        check_range("number of locks", len(locks or ()), 0, self._meta.rules.delegated_locks_max)
+        for lock in locks or ():
+            _check_place(lock.owner, lock.start, lock.stop)
+        if len({(lock.owner, lock.start) for lock in locks or ()}) != len(locks or ()):
+            raise Refused(Code.INVALID, "two locks of one owner begin at the same byte")
+        token = self._leases.check(command.lease).token
+        found = find_delegation(self._db, path, self._meta.clock_ms)
+        if found is not None and (found.token, found.number) == (token, command.number):
+            self._db.execute("DELETE FROM delegation WHERE path = ?", (path,))
+            if locks is not None:
+                self._db.execute("DELETE FROM lock WHERE path = ? AND token = ?", (path, token))
+                rows = [(path, lock.start, lock.stop, lock.is_write, token, lock.owner) for lock in locks]
+                self._db.executemany(_INSERT, rows)
+        return Result(Code.OK, self._meta.revision)
+
+    def _drop_ended(self, table: str) -> None:
+        """Delete the rows whose leases have ended."""
+        self._db.execute(
+            f"DELETE FROM {table} WHERE token NOT IN (SELECT token FROM lease WHERE expires_at_ms > ?)",
+            (self._meta.clock_ms,),
+        )
+
     def _add(self, command: LockSet, token: int, start: int, stop: int, *, is_write: bool) -> None:
         if start < stop:
-            row = (command.path, start, stop, is_write, token, command.owner)
-            self._db.execute(
-                "INSERT INTO lock (path, start, stop, is_write, token, owner) VALUES (?, ?, ?, ?, ?, ?)", row
-            )
+            self._db.execute(_INSERT, (command.path, start, stop, is_write, token, command.owner))
 
     def _check(self, command: LockSet) -> None:
         check_path(command.path, self._meta.rules)
-        check_range("start", command.start, 0, INTEGER_MAX)
-        check_range("stop", command.stop, command.start + 1, INTEGER_MAX)
-        check_range("owner", command.owner, 0, INTEGER_MAX)
+        _check_place(command.owner, command.start, command.stop)
         if command.kind not in _KINDS:
             raise Refused(Code.INVALID, f"kind {command.kind!r} is not read, write or none")
         (count,) = self._db.execute("SELECT count(*) FROM lock").fetchone()
         if count >= self._meta.rules.leases_max and command.kind != "none":
             raise Refused(Code.INVALID, f"there are {count} locks already: release some")
+
+
+def _check_place(owner: int, start: int, stop: int) -> None:
+    check_range("start", start, 0, INTEGER_MAX)
+    check_range("stop", stop, start + 1, INTEGER_MAX)
+    check_range("owner", owner, 0, INTEGER_MAX)
+
+
+def _held(lock: Lock, path: str) -> Refused:
+    return Refused(Code.LEASE_HELD, f"{lock.holder} has locked bytes {lock.start} to {lock.stop} of {path}")

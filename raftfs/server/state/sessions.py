@@ -19,7 +19,7 @@ from raftfs.server.state.newrows import NewRows
 from raftfs.server.state.refusals import Refused
 from raftfs.server.state.schema import Meta
 
-_OF_THE_ATTEMPT = frozenset({Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED})
+_OF_THE_ATTEMPT = frozenset({Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED, Code.DELEGATED})
 
 
 def load_outcome(db: sqlite3.Connection, key: str) -> tuple[bytes, Result] | None:

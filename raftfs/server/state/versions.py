@@ -16,8 +16,10 @@ from raftfs.server.state.commands import (
     Command,
     CommitFile,
     CompactAppends,
+    Delegate,
     FoldPatches,
     Forget,
+    GiveBack,
     LockSet,
     PatchFile,
     Place,
@@ -43,6 +45,8 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     Place: 4,
     PatchFile: 4,
     FoldPatches: 4,
+    Delegate: 4,
+    GiveBack: 4,
 }
 """Command → the format that added it; 1 for those that are not listed."""
 
@@ -100,6 +104,8 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
         """CREATE TABLE patched (
             content INTEGER PRIMARY KEY, series INTEGER NOT NULL, last INTEGER NOT NULL, size INTEGER NOT NULL)""",
         "CREATE INDEX patched_by_series ON patched (series)",
+        # Rows whose leases have expired do not count, see ``delegations``.
+        "CREATE TABLE delegation (path TEXT PRIMARY KEY, token INTEGER NOT NULL, number INTEGER NOT NULL)",
     ),
 }
 """Format → the SQL statements that change the tables of the format before it into its own. Every node runs them in one
