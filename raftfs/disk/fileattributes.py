@@ -47,7 +47,7 @@ class FileAttributes(NamedTuple):
 def read_attributes(metadata: Mapping[str, str]) -> FileAttributes:
     """Return the attributes in a file's metadata. Invalid values count as missing."""
     return FileAttributes(
-        _parse_mode(metadata.get(MODE, "")),
+        parse_mode(metadata.get(MODE, "")),
         _parse_number(metadata.get(UID, "")),
         _parse_number(metadata.get(GID, "")),
         _parse_time(metadata.get(MTIME, "")),
@@ -70,7 +70,7 @@ def kept_of_file(found: os.stat_result) -> dict[str, str]:
 
 def is_executable(metadata: Mapping[str, str]) -> bool:
     """Return True if a local copy of a file with this metadata should be executable."""
-    return bool((_parse_mode(metadata.get(MODE, "")) or 0) & stat.S_IXUSR)
+    return bool((parse_mode(metadata.get(MODE, "")) or 0) & stat.S_IXUSR)
 
 
 def mode_text(mode: int) -> str:
@@ -84,7 +84,7 @@ def time_text(time_ns: int) -> str:
     return f"{seconds}.{fraction:09}" if fraction else str(seconds)
 
 
-def _parse_mode(text: str) -> int | None:
+def parse_mode(text: str) -> int | None:
     """Parse a mode: octal, as rclone writes it, or decimal, as s3fs does. As the mode always includes a file type, only
     one of the two readings can be valid."""
     number = _parse_number(text)

@@ -251,6 +251,10 @@ class Names:
                 ):
                     raise
         self._view.names_changed(done.revision - len(asked.operations) + 1, done.revision, above, target_above)
+        if self._tree.known < done.revision:  # the watch will report changes by others under paths that are gone
+            for top in filter(None, (moved, there if flags & _EXCHANGE else None)):
+                for node in self._tree.doubt(top, done.revision):
+                    node.is_current = node.is_new
         if flags & _EXCHANGE:
             assert there is not None, "or the store had refused it"
             self._tree.put(moved, target_above, new, done.revision)

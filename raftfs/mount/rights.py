@@ -17,8 +17,8 @@ from raftfs.errors import Forbidden, NoSuchRoute, Unauthorized
 from raftfs.models import Grant
 from raftfs.mount import wire
 from raftfs.mount.channel import Answer, Handler, Refusal
-from raftfs.mount.nodes import Tree
 from raftfs.mount.store import Store
+from raftfs.mount.tree import Tree
 from raftfs.mount.wire import Opcode, Question
 
 log = logging.getLogger(__name__)

@@ -30,6 +30,11 @@ class Place(NamedTuple):
     path: str
 
 
+def let_kept_end() -> None:
+    """Wait until no kernel has names or attributes from before: docs/mount.md says for how long it may."""
+    time.sleep(0.1)
+
+
 def check_can_mount() -> None:
     if os.environ.get("RAFTFS_TEST_ALL"):
         return

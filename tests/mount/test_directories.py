@@ -9,7 +9,7 @@ import stat
 
 import pytest
 
-from tests.mount.conftest import Place
+from tests.mount.conftest import Place, let_kept_end
 
 
 def test_what_comes_and_goes_is_seen_elsewhere_at_once(place: Place) -> None:
@@ -19,6 +19,7 @@ def test_what_comes_and_goes_is_seen_elsewhere_at_once(place: Place) -> None:
         (place.there / "folder" / "file").touch()
         assert os.listdir(place.here / "folder") == ["file"]
         shutil.rmtree(place.there / "folder")
+        let_kept_end()
         assert not (place.here / "folder").exists()
 
 
@@ -32,6 +33,7 @@ def test_many_names(place: Place) -> None:
     assert {entry.name for entry in found} == names
     assert all(entry.stat().st_size == 1 for entry in found[:100])
     place.fs.remove(place.path, recursive=True)
+    let_kept_end()
     assert not place.there.exists()
 
 
@@ -79,4 +81,5 @@ def test_time_of_a_directory(place: Place) -> None:
     assert place.here.stat().st_mtime_ns > before
     (place.here / "file").unlink()
     os.utime(place.here, ns=(1, 2_000_000_000))
+    let_kept_end()
     assert place.there.stat().st_mtime_ns == 2_000_000_000

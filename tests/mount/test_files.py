@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.mount.conftest import Place
+from tests.mount.conftest import Place, let_kept_end
 
 LARGE = os.urandom(5_000_000)
 
@@ -140,6 +140,7 @@ def test_modes_owners_and_times(place: Place) -> None:
     assert (seen.st_atime_ns, seen.st_mtime_ns) == (1_000_000_001, 1_234_567_890_123_456_789)
     with file.open("ab") as open_file:
         open_file.write(b"exit\n")
+    let_kept_end()
     assert (place.there / "tool").stat().st_mtime_ns > seen.st_mtime_ns
     assert stat.S_IMODE((place.there / "tool").stat().st_mode) == 0o750
     assert place.fs.stat(f"{place.path}/tool").metadata["mode"] == "0100750"
@@ -177,6 +178,7 @@ def test_extended_attributes_are_metadata(place: Place) -> None:
     assert os.getxattr(place.there / "file", "user.sum") == b"\xff\0"
     assert sorted(os.listxattr(file)) == ["user.owner", "user.sum"]
     os.removexattr(file, "user.sum")
+    let_kept_end()
     with pytest.raises(OSError) as refused:
         os.getxattr(place.there / "file", "user.sum")
     assert refused.value.errno == errno.ENODATA

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import random
 import signal
 import sqlite3
 import struct
@@ -165,3 +166,82 @@ def test_sqlite_from_two_machines(place: Place) -> None:
     assert db.execute("SELECT count(*) FROM line").fetchone() == (8,)
     assert db.execute("PRAGMA integrity_check").fetchone() == ("ok",)
     db.close()
+
+
+def entries(place: Place) -> int:
+    return place.fs.cluster_status().members[0].applied_index
+
+
+def test_locks_of_one_machine_need_no_entries(place: Place) -> None:
+    (place.here / "file").write_bytes(bytes(100))
+    with (place.here / "file").open("r+b") as file:
+        before = entries(place)
+        for _ in range(100):
+            fcntl.lockf(file, fcntl.LOCK_EX)
+            fcntl.lockf(file, fcntl.LOCK_UN)
+        assert entries(place) - before < 50, "200 without a delegation; leases and times of directories take some"
+
+
+def test_a_synced_block_is_one_entry(place: Place) -> None:
+    data = bytearray(os.urandom(5_000_000))
+    place.fs.write(f"{place.path}/file", bytes(data))
+    with (place.here / "file").open("r+b", buffering=0) as file:
+        before = entries(place)
+        for at in range(0, len(data), 100_000):
+            data[at : at + 4096] = os.urandom(4096)
+            os.pwrite(file.fileno(), data[at : at + 4096], at)
+            os.fsync(file.fileno())
+        assert entries(place) - before < 100, "250 with a new chunk for each"
+    assert (place.there / "file").read_bytes() == place.fs.read(f"{place.path}/file") == data
+
+
+def test_a_lock_shows_what_was_closed_without_one(place: Place) -> None:
+    (place.here / "file").write_bytes(b"00")
+    with (place.here / "file").open("r+b", buffering=0) as file:
+        for number in range(10, 30):
+            with (place.there / "file").open("r+b") as other:
+                other.write(b"%d" % number)
+            fcntl.lockf(file, fcntl.LOCK_SH)
+            assert os.pread(file.fileno(), 2, 0) == b"%d" % number
+            fcntl.lockf(file, fcntl.LOCK_UN)
+
+
+def test_more_locks_than_a_delegation_holds(place: Place) -> None:
+    (place.here / "file").touch()
+    with (place.here / "file").open("r+b") as file, (place.there / "file").open("r+b") as other:
+        for start in range(0, 240, 2):
+            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, start)
+        for start in (0, 100, 238):
+            fcntl.lockf(other, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, start + 1)
+            with pytest.raises(BlockingIOError):
+                fcntl.lockf(other, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, start)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_random_locks_of_two_machines_are_those_of_a_disk(place: Place, tmp_path: Path, seed: int) -> None:
+    """Each file begins at one machine, whose delegation the other one recalls after a while."""
+    draw, kinds = random.Random(seed), (fcntl.F_RDLCK, fcntl.F_WRLCK, fcntl.F_UNLCK)
+
+    def decide(file: int, kind: int, start: int, length: int, *, only_ask: bool) -> bool:
+        if only_ask:
+            found = fcntl.fcntl(file, fcntl.F_OFD_GETLK, struct.pack("hhqqi4x", kind, os.SEEK_SET, start, length, 0))
+            return struct.unpack_from("h", found)[0] == fcntl.F_UNLCK
+        try:
+            lock_open_file(file, kind, start, length)
+        except BlockingIOError:
+            return False
+        return True
+
+    folders = (place.here, place.here, place.there, place.there)
+    pairs = [[os.open(one / "file", os.O_RDWR | os.O_CREAT) for one in (folder, tmp_path)] for folder in folders]
+    try:
+        for step in range(120):
+            pair, kind = draw.choice(pairs[:2] if step < 60 else pairs), draw.choice(kinds)
+            asked = kind, draw.randrange(20), draw.randrange(8)
+            only_ask = kind != fcntl.F_UNLCK and draw.random() < 0.3
+            mounted, local = (decide(file, *asked, only_ask=only_ask) for file in pair)
+            assert mounted == local, (step, asked, only_ask)
+    finally:
+        for pair in pairs:
+            for file in pair:
+                os.close(file)

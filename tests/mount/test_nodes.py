@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from raftfs import limits
 from raftfs.models import Entry
-from raftfs.mount.nodes import Tree
 from raftfs.mount.store import Seen
+from raftfs.mount.tree import Tree
 
 
 def seen(path: str, revision: int, inode: int) -> Seen:
@@ -32,3 +33,26 @@ def test_an_open_file_keeps_its_name_when_the_node_that_stands_for_it_is_forgott
     tree.close(new)
     tree.forget(new.number, 1)
     assert not tree.root.children
+
+
+def test_only_the_nodes_that_were_used_last_stay_in_memory(monkeypatch) -> None:
+    monkeypatch.setattr(limits, "MOUNT_NODES_MAX", 1000)
+    tree, numbers = Tree("/", seen("/", 1, 0)), []
+    for inode in range(1, 5001):
+        node = tree.adopt(tree.root, f"{inode}", seen(f"/{inode}", 1, inode))
+        tree.refer(node)
+        node.opened = inode == 1
+        numbers.append(node.number)
+        while tree.crowded.is_set():
+            tree.shelve(busy={numbers[1]})
+    assert len(tree.root.children) <= 1000
+    assert {"1", "2", "5000"} <= tree.root.children.keys(), "one is open, and a request is about the other"
+    assert tree.adopt(tree.root, "10", seen("/10", 1, 10)).number == numbers[9]
+    assert (tree[numbers[19]].inode, tree.path(tree[numbers[19]])) == (20, "/20")
+    tree.root.note_entry_changed(2)
+    assert not tree[numbers[29]].is_current, "the change may have been one of this file"
+    for number in numbers:
+        tree.forget(number, 1)
+    assert list(tree.root.children) == ["1"]
+    assert tree.shelf.take_named(tree.root.number, "40") is None
+    tree.shelf.close()

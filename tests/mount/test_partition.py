@@ -68,6 +68,25 @@ print("written", flush=True)
 """
 
 
+# Locks a file again and again, so that its mount has the delegation. When it is told to, it writes under the lock.
+BUSY = """
+import fcntl, os, select, sys
+file = open(sys.argv[1], "r+b", buffering=0)
+fcntl.flock(file, fcntl.LOCK_EX)
+print("locked", flush=True)
+try:
+    while not select.select([sys.stdin], [], [], 0.01)[0]:
+        fcntl.flock(file, fcntl.LOCK_EX)
+    file.write(sys.argv[2].encode())
+    os.fsync(file.fileno())
+except OSError as error:
+    print(error.errno, flush=True)
+else:
+    print("written", flush=True)
+sys.stdin.readline()
+"""
+
+
 class Machines(NamedTuple):
     network: Network
     one: Path
@@ -132,24 +151,34 @@ class Told:
 
 def test_a_machine_that_is_cut_off(machines: Machines) -> None:
     (machines.one / "file").write_text("first")
+    (machines.one / "delegated").write_text("first")
     (machines.one / "log").write_text("one\n")
     one = Told(LOCKER, machines.one / "file", "FROM ONE")
     assert one.hear() == "locked"
     other = Told(LOCKER, machines.other / "file", "from other")
     log = Told(APPENDER, machines.one / "log", "one, cut off\n")
     assert log.hear() == "open"
+    busy = Told(BUSY, machines.one / "delegated", "FROM ONE")
+    assert busy.hear() == "locked"
     machines.network.drop([(HUB, "one")])
     log.tell()
+    waiting = Told(LOCKER, machines.other / "delegated", "from other")
+    assert waiting.hear() == "locked"
+    waiting.tell()
+    assert waiting.hear() == "written"
     assert other.hear() == "locked"  # when the lease of the first one was over
     other.tell()
     assert other.hear() == "written"
     with (machines.other / "log").open("a") as file:
         file.write("other\n")
     one.tell()
+    busy.tell()
     machines.network.heal()
     assert int(one.hear()) > 0  # an error: the lock is lost
     assert log.hear() == "written"
-    for program in (one, other, log):
+    assert int(busy.hear()) > 0
+    assert (machines.other / "delegated").read_text() == "from other"
+    for program in (one, other, log, busy, waiting):
         program.end()
     assert (machines.one / "file").read_text() == (machines.other / "file").read_text() == "from other"
     # Its line may have arrived, and only the answer been lost: then it was asked for twice, and written once.

@@ -18,7 +18,7 @@ from raftfs import Client
 from raftfs.limits import WATCH_HEARTBEAT_S
 from raftfs.models import WatchEvent
 from raftfs.mount.store import Store
-from tests.mount.conftest import Place, wait_until_mounted
+from tests.mount.conftest import Place, let_kept_end, wait_until_mounted
 
 pytestmark = pytest.mark.cluster
 
@@ -136,10 +136,12 @@ def test_a_watch_that_ends(place: Place, door: Door, behind: Path, refusal: tupl
         (place.here / "new").touch()
         assert (seen / f"{number}").read_text() == "new"
         assert (seen / "new").exists()
+        let_kept_end()
         assert not (seen / "folder").exists()
         assert (seen / "moved" / "file").read_text() == f"{number}"
         (place.here / "moved").rename(place.here / "folder")
         (place.here / "new").unlink()
+        let_kept_end()
         door.cut()
 
 

@@ -1,0 +1,36 @@
+"""The locks that the programs of this machine have on one file, with the rules of POSIX."""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple, TypeAlias
+
+LockType: TypeAlias = Literal["read", "write", "none"]
+
+
+class Lock(NamedTuple):
+    """A lock on the bytes [start, stop), or with ``kind`` "none" the request to unlock them."""
+
+    owner: int
+    kind: LockType
+    start: int
+    stop: int
+
+    def overlaps(self, other: Lock) -> bool:
+        return self.start < other.stop and other.start < self.stop
+
+    def excludes(self, other: Lock) -> bool:
+        """Return True if the two cannot be held at the same time."""
+        kinds = (self.kind, other.kind)
+        return self.owner != other.owner and self.overlaps(other) and "write" in kinds and "none" not in kinds
+
+
+def with_lock(locks: list[Lock], asked: Lock) -> list[Lock]:
+    """Return the locks after a request that none of them excludes. It replaces what its owner had on these bytes."""
+    after = [] if asked.kind == "none" else [asked]
+    for lock in locks:
+        if lock.owner != asked.owner or not lock.overlaps(asked):
+            after.append(lock)
+        else:
+            rests = (lock._replace(stop=asked.start), lock._replace(start=asked.stop))
+            after += [rest for rest in rests if rest.start < rest.stop]
+    return after
