@@ -62,6 +62,8 @@ KINDS: Final = {
     "chunks: placed": "a new table says which members hold which chunks",
     "chunks: a drained member goes": "the removal of a member that leaves is requested",
     "chunks: a copy is given up": "a member that is no holder of a chunk gives its copy up",
+    "lock: under a delegation": "a mount decides a lock by itself",
+    "lock: given back with its delegation": "a delegation ends while a program has a lock",
     "forgotten": "a version is deleted from history",
     "client: answer lost": "an answer is lost, so that its client does not know the outcome",
     "at rest: break a link": "without other faults: the link of the leader and a follower is cut",

@@ -12,6 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec import structs
+
 from raftfs.errors import RaftfsError, Unavailable, UnknownOutcome
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.clocks import Bounds, Clocks
@@ -23,7 +25,9 @@ from raftfs.server.consensus.proposals import Proposals
 from raftfs.server.consensus.raft import Raft
 from raftfs.server.consensus.readindex import ReadIndex
 from raftfs.server.consensus.roster import Roster
+from raftfs.server.service.service import Service
 from raftfs.server.state import Code, Forget, Result, StateMachine, Transaction
+from raftfs.server.state.commands import GiveBack, LockSet
 from raftfs.testing.simulation import chunkfaults, trimfaults
 from raftfs.testing.simulation.chunkfiles import CHUNK
 from raftfs.testing.simulation.plain import PlainRaft
@@ -255,6 +259,32 @@ def forget_the_past_alone(machine: StateMachine) -> None:
     forgetting._restore_previous = lambda _path, _place, _wanted, _past: Result(Code.OK, machine._meta.revision)
 
 
+def lock_what_is_delegated(service: Service) -> None:
+    """A lock is given without a recall, and the state does not refuse it."""
+
+    async def no_recall(_path: str, _timeout_s: float) -> None:
+        return
+
+    service.locking._recall = no_recall  # type: ignore[method-assign, assignment]
+
+
+def ignore_delegations(machine: StateMachine) -> None:
+    """The state gives locks on a file whose locks are delegated."""
+    machine._handlers[LockSet].__self__._refuse_delegated = lambda _path: None  # type: ignore[attr-defined]
+
+
+def drop_delegated_locks(machine: StateMachine) -> None:
+    """The locks that were decided under a delegation end with it."""
+    give_back = machine._handlers[GiveBack]
+    machine._handlers[GiveBack] = lambda command: give_back(GiveBack(command.path, command.lease, command.number, []))
+
+
+def ignore_leases(machine: StateMachine) -> None:
+    """A mount whose lease has ended still writes."""
+    apply = machine._apply_one
+    machine._apply_one = lambda envelope: apply(envelope and structs.replace(envelope, lease=None))  # type: ignore[method-assign]
+
+
 def remember_other_hashes(machine: StateMachine) -> None:
     """Each node reports another state hash for the first entry."""
     machine._hashes = ((1, bytes(machine._path)),)
@@ -371,6 +401,11 @@ PLANTS: Final[dict[str, Planted]] = {
     "half of a transaction stays": Planted(Plant(machine=undo_nothing), 20),
     "files are made of what was": Planted(Plant(machine=compose_of_what_was, composes=True), 20),
     "what was forgotten stays": Planted(Plant(machine=forget_the_past_alone, forgets_versions=True), 20),
+    "locks: a delegation is ignored": Planted(
+        Plant(machine=ignore_delegations, service=lock_what_is_delegated, locks=True), 20
+    ),
+    "locks: they end with their delegation": Planted(Plant(machine=drop_delegated_locks, locks=True), 20),
+    "locks: a mount writes after its lease": Planted(Plant(machine=ignore_leases, locks=True), 100),
     "states that are one are said to differ": Planted(Plant(machine=remember_other_hashes), 5),
     "chunks: bytes are not synced": Planted(_chunks(forgets=CHUNK), 20),
     "chunks: names are not synced": Planted(_chunks(forgets_names=chunkfaults.is_chunk), 20),

@@ -36,6 +36,7 @@ from raftfs.testing.simulation.faults import Nemesis
 from raftfs.testing.simulation.forgetter import ForgettingClient
 from raftfs.testing.simulation.judge import Judge
 from raftfs.testing.simulation.largefiles import large_path, read_back
+from raftfs.testing.simulation.locker import LockingClient
 from raftfs.testing.simulation.loop import VirtualLoop
 from raftfs.testing.simulation.names import ForgetsNames
 from raftfs.testing.simulation.network import Network
@@ -57,6 +58,7 @@ _PRUNES: Final = 0.2  # share of the seeds in which history is pruned all the ti
 _PRUNING_S: Final = 0.3
 _COLLECT_S: Final = 0.5  # for chunks; each collection looks into 256 folders
 _COMPOSES: Final = 0.25  # share of the seeds in which files are composed from others
+_LOCKS: Final = 0.25  # share of the seeds in which mounts take turns at a lock
 _FORGETS: Final = 0.25  # share of the other seeds in which versions are deleted from history
 _UPLOADS: Final = 0.2  # share of the seeds with large files
 _PLACES: Final = 0.5  # share of those in which large files are on some of the members
@@ -117,6 +119,7 @@ class Plant:
     at the end (a method of ``Rest``); ``slow``, factors for slow disks; ``append_bytes``, the limit for entries in one
     message; ``changes``, the kinds of changes of the members (methods of ``Operator``); the number of ``nodes``;
     ``composes``, whether files are composed; ``forgets_versions``, whether versions are deleted from history;
+    ``locks``, whether mounts take turns at a lock;
     ``uploads``, whether there are large files, whose unneeded chunks have a grace period of ``grace_s``;
     ``places``, whether these chunks are on some of the members, ``loses_chunks``, whether single ones disappear; and
     ``script``, a schedule at the end (a method of ``TrimScripts``).
@@ -136,6 +139,7 @@ class Plant:
     nodes: int | None = None
     composes: bool = False
     forgets_versions: bool = False
+    locks: bool = False
     store: type[SimulatedChunks] = SimulatedChunks
     service: Callable[[Service], None] = lambda _service: None
     uploads: bool = False
@@ -177,6 +181,7 @@ class Simulation:
         self._composes = composes or self._plant.composes
         forgets = plant is None and random.Random(f"raftfs forgetting {seed}").random() < _FORGETS
         self._forgets = self._plant.forgets_versions or (forgets and not self._prunes)
+        self._locks = self._plant.locks or (plant is None and random.Random(f"raftfs locks {seed}").random() < _LOCKS)
         self._out = trace
         self._hash = hashlib.blake2b(digest_size=16)
         self._loop: VirtualLoop
@@ -297,6 +302,8 @@ class Simulation:
         kinds: list[tuple[str, type[Client]]] = [("composer", ComposingClient)] if self._composes else []
         if self._forgets:
             kinds += [("forgetter1", ForgettingClient), ("forgetter2", ForgettingClient)]
+        if self._locks:
+            kinds += [("locker1", LockingClient), ("locker2", LockingClient)]
         large = [large_path(number) for number in range(3)]
         if self._uploads:
             kinds += [(f"uploader{number + 1}", UploadingClient) for number in range(3)]
