@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from raftfs.client.leases import HeldLease
-from raftfs.errors import LeaseHeld, PreconditionFailed, RaftfsError
+from raftfs.errors import LeaseHeld, LeaseLost, PreconditionFailed, RaftfsError
 from raftfs.models import DelegationEntry
 from raftfs.mount.delegations import Delegations
 from raftfs.mount.locktable import Lock
@@ -72,6 +72,8 @@ class LockingClient(Client):
             await self._propose(command, _claim(lease), key=value)
             times = "once"
             self.acknowledged += 1
+        except LeaseLost:
+            raise
         except PreconditionFailed as error:
             self._judge.fail(Violation("a lock has one holder", f"{self.name} had locked {_PATH}, but {error.detail}"))
         finally:
@@ -98,8 +100,9 @@ class LockingClient(Client):
 
     async def _propose(self, command: Command, lease: Claim | None = None, key: str | None = None) -> Result:
         async def propose(service: Service, write: WriteOptions) -> Result:
-            with under_lease(lease):
-                return await service.proposer.write(command, write)
+            with under_lease(lease):  # only while the task is made: all others of a simulated node share one context
+                writing = asyncio.create_task(service.proposer.write(command, write))
+            return await writing
 
         return await self._send(propose, key)
 
