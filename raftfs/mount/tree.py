@@ -293,14 +293,17 @@ class Tree:
             self.crowded.set()
 
     def _unshelve(self, shelved: Shelved) -> Node:
-        """Make a node again. It has lost its name if its directory is not known any more, or has another node there."""
-        parent = self._find_number(shelved.parent)
-        if parent is not None and shelved.name in parent.children:
-            parent = None
-        node = self._register(shelved.node(parent))
-        if parent is not None:
-            parent.children[node.name] = node
-            node.is_current &= node.seen.revision >= parent.changed_revision
+        """Make a node again, and the directories above it. A node has lost its name if its directory is not known any
+        more, or has another node there."""
+        chain = [shelved]
+        while (above := self.shelf.take(chain[-1].parent)) is not None:
+            chain.append(above)
+        for one in reversed(chain):
+            parent = self._nodes.get(one.parent)
+            node = self._register(one.node(None if parent is None or one.name in parent.children else parent))
+            if node.parent is not None:
+                node.parent.children[node.name] = node
+                node.is_current &= node.seen.revision >= node.parent.changed_revision
         return node
 
 
