@@ -69,7 +69,7 @@ def main(words: Sequence[str]) -> int:
     signal.signal(signal.SIGALRM, _hangs)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="checker-")))
-        cluster = stack.enter_context(LocalCluster(nodes=1))
+        cluster = stack.enter_context(LocalCluster(nodes=1, collect_period_s=0.2))  # which folds patches all the time
         options = {"here": (), "there": (), "late": ("-o", "writeback")}
         mounts = [Mounted(folder / name, cluster.url, *given) for name, given in options.items()]
         for mounted in mounts:

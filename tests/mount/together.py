@@ -5,16 +5,20 @@
 - what programs append is there once, whole, and in the order of each machine;
 - a file that one machine made longer or shorter has that length, unless another one has written behind it;
 - a program reads what it has written itself;
+- a program that gets a lock reads what was written under the lock before, and no other one has it meanwhile;
 - modes, times and a new name that others give the file change no bytes.
 """
 
 from __future__ import annotations
 
+import errno
+import fcntl
 import os
 import random
 import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Final
 
 from tests.mount.alone import allocate, write_mapped
@@ -45,7 +49,7 @@ class Together:
             file.write(self._expected)
         with self._pool:
             for _ in range(_ROUNDS):
-                draw.choice([self._change_places, self._change_places, self._append, self._append, self._resize])()
+                draw.choice([*[self._change_places, self._append] * 2, self._resize, self._take_turns])()
 
     def _open(self, flags: int = 0) -> list[int]:
         return [os.open(f"{folder}/{self._name}", os.O_RDWR | flags) for folder in self._folders]
@@ -60,6 +64,7 @@ class Together:
         for machine, folder in enumerate(self._folders):
             found = read_path(f"{folder}/{self._name}")
             self._trace.same(f"what {machine} reads of {self._name}", found, bytes(self._expected))
+            os.stat(f"{folder}/{self._name}")  # which the kernel keeps for a moment
 
     def _by_others(self) -> None:
         """Change the mode, the times or the name, and no bytes."""
@@ -140,6 +145,26 @@ class Together:
             self._trace.same(f"what {machine} has appended", b" ".join(appended), b" ".join(records))
         self._trace.same("length", len(found), before + sum(map(len, written[0] + written[1])))
         self._expected += found[before:]
+        self._compare()
+
+    def _take_turns(self) -> None:
+        """Both have the file open, and change it under a lock. The first one to lock it has its delegation."""
+        files, draw = self._open(), self._draw
+        machine = draw.randrange(len(files))
+        for _ in range(draw.randrange(1, _ACTIONS_MAX)):
+            machine ^= draw.random() < 0.4
+            fcntl.flock(files[machine], fcntl.LOCK_EX | fcntl.LOCK_NB)
+            found = os.pread(files[machine], 100_000, 0)
+            self._trace.same(f"what {machine} reads under the lock", found, bytes(self._expected[:100_000]))
+            start, data = draw.randrange(len(found) + 1), draw.randbytes(draw.choice([1, 100, _PAGE_BYTES, 70_000]))
+            self._trace.note(f"{machine}: has the lock, writes {len(data)} at {start}")
+            os.pwrite(files[machine], data, start)
+            self._expected[start : start + len(data)] = data
+            if draw.random() < 0.3:
+                said = answer(partial(fcntl.flock, files[1 - machine], fcntl.LOCK_SH | fcntl.LOCK_NB))
+                self._trace.same(f"{1 - machine} asks for the lock", said, errno.errorcode[errno.EAGAIN])
+            fcntl.flock(files[machine], fcntl.LOCK_UN)
+        self._close(*files)
         self._compare()
 
     def _resize(self) -> None:
