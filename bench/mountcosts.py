@@ -92,16 +92,14 @@ def memory_of_making(turns: Turns, mount: Mounted, name: str) -> None:
 
 
 def inserts(turns: Turns, cluster: LocalCluster, mount: Mounted, name: str) -> None:
-    """Transactions of SQLite with one row each, with both kinds of rollback journal."""
+    """Transactions of SQLite with one row each, with its default, the rollback journal."""
     (mount.at / name).mkdir()
-    for journal in ("delete", "truncate"):
-        with closing(sqlite3.connect(mount.at / name / journal, isolation_level=None)) as db:
-            db.execute(f"PRAGMA journal_mode = {journal}")
-            db.execute("CREATE TABLE line (text TEXT)")
-            rows = [("x" * 500,)] * _INSERTS
-            cost = _cost(cluster, mount, _INSERTS, lambda: db.executemany("INSERT INTO line VALUES (?)", rows))  # noqa: B023
-        turns[f"{journal} cpu"].append(cost.cpu_ms)
-        turns[f"{journal} entries"].append(round(cost.entries, 1))  # the rest are renewals of the lease
+    with closing(sqlite3.connect(mount.at / name / "db", isolation_level=None)) as db:
+        db.execute("CREATE TABLE line (text TEXT)")
+        rows = [("x" * 500,)] * _INSERTS
+        cost = _cost(cluster, mount, _INSERTS, lambda: db.executemany("INSERT INTO line VALUES (?)", rows))
+    turns["insert cpu"].append(cost.cpu_ms)
+    turns["insert entries"].append(round(cost.entries, 1))  # the rest are renewals of the lease
 
 
 def blocks(turns: Turns, cluster: LocalCluster, mount: Mounted, path: Path) -> None:
@@ -142,10 +140,8 @@ def figures(turns: Turns, mib: int) -> Iterator[Figure]:
 
     yield at_most(f"ls -l of {LISTED:,} files, processor time for each", "ms", "ls cpu", 0.12)
     yield at_most("the same, requests of the kernel", "", "ls answers", 0.4)
-    yield at_most("a SQLite insert, journal_mode=delete, log entries", "", "delete entries", 4)
-    yield at_most("the same, processor time", "ms", "delete cpu", 40)
-    yield at_most("a SQLite insert, journal_mode=truncate, log entries", "", "truncate entries", 4)
-    yield at_most("the same, processor time", "ms", "truncate cpu", 40)
+    yield at_most("a SQLite insert, rollback journal, log entries", "", "insert entries", 4)
+    yield at_most("the same, processor time", "ms", "insert cpu", 40)
     yield beside_put(f"4 KiB written and synced in {mib} MiB, processor time", "ms", "block cpu", 10)
     yield beside_put("the same, written on each disk", "KiB", "block disk")
     yield beside_put("the same with their folding, processor time", "ms", "folded cpu", 10)

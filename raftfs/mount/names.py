@@ -18,6 +18,7 @@ from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, 
 from raftfs.models import Entry
 from raftfs.mount import answers, wire
 from raftfs.mount.channel import Answer, Refusal
+from raftfs.mount.locks import Locks
 from raftfs.mount.nodes import IDENTITY, Node, decode_name, new_identity
 from raftfs.mount.openfiles import OpenFiles
 from raftfs.mount.store import Seen
@@ -36,28 +37,38 @@ _UNEXPECTED: Final = (AlreadyExists, NotFound, NotADirectory, IsADirectory, Prec
 class Names:
     """The handlers for requests that change names."""
 
-    def __init__(self, view: View, files: OpenFiles, writeback: Writeback) -> None:
+    def __init__(self, view: View, files: OpenFiles, writeback: Writeback, locks: Locks) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
-        self._files, self._writeback = files, writeback
+        self._files, self._writeback, self._locks = files, writeback, locks
 
     # Making
 
     async def _make(
         self, question: Question, name: str, mode: int, data: bytes = b"", content_type: str | None = None,
-        metadata: Mapping[str, str] | None = None,
+        metadata: Mapping[str, str] | None = None, *, is_exclusive: bool = True,
     ) -> Node:  # fmt: skip
-        """Make a file of any type except a directory, and return its node. Raises AlreadyExists."""
+        """Make a file of any type except a directory, and return its node. Raises AlreadyExists.
+        ``is_exclusive``: the program has to know that no other one has made it."""
         parent = self._tree[question.node]
         kept = {**(metadata or {}), IDENTITY: new_identity(), **self._new_metadata(question, parent, mode)}
-        if self._writeback.can_make(parent, name):
-            node = await self._writeback.make(parent, name, "file", kept, content_type)
+        is_free = not is_exclusive and self._tree.child(parent, name) is None
+        lease = self._locks.lease_of_journal(self._view.path_in(parent, name)) if is_free else None
+        if lease is not None or self._writeback.can_make(parent, name):
+            node = await self._writeback.make(parent, name, "file", kept, content_type, lease)
             if data:
                 await self._files.fill(node, data)
             return node
         await self._writeback.bring(parent)
 
         async def write(path: str) -> Entry:
-            return await self._store.write(path, data, if_absent=True, content_type=content_type, metadata=kept)
+            return await self._store.write(
+                path,
+                data,
+                if_absent=True,
+                content_type=content_type,
+                metadata=kept,
+                lease=self._locks.lease(None, path),
+            )
 
         entry = await self._do_at_path(parent, name, write)
         self._view.names_changed(entry.revision, entry.revision, parent)
@@ -91,8 +102,9 @@ class Names:
         while True:
             try:
                 node = await self._make(
-                    question, name, stat.S_IFREG | stat.S_IMODE(mode), content_type=guess_type(name)
-                )
+                    question, name, stat.S_IFREG | stat.S_IMODE(mode), content_type=guess_type(name),
+                    is_exclusive=bool(flags & os.O_EXCL),
+                )  # fmt: skip
             except AlreadyExists:
                 if flags & os.O_EXCL:
                     raise
@@ -186,7 +198,7 @@ class Names:
         async def remove(path: str) -> TransactionResult:
             asked = Transaction()
             how(asked, path)
-            return await self._store.commit(asked)
+            return await self._store.commit(asked, lease=self._locks.lease(None, path))
 
         done = await self._do_at_path(parent, name, remove)
         self._view.names_changed(done.revision, done.revision, parent)

@@ -6,7 +6,10 @@ same name, so each new file is one change of the store. Requests that need a new
 there (``bring``, ``save``).
 
 If the store refuses a file, the others are saved all the same. The refused one is tried again, and this machine keeps a
-copy until it is saved."""
+copy until it is saved.
+
+Without the option, only a journal of SQLite waits here, until it is synced or closed (``Locks.lease_of_journal``). It
+is saved under the lease of its database's locks or not at all, and replaces nothing."""
 
 from __future__ import annotations
 
@@ -19,9 +22,11 @@ from typing import Final, NamedTuple
 
 from raftfs import limits, paths
 from raftfs.client import Transaction
+from raftfs.client.leases import HeldLease
 from raftfs.disk.fileattributes import CTIME, MTIME, time_text
 from raftfs.errors import (
     AlreadyExists,
+    LeaseLost,
     NotADirectory,
     NotFound,
     PreconditionFailed,
@@ -78,6 +83,8 @@ class Writeback:
         # All nodes whose ``is_new`` is True, in the order in which they were made, with a reference to each
         # (``Node.opened``).
         self._new: dict[Node, None] = {}
+        # The journals among them, each with its lease.
+        self._journals: dict[Node, HeldLease] = {}
         # Those that are being sent now: they must not change.
         self._underway: set[Node] = set()
         # Held by each call of ``_save``.
@@ -117,10 +124,11 @@ class Writeback:
         return not parent.may_have(name) and asyncio.get_running_loop().time() > refused_s + _RETRY_S
 
     async def make(
-        self, parent: Node, name: str, kind: EntryType, metadata: dict[str, str], content_type: str | None = None
-    ) -> Node:
+        self, parent: Node, name: str, kind: EntryType, metadata: dict[str, str], content_type: str | None = None,
+        lease: HeldLease | None = None,
+    ) -> Node:  # fmt: skip
         """Make a file or directory that is saved a moment later. If too many wait already, save these first. Raises the
-        store's error if that is not possible."""
+        store's error if that is not possible. ``lease``: for a journal."""
         if len(self._new) > _WAITING_MAX:
             await self._save(list(self._new))
             if len(self._new) > _WAITING_MAX:
@@ -133,6 +141,8 @@ class Writeback:
         node = self._tree.make(parent, name, Seen(entry, 0))
         self._view.note_change(parent)
         self._new[node] = None
+        if lease is not None:
+            self._journals[node] = lease
         self.save_soon()
         return node
 
@@ -194,6 +204,14 @@ class Writeback:
         """Wait until a file, which is about to change, is not being sent."""
         if node in self._underway:
             await self._save([node])
+
+    def is_journal(self, node: Node) -> bool:
+        return node in self._journals
+
+    async def save_journals(self) -> None:
+        """Save the journals of long transactions, so that other machines see their names."""
+        if self._journals:
+            await self._save(list(self._journals))
 
     async def bring(self, node: Node) -> None:
         """Save a file or directory if it is new, before the store gets a request that needs it. Raises the store's
@@ -266,11 +284,11 @@ class Writeback:
         the cause."""
         if not chosen:
             return
-        asked = Transaction()
+        asked, leases = Transaction(), [self._journals[one.node] for one in chosen if one.node in self._journals]
         try:
             for saving in chosen:
                 _add_operations(asked, saving)
-            done = await self._store.commit(asked)
+            done = await self._store.commit(asked, lease=min(leases, key=lambda lease: lease.token, default=None))
         except LATER:
             raise
         except RaftfsError as error:
@@ -312,7 +330,7 @@ class Writeback:
             if not await self._view.has_moved(node, saving.path):
                 self._give_up(saving, error, _REMOVED)
             return
-        if not isinstance(error, _IS_THERE):
+        if isinstance(error, LeaseLost) or not isinstance(error, _IS_THERE):
             raise error
         seen = await self._store.read_entry(saving.path)
         if node.is_directory and seen.entry.type == "directory":
@@ -320,7 +338,7 @@ class Writeback:
             self._saved(saving, seen)
         elif not node.is_directory and seen.entry.metadata.get(IDENTITY) == node.entry.metadata[IDENTITY]:
             self._saved(saving, seen)  # an earlier transaction without an answer has saved it
-        elif node.is_directory or seen.entry.type == "directory":
+        elif node.is_directory or seen.entry.type == "directory" or node in self._journals:
             self._give_up(saving, error, f"others have made a {seen.entry.type} of this name")
         else:  # the other machine's file stays in the history
             metadata = with_changes(node.entry.metadata, saving.changes)
@@ -377,6 +395,9 @@ class Writeback:
     def _refuse(self, saving: _Saving, error: RaftfsError) -> None:
         """Note that the store has refused it. It is tried again after a pause, and this machine keeps a copy, as the
         mount may end before."""
+        if saving.node in self._journals:
+            self._give_up(saving, error, str(error))
+            return
         node, now_s = saving.node, asyncio.get_running_loop().time()
         self._tried.add(node)
         before = self._refused.get(node)
@@ -406,6 +427,7 @@ class Writeback:
         if (refused := self._refused.pop(node, None)) is not None:
             self._unsaved.forget(refused.folder)
         del self._new[node]
+        self._journals.pop(node, None)
         node.is_new = False
         self._tree.close(node)
 

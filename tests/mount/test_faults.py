@@ -7,12 +7,13 @@ import errno
 import fcntl
 import os
 import signal
+import sqlite3
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -469,3 +470,62 @@ def _errno_of(call: Callable[[], object]) -> int:
     except OSError as error:
         return error.errno or 0
     return 0
+
+
+# Counts up in a database, one transaction after the other, and says each number that it has committed.
+COUNTER = """
+import os, sqlite3, sys, time
+db = sqlite3.connect(sys.argv[1], timeout=120, isolation_level=None)
+for _ in range(int(sys.argv[2])):
+    db.execute("BEGIN IMMEDIATE")
+    (number,) = db.execute("SELECT count(*) FROM line").fetchone()
+    db.execute("INSERT INTO line VALUES (?, ?)", (number, os.urandom(3000)))
+    db.execute("COMMIT")
+    print(number, flush=True)
+    time.sleep(0.01)
+"""
+
+
+def test_sqlite_on_two_machines_while_leaders_die(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
+    """The first machine has the delegation when the second one comes, and the database is large enough for patches."""
+    paths = [mount().directory / "counted" for _ in range(2)]
+    with closing(sqlite3.connect(paths[0])) as db:
+        db.executescript("CREATE TABLE line (number, data); CREATE TABLE big AS SELECT randomblob(500000)")
+    numbers = []
+    with ExitStack() as stack:
+        programs = []
+        for path in paths:
+            command = [sys.executable, "-c", COUNTER, str(path), "25"]
+            programs.append(stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True)))
+            numbers.append(int(programs[-1].stdout.readline()))
+            cluster.kill(leader := cluster.leader())
+            cluster.start(leader)
+        numbers += [int(line) for program in programs for line in program.stdout]
+    assert sorted(numbers) == list(range(50))
+    with closing(sqlite3.connect(paths[1])) as db:
+        assert db.execute("PRAGMA integrity_check").fetchone() == ("ok",)
+        assert db.execute("SELECT count(DISTINCT number) FROM line").fetchone() == (50,)
+
+
+@pytest.mark.parametrize("is_synced", [False, True])
+def test_a_machine_without_its_locks_leaves_the_journal_alone(
+    cluster: LocalCluster, mount: Callable[..., Mounted], is_synced: bool
+) -> None:
+    folder = mount().directory / f"journaled-{is_synced}"
+    folder.mkdir()
+    with (folder / "db").open("wb", buffering=0) as db, cluster.client() as fs:
+        fcntl.lockf(db, fcntl.LOCK_EX)
+        journal = os.open(folder / "db-journal", os.O_WRONLY | os.O_CREAT)
+        if is_synced:
+            os.fsync(journal)
+        for lease in fs.lease_list():
+            fs.lease_release(lease.name)
+        os.write(journal, b"old pages")
+        assert _errno_of(lambda: os.fsync(journal)) == errno.EIO
+        _errno_of(lambda: os.close(journal))
+        fs.write(f"/{folder.name}/db-journal", b"of another machine")
+        wait_for(lambda: _errno_of(lambda: fcntl.lockf(db, fcntl.LOCK_EX)) == errno.ENOLCK, "the end of the locks")
+        assert _errno_of((folder / "db-journal").unlink) == errno.EIO
+        assert fs.read(f"/{folder.name}/db-journal") == b"of another machine"
+        fcntl.lockf(db, fcntl.LOCK_EX)
+        (folder / "db-journal").unlink()

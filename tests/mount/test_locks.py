@@ -11,11 +11,13 @@ import struct
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from tests.mount.conftest import Place
+from tests.system.clusters import wait_until
 
 HOLDER = """
 import fcntl, sys
@@ -245,3 +247,28 @@ def test_random_locks_of_two_machines_are_those_of_a_disk(place: Place, tmp_path
         for pair in pairs:
             for file in pair:
                 os.close(file)
+
+
+def test_a_transaction_of_sqlite_is_four_changes(place: Place) -> None:
+    with closing(sqlite3.connect(place.here / "db", isolation_level=None)) as db:
+        db.execute("CREATE TABLE line (text TEXT)")
+        since = place.fs.list_page(place.path).revision
+        db.executemany("INSERT INTO line VALUES (?)", [("x",)] * 20)
+    last, events = place.fs.write(f"{place.path}/last", b"").revision, []
+    with closing(place.fs.watch(place.path, since=since)) as watch:
+        while (event := next(watch)).revision < last:
+            events += [event] * (event.changes[0].type == "file")
+    assert 80 <= len(events) < 100, "a journal that is open when the mount saves what waits takes one more"
+
+
+def test_a_journal_is_seen_elsewhere_when_it_is_closed_or_has_waited(place: Place) -> None:
+    with (place.here / "db").open("wb") as db:
+        fcntl.lockf(db, fcntl.LOCK_EX)
+        (place.here / "db-journal").write_bytes(b"closed")
+        assert (place.there / "db-journal").read_bytes() == b"closed"
+        (place.here / "db-journal").unlink()
+        with (place.here / "db-journal").open("xb"):
+            assert place.fs.exists(f"{place.path}/db-journal")
+        (place.here / "db-journal").unlink()
+        with (place.here / "db-journal").open("wb"):
+            wait_until("the journal", lambda: place.fs.exists(f"{place.path}/db-journal"))
