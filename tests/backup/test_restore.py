@@ -11,7 +11,7 @@ import pytest
 
 from raftfs import backup, errors
 from raftfs.backup.store import OBJECTS
-from raftfs.client import AsyncClient
+from raftfs.client import AsyncClient, Slice
 
 from .making import CHUNK, plant, tree
 
@@ -180,3 +180,18 @@ async def test_what_cannot_be_asked_for(saved: Path, client: AsyncClient) -> Non
                 await backup.restore_paths(client, source, tops, to=to)
         with pytest.raises(errors.InvalidPath):
             await backup.restore_paths(client, source, ["/a/../b"])
+
+
+async def test_a_file_with_patches_comes_back_as_it_reads(
+    tmp_path: Path, client: AsyncClient, other: AsyncClient
+) -> None:
+    data = bytearray(random.Random(1).randbytes(2 * CHUNK + 100))
+    await client.write("/disk", bytes(data))
+    for at in (CHUNK - 2, 2 * CHUNK + 98):
+        await backup.create(client, tmp_path / "b")
+        await client.compose("/disk", [Slice("/disk", 0, at), b"new!", Slice("/disk", min(at + 4, len(data)))])
+        data[at : at + 4] = b"new!"
+    await backup.create(client, tmp_path / "b")
+    with opened(tmp_path / "b") as source:
+        await backup.restore(other, source)
+    assert await other.read("/disk") == data

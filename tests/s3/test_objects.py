@@ -10,6 +10,8 @@ import pytest
 from boto3.s3.transfer import TransferConfig
 from botocore.exceptions import ClientError
 
+from raftfs import Slice
+
 from .conftest import Endpoint
 
 KEY = "a/b c+ü&%20.txt"
@@ -183,3 +185,12 @@ def test_a_condition_that_came_with_the_beginning_of_an_upload(s3: Any, bucket: 
     s3.put_object(Bucket=bucket, Key="k", Body=b"first")
     assert code(s3.complete_multipart_upload, **which, MultipartUpload=parts) == "PreconditionFailed"
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"first"
+
+
+def test_an_object_with_patches(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+    data, path = os.urandom(100_000), f"/{bucket}/patched"
+    before = s3.put_object(Bucket=bucket, Key="patched", Body=data)["ETag"]
+    endpoint.fs.compose(path, [Slice(path, 0, 50_000), b"new", Slice(path, 50_003)])
+    found = s3.get_object(Bucket=bucket, Key="patched")
+    assert (found["ETag"] != before, found["Body"].read()) == (True, data[:50_000] + b"new" + data[50_003:])
+    assert s3.get_object(Bucket=bucket, Key="patched", Range="bytes=50001-50002")["Body"].read() == b"ew"

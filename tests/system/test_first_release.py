@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 import raftfs
+from raftfs import Slice
 from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
 from raftfs.server.state.forgotten import FORGOTTEN_SINCE
 from raftfs.testing import LocalCluster
@@ -101,6 +102,9 @@ def test_what_an_older_release_stored_opens_whole(format: int, tmp_path: Path) -
             fs.cluster_wait(timeout=60)
             assert (fs.read("/d/large"), fs.read("/copied/large"), fs.read("/grown")) == (large, large, grown)
             assert fs.cluster_status().slots_short == 0
+            for path, data in (("/d/large", large), ("/grown", grown)):  # patches over what the older release wrote
+                fs.compose(path, [Slice(path, 0, 5), b"new", Slice(path, 8)])
+                assert fs.read(path) == data[:5] + b"new" + data[8:]
     finally:
         cluster.down()
 

@@ -11,6 +11,8 @@ from urllib.parse import quote, urlsplit
 
 import pytest
 
+from raftfs import Slice
+
 from .conftest import Cluster, Drive
 
 NAMES = ["a b", "#1", "100%", "what?", "a;b", "q&a=1+1", "ü", "u\u0308", "😀", 'it\'s "so" <b>', "back\\slash", "%41"]
@@ -157,3 +159,12 @@ def test_a_body_must_have_the_digests_that_are_named(drive: Drive, folder: str, 
     ):
         assert drive("PUT", at, b"x", **{header: text}).status == 400, header
     assert cluster.fs.read(at) == body
+
+
+def test_a_file_with_patches(drive: Drive, folder: str, cluster: Cluster) -> None:
+    data, path = os.urandom(100_000), f"{folder}/patched"
+    before = drive("PUT", path, data).headers["ETag"]
+    cluster.fs.compose(path, [Slice(path, 0, 50_000), b"new", Slice(path, 50_003)])
+    found = drive("GET", path, If_None_Match=before)
+    assert (found.status, found.body) == (200, data[:50_000] + b"new" + data[50_003:])
+    assert drive("GET", path, Range="bytes=50001-50003").body == b"ew" + data[50_003:50_004]
