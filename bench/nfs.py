@@ -35,7 +35,7 @@ class Nfs:
         self._library = ctypes.CDLL(ctypes.util.find_library("nfs"))
         self._library.nfs_init_context.restype = ctypes.c_void_p
         self._library.nfs_get_error.restype = ctypes.c_char_p
-        self._context = ctypes.c_void_p(self._library.nfs_init_context())
+        self._context = ctypes.c_void_p()
 
     def _url(self, name: str) -> str:
         return f"nfs://{HOST}/files/{name}?version=4&nfsport={self._port}"
@@ -46,6 +46,7 @@ class Nfs:
 
     def unpack(self, archive: Path) -> float:
         """Write the files of an archive as ``tar x`` does. Return the seconds."""
+        self._context = ctypes.c_void_p(self._library.nfs_init_context())  # the server has forgotten an earlier client
         assert self._library.nfs_parse_url_dir(self._context, self._url("").encode()) != 0
         self._call("mount", HOST.encode(), b"/files")
         begun, made = time.perf_counter(), set[str]()
