@@ -35,18 +35,17 @@ def test_an_open_file_keeps_its_name_when_the_node_that_stands_for_it_is_forgott
     assert not tree.root.children
 
 
-def test_only_the_nodes_that_were_used_last_stay_in_memory(monkeypatch) -> None:
-    monkeypatch.setattr(limits, "MOUNT_NODES_MAX", 1000)
+def test_only_the_nodes_that_were_used_last_stay_in_memory() -> None:
     tree, numbers = Tree("/", seen("/", 1, 0)), []
-    for inode in range(1, 5001):
+    for inode in range(1, 12_001):
         node = tree.adopt(tree.root, f"{inode}", seen(f"/{inode}", 1, inode))
         tree.refer(node)
         node.opened = inode == 1
         numbers.append(node.number)
         while tree.crowded.is_set():
             tree.shelve(busy={numbers[1]})
-    assert len(tree.root.children) <= 1000
-    assert {"1", "2", "5000"} <= tree.root.children.keys(), "one is open, and a request is about the other"
+    assert len(tree.root.children) <= limits.MOUNT_NODES_MAX
+    assert {"1", "2", "12000"} <= tree.root.children.keys(), "one is open, and a request is about the other"
     assert tree.adopt(tree.root, "10", seen("/10", 1, 10)).number == numbers[9]
     assert (tree[numbers[19]].inode, tree.path(tree[numbers[19]])) == (20, "/20")
     tree.root.note_entry_changed(2)

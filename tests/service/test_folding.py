@@ -12,7 +12,7 @@ from blake3 import blake3
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.compose import Slice
-from raftfs.server.state import CommitFile, Copy, Transaction
+from raftfs.server.state import CommitFile, Copy, Patch, PatchFile, Source, Transaction
 
 from .trio import LINEAR, Trio, until
 
@@ -84,12 +84,15 @@ async def test_a_few_patches_are_folded_in_the_second_round(three: Trio, data) -
     assert await three.read("n3", "/f") == data
 
 
-async def test_patches_go_on_during_a_fold_and_wait_when_there_are_too_many(three: Trio, data, monkeypatch) -> None:
-    monkeypatch.setattr(limits, "FOLD_PATCHES_MAX", 3)
+async def test_patches_go_on_during_a_fold_and_wait_when_there_are_too_many(three: Trio, data) -> None:
     for peer in ("n2", "n3"):
         three.network.block(peer, "chunk.put")
-    for number in range(6):
-        await overwrite(three, data, number * 10_000, os.urandom(100))
+    for _ in range(2):  # the fold begins after the first of them
+        patches = [Patch(2 * number, os.urandom(1)) for number in range(limits.FOLD_PATCHES_MAX - 1)]
+        file = CommitFile("/f", len(data), sources=[Source("/f", three.leader.reader.stat("/f").revision)])
+        await three.leader.proposer.propose(PatchFile(file, patches))
+        data[: 2 * len(patches) : 2] = b"".join(patch.data for patch in patches)
+        await overwrite(three, data, CHUNK, os.urandom(100))
     with pytest.raises(errors.DeadlineExceeded) as refused:
         await overwrite(three, data, 0, b"never", timeout_s=0.05)
     assert refused.value.outcome == "not_applied"
@@ -119,13 +122,23 @@ async def test_two_files_of_a_transaction_come_from_one_patched_source(three: Tr
         assert await three.read("n2", f"/{number}") == b"%d" % number + data[1:]
 
 
-@pytest.mark.parametrize("most", [0, 32], ids=["folded first", "as it is"])
-async def test_a_patched_file_is_a_source(three: Trio, data, monkeypatch, most) -> None:
-    monkeypatch.setattr(limits, "COMPOSE_PATCHED_CHUNKS_MAX", most)
+async def test_a_patched_file_is_a_source(three: Trio, data) -> None:
     await overwrite(three, data, CHUNK + 5, b"new")
     await three.leader.composer.compose(CommitFile("/made", 0), [Slice("/f", 1), Slice("/f")], WriteOptions())
     assert await three.read("n2", "/made") == data[1:] + data
-    assert (patched(three) is None) == (most == 0)
+    assert patched(three) is not None
+
+
+async def test_a_source_with_many_patched_chunks_is_folded_first(three: Trio, data) -> None:
+    compose, count = three.leader.composer.compose, limits.COMPOSE_PATCHED_CHUNKS_MAX + 1
+    await compose(CommitFile("/long", 0), [Slice("/f", 0, CHUNK)] * count, WriteOptions())
+    parts = [part for number in range(count) for part in (b"new", Slice("/long", number * CHUNK + 3, CHUNK - 3))]
+    await compose(CommitFile("/long", 0), parts, WriteOptions())
+    assert patched(three, "/long").chunks == count
+    await compose(CommitFile("/made", 0), [Slice("/long")], WriteOptions())
+    assert patched(three, "/long") is None
+    file = await three.leader.files.open("/made", LINEAR)
+    assert {piece async for piece in file.read(0, file.stat.size)} == {b"new" + BIG[3:CHUNK]}
 
 
 async def test_an_export_has_the_digests_of_patched_chunks(three: Trio, data) -> None:

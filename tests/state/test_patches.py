@@ -27,7 +27,9 @@ from raftfs.server.state import (
     Transaction,
     UploadBegin,
     UploadChunk,
+    namespace,
 )
+from raftfs.server.state.export import Export
 from raftfs.server.state.patches import overwritten
 
 from .driver import Driver
@@ -223,15 +225,15 @@ def test_random_changes_read_as_plain_bytes(files, seed):
     assert {table: files.rows(table) for table in tables} == dict.fromkeys(tables, 0)
 
 
-def test_an_export_in_small_pages_has_every_byte_once(files, monkeypatch):
+def test_an_export_in_small_pages_has_every_byte_once(files):
     files.put("/f", data := random.Random(1).randbytes(2000))
     files.driver.do(files.patching("/f", 2050, Patch(150, b"x"), Patch(1990, bytes(60))))
     files.driver.do(Append("/f", 300, upload=files.upload(b"a" * 300)))
     data = data[:150] + b"x" + data[151:1990] + bytes(60) + b"a" * 300
-    monkeypatch.setattr("raftfs.server.state.export._CHUNK_REF_BYTES", 10**6)
+    db, export = files.reader._db, Export("/f", None, files.driver.machine.revision, None, page_bytes=200)
     at, cursor, pages = 0, None, 0
     while not pages or cursor:
-        page = files.reader.export("/f", limit=10, cursor=cursor)
+        page = export.read(db, namespace.find(db, "/f"), cursor, 10)
         cursor, pages = page.next, pages + 1
         for chunk in page.entries[0].chunks:
             assert chunk.digest == (b"" if at in (100, 1900) else blake3(data[at : at + chunk.length]).digest())

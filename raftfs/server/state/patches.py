@@ -15,17 +15,20 @@ from bisect import bisect_right
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from raftfs import limits
 from raftfs.server.state.commands import ChunkRef, Patch, PatchFile
 from raftfs.server.state.packs import Database
 from raftfs.server.state.pieces import Piece, content_size, read_pieces, whole_chunks
+from raftfs.server.state.rules import RULES
 from raftfs.server.state.versions import COMMANDS_SINCE
 
 PATCHES_SINCE: Final = COMMANDS_SINCE[PatchFile]
 """The data format in which the tables were added."""
 
+ROW_BYTES_MAX: Final = RULES[PATCHES_SINCE].inline_bytes_max
+"""A longer patch takes several rows, so that a search for the patches of some bytes need not look further back."""
+
 _WITHIN: Final = (
-    f"FROM patch WHERE series = :series AND offset > :start - {limits.INLINE_BYTES_MAX} AND offset < :stop"
+    f"FROM patch WHERE series = :series AND offset > :start - {ROW_BYTES_MAX} AND offset < :stop"
     " AND offset + length > :start AND content <= :last"
 )
 

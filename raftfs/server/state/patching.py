@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from raftfs.server.state import namespace
 from raftfs.server.state.commands import Code, FoldPatches, Patch, PatchFile, Result
-from raftfs.server.state.patches import Patched, find_patched, is_patched
+from raftfs.server.state.patches import ROW_BYTES_MAX, Patched, find_patched, is_patched
 from raftfs.server.state.refusals import Refused, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.schema import INTEGER_MAX
 from raftfs.server.state.tree import Tree
@@ -51,7 +51,7 @@ class Patching:
 
     def _add_content(self, series: int, patches: Sequence[Patch], size: int) -> int:
         """Add patches to a series, and return a new content that shows it up to these."""
-        chunk_bytes, most = self._meta.rules.chunk_bytes, self._meta.rules.inline_bytes_max
+        chunk_bytes, most = self._meta.rules.chunk_bytes, ROW_BYTES_MAX
         rows = [
             (patch.offset + at, patch.data[at : at + most])
             for patch in patches for at in range(0, len(patch.data), most)
