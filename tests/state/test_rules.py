@@ -54,6 +54,7 @@ FORMAT_1 = Rules(
     quotas_max=10_000,
     quota_bytes_max=9_007_199_254_740_992,
     leases_max=10_000,
+    delegated_locks_max=100,
     lease_ms_min=100,
     lease_ms_max=86_400_000,
     lease_holder_bytes_max=255,
