@@ -1,4 +1,4 @@
-"""``raftfs watch``: show changes as they happen, or run a command for each."""
+"""``raftfs watch``: show changes as they happen, run a command for each, or post them to a URL."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import asyncio
 import json
 import os
 import time
-from contextlib import aclosing, suppress
+from contextlib import AsyncExitStack, aclosing, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 
@@ -18,7 +19,7 @@ from raftfs.disk.remembered import remembering
 from raftfs_cli import connection, output, storepaths
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Awaitable, Callable
 
     from raftfs.client import AsyncClient
     from raftfs.models import Change, WatchEvent
@@ -37,6 +38,12 @@ def watch(
         str | None,
         typer.Option("--exec", metavar="COMMAND", help="Run this in a shell for each change, one after the other."),
     ] = None,
+    post: Annotated[
+        str | None, typer.Option(metavar="URL", help="Send each event there as JSON, signed, until it is taken.")
+    ] = None,
+    secret: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="The file with the secret by which --post signs.")
+    ] = None,
 ) -> None:
     """Show every change as it happens, with its revision.
 
@@ -46,16 +53,27 @@ def watch(
     With --exec, the command finds the change in its environment: RAFTFS_PATH, RAFTFS_CHANGE (created, modified,
     removed, renamed ...), RAFTFS_TYPE, RAFTFS_FROM and RAFTFS_REVISION. The same `raftfs watch` goes on where the last
     one ended. If a command fails, a message says so, and the next change is handled. One that was cut off is run again.
+
+    With --post, the next event is sent when the one before got a status of 2xx. That goes on after a restart, too.
     """
+    if exec_ is not None and post is not None:
+        raise typer.BadParameter("give either --exec or --post")
+    if (post is None) != (secret is None):
+        raise typer.BadParameter("--post and --secret go together; `openssl rand -hex 32 > FILE` makes a secret")
 
     async def follow(client: AsyncClient) -> None:
-        if exec_ is None:
+        if (whom := exec_ if post is None else post) is None:
             await _show(client, path, since, count)
             return
         from raftfs.client.storesync import find_cluster_id
+        from raftfs_cli.webhook import Webhook
 
-        with remembering("watches", await find_cluster_id(client), paths.normalize(path), exec_) as file:
-            await _run_for_each(client, path, since, count, exec_, _Place(file))
+        async with AsyncExitStack() as stack:
+            hook = None if secret is None else await stack.enter_async_context(Webhook(whom, secret))
+            cluster = await find_cluster_id(client)
+            place = _Place(stack.enter_context(remembering("watches", cluster, paths.normalize(path), whom)))
+            handle = partial(_run_for_each, whom, place) if hook is None else partial(hook.post, cluster)
+            await _handle_events(client, path, since, count, place, handle)
 
     connection.run(follow)
 
@@ -77,8 +95,8 @@ def _change_line(event: WatchEvent, change: Change) -> str:
 
 
 class _Place:
-    """The position of ``raftfs watch --exec`` in the changes, where the next run begins: the last revision of which all
-    changes are handled, and how many are of the next event."""
+    """The position of ``--exec`` or ``--post`` in the changes, where the next run begins: the last revision of which
+    all changes are handled, and how many are of the next event."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
@@ -90,9 +108,10 @@ class _Place:
         fsync.write_durably(self._file, json.dumps((revision, handled)).encode())
 
 
-async def _run_for_each(
-    client: AsyncClient, path: str, since: int | None, count: int | None, command: str, place: _Place
-) -> None:
+async def _handle_events(
+    client: AsyncClient, path: str, since: int | None, count: int | None, place: _Place,
+    handle: Callable[[WatchEvent], Awaitable[None]],
+) -> None:  # fmt: skip
     if since is not None:
         place.set(since)
     elif place.revision is None:
@@ -102,9 +121,7 @@ async def _run_for_each(
     async with aclosing(client._watch_revisions(path, place.revision)) as told:
         async for revision, events in told:
             for event in events:
-                for change in event.changes[place.handled :]:
-                    await _run(command, event, change)
-                    place.set(place.revision or 0, place.handled + 1)
+                await handle(event)
                 place.set(event.revision)
                 seen += 1
                 if seen == count:
@@ -112,6 +129,12 @@ async def _run_for_each(
             if not events and time.monotonic() > saved_s + _SAVE_S:
                 place.set(revision)
                 saved_s = time.monotonic()
+
+
+async def _run_for_each(command: str, place: _Place, event: WatchEvent) -> None:
+    for change in event.changes[place.handled :]:
+        await _run(command, event, change)
+        place.set(place.revision or 0, place.handled + 1)
 
 
 async def _run(command: str, event: WatchEvent, change: Change) -> None:

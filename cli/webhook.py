@@ -1,0 +1,83 @@
+"""Posts events to a URL, with the headers and the signature of Standard Webhooks (standardwebhooks.com)."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import binascii
+import hmac
+import time
+from pathlib import Path
+from typing import Final, Self
+
+import aiohttp
+from yarl import URL
+
+from raftfs.disk import textfiles
+from raftfs.errors import ConfigError
+from raftfs.models import WatchEvent
+from raftfs_cli import output
+
+_ENCODED: Final = "whsec_"
+_SECRET_BYTES_MIN: Final = 24
+_ANSWER_S_MAX: Final = 30.0
+_PAUSE_S_MIN, _PAUSE_S_MAX = 0.5, 60.0
+
+
+class Webhook:
+    """A URL that takes events, for ``async with``. Raises ConfigError for a wrong URL or secret."""
+
+    def __init__(self, url: str, secret: Path) -> None:
+        try:
+            self._url = URL(url)
+        except ValueError:
+            self._url = URL()
+        if self._url.scheme not in ("http", "https") or not self._url.host:
+            raise ConfigError("--post takes a URL that begins with http:// or https://")
+        self._key = _read_key(secret)
+
+    async def __aenter__(self) -> Self:
+        timeout, cookies = aiohttp.ClientTimeout(total=_ANSWER_S_MAX), aiohttp.DummyCookieJar()
+        self._session = aiohttp.ClientSession(timeout=timeout, cookie_jar=cookies, trust_env=True)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._session.close()
+
+    async def post(self, cluster: str, event: WatchEvent) -> None:
+        """Return when the event was taken. Messages name only the URL's host, as its path may be a secret."""
+        body, pause_s = event.model_dump_json(by_alias=True).encode(), _PAUSE_S_MIN
+        while (why := await self._send(f"{cluster}-r{event.revision}".replace(".", "_"), body)) is not None:
+            output.say(f"{self._url.host} has not taken r{event.revision}: {why}. Again in {pause_s:g} s")
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+
+    async def _send(self, name: str, body: bytes) -> str | None:
+        """Post once. Returns why it was not taken; None if it was."""
+        now = str(int(time.time()))
+        signature = base64.b64encode(hmac.digest(self._key, f"{name}.{now}.".encode() + body, "sha256")).decode()
+        headers = {
+            "Content-Type": "application/json", "webhook-id": name, "webhook-timestamp": now,
+            "webhook-signature": f"v1,{signature}",
+        }  # fmt: skip
+        try:
+            async with self._session.post(self._url, data=body, headers=headers, allow_redirects=False) as answer:
+                return None if answer.status // 100 == 2 else f"status {answer.status}"
+        except TimeoutError:
+            return f"no answer in {_ANSWER_S_MAX:g} s"
+        except (aiohttp.ClientError, OSError) as error:
+            return error.message if isinstance(error, aiohttp.ClientResponseError) else str(error)
+
+
+def _read_key(path: Path) -> bytes:
+    """Return the key in a file: its text, or the bytes in base64 behind ``whsec_``."""
+    try:
+        text = textfiles.read(path).strip()
+        key = (
+            base64.b64decode(text.removeprefix(_ENCODED), validate=True) if text.startswith(_ENCODED) else text.encode()
+        )
+    except (OSError, textfiles.NotText, binascii.Error) as error:
+        raise ConfigError(f"no secret can be read from {path}: {error}") from None
+    if len(key) < _SECRET_BYTES_MIN:
+        raise ConfigError(f"the secret in {path} has under {_SECRET_BYTES_MIN} bytes: `openssl rand -hex 32` makes one")
+    return key
