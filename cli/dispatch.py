@@ -54,6 +54,7 @@ _PANELS: Final = {
         "dev": "dev.app",
         "cluster": "cluster.app",
         "doctor": "doctor.doctor",
+        "follow": "follow.follow",
         "token": "tokens.app",
         "certs": "certs.app",
         "fsck": "fsck.fsck",

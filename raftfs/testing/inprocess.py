@@ -69,7 +69,7 @@ class InProcessCluster:
 
     def __init__(
         self, path: Path, *, nodes: int = 3, deadline_s: float = 5.0, auth: AuthConfig | None = None,
-        verify: str = "always",
+        verify: str = "always", cluster_id: str = "test",
     ) -> None:  # fmt: skip
         ids, ports = [f"n{i + 1}" for i in range(nodes)], free_ports(2 * nodes)
         members = [
@@ -83,7 +83,7 @@ class InProcessCluster:
         self._configs = [
             NodeSettings(
                 id=name,
-                cluster_id="test",
+                cluster_id=cluster_id,
                 data_dir=path / name,
                 members=members,
                 request_deadline_s=deadline_s,

@@ -35,6 +35,7 @@ PAGES = (
     "docs/deploy/certificates.md",
     "docs/security.md",
     "docs/backup.md",
+    "docs/follow.md",
     "docs/monitoring.md",
     "docs/design/simulation.md",
     "docs/design/testing.md",

@@ -1,0 +1,83 @@
+"""What differs between source and target at a path, by their exports: memory does not grow with the tree."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from typing import NamedTuple
+
+from raftfs import limits, paths
+from raftfs.client import AsyncClient
+from raftfs.client.tree import TreeEntry
+from raftfs.errors import NotFound
+from raftfs.follow.marker import FOLDER
+
+
+class Side(NamedTuple):
+    """A store at one revision. ``data_since``: small files that changed after this one come with their bytes."""
+
+    client: AsyncClient
+    revision: int
+    data_since: int | None = None
+
+    async def entries(self, path: str, *, is_tree: bool = True) -> AsyncGenerator[TreeEntry, None]:
+        """Yield what is at a path, and for a tree all below it, in the order of paths and each with all its chunks."""
+        limit = limits.EXPORT_PAGE_ENTRIES_DEFAULT if is_tree else 1
+        pages = self.client.export_pages(path, revision=self.revision, data_since=self.data_since, limit=limit)
+        begun: TreeEntry | None = None
+        try:
+            async with aclosing(pages):
+                async for page in pages:
+                    for entry in page.entries:
+                        if begun is not None:
+                            begun.chunks += entry.chunks
+                        whole, begun = begun or entry, (begun or entry) if entry.more else None
+                        if begun is None and not paths.is_inside(whole.path, FOLDER):
+                            yield whole
+                            if not is_tree:
+                                return
+        except NotFound:
+            return
+
+    async def entry(self, path: str) -> TreeEntry | None:
+        async with aclosing(self.entries(path, is_tree=False)) as found:
+            return await anext(found, None)
+
+
+class Difference(NamedTuple):
+    """What the source has at a path (None: nothing), and the target (None: nothing that is of use)."""
+
+    new: TreeEntry | None
+    old: TreeEntry | None
+
+
+def is_same(new: TreeEntry, old: TreeEntry) -> bool:
+    return (new.type, new.content_type, new.metadata, new.chunks) == (
+        old.type,
+        old.content_type,
+        old.metadata,
+        old.chunks,
+    )
+
+
+def _order(entry: TreeEntry) -> list[bytes]:
+    return [name.encode() for name in paths.components(entry.path)]
+
+
+async def differences(source: Side, target: Side, path: str) -> AsyncGenerator[Difference, None]:
+    """Yield all that differs at and below a path, in the order in which it can be made. A directory that has to go is
+    one difference, with all that is in it."""
+    async with aclosing(source.entries(path)) as news, aclosing(target.entries(path)) as olds:
+        new, old = await anext(news, None), await anext(olds, None)
+        while new is not None or old is not None:
+            if old is None or (new is not None and _order(new) < _order(old)):
+                yield Difference(new, None)
+                new = await anext(news, None)
+            elif new is not None and (new.path, new.type) == (old.path, old.type):
+                if not is_same(new, old):
+                    yield Difference(new, old)
+                new, old = await anext(news, None), await anext(olds, None)
+            else:
+                yield Difference(None, gone := old)
+                while old is not None and paths.is_inside(old.path, gone.path):
+                    old = await anext(olds, None)
