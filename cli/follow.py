@@ -48,12 +48,14 @@ def follow(
     It copies all files, and then makes each change of the source at the target, once and in order. It keeps nothing on
     this machine, and goes on where it ended. Run two for the same target, and one of them works at a time.
 
-    --status and --promote need only the target.
+    --status and --promote need only the target. With --from, --status also says what it lacks.
     """
     if status and promote:
         raise typer.BadParameter("give either --status or --promote")
     if (status or promote) and (paths or rate or compare):
         raise typer.BadParameter("paths, --rate and --compare are for following, not for --status and --promote")
+    if promote and source is not None:
+        raise typer.BadParameter("--promote needs only --to: leave out --from")
     if source is not None:
         connection.choose([source])
 
@@ -67,7 +69,12 @@ def follow(
             else:
                 logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
                 marker = await following.follow(client, target, paths or ["/"], rates=rates, jobs=jobs, compare=compare)
-        output.result({name: getattr(marker, name) for name in marker.__struct_fields__}, *_describe(marker))
+        told, lines = {name: getattr(marker, name) for name in marker.__struct_fields__}, _describe(marker)
+        if status and source is not None and (lag := await following.measure_lag(client, marker)) is not None:
+            told["lag"] = lag._asdict()
+            behind = f"{lag.changes} changes with {output.human_bytes(lag.bytes)}, the oldest for {lag.seconds:.0f} s"
+            lines.append(f"it lacks {behind if lag.changes else 'nothing'}")
+        output.result(told, *lines)
 
     connection.run(work, talks=False)
 

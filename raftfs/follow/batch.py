@@ -31,6 +31,21 @@ def is_followed(path: str, tops: Sequence[str]) -> bool:
     return not paths.is_inside(path, FOLDER) and any(paths.is_inside(path, top) for top in tops)
 
 
+def followed_changes(change: Change, tops: Sequence[str]) -> Iterator[Change]:
+    """Yield a change as it is for the followed paths. "reset" stands for all that has to be looked at again."""
+    if change.change in _OF_ONE_ENTRY:
+        yield from [change] * is_followed(change.path, tops)
+        return
+    named = [path for path in (change.source, change.path) if path is not None]
+    is_move = change.change == "removed" or (change.change in ("renamed", "copied") and change.source is not None)
+    if is_move and all(is_followed(path, tops) for path in named):
+        yield change
+        return
+    for path in _concerned(change):
+        inside = [path] if is_followed(path, tops) else [one for one in tops if path in above(one)]
+        yield from (Change(change="reset", path=one) for one in inside)
+
+
 class _Paths:
     """A set of paths that tells quickly whether one of them is at, above or below another path."""
 
@@ -63,7 +78,7 @@ class Batch:
         """Add the changes of the next event. Returns False if it has to begin another batch; then this one is as
         before, and takes no more."""
         moves, dirty = list(self.moves), dict(self.dirty)
-        changes = [seen for change in event.changes for seen in self._followed(change)]
+        changes = [seen for change in event.changes for seen in followed_changes(change, self._tops)]
         if self.last is not None and len(moves) + len(dirty) + len(changes) > _CHANGES_MAX:
             return False
         if not all(map(self._add, changes)):
@@ -76,20 +91,6 @@ class Batch:
                     self._make_dirty(path, is_tree=change.change not in _OF_ONE_ENTRY)
         self.last = event
         return True
-
-    def _followed(self, change: Change) -> Iterator[Change]:
-        """Yield a change as it is for the followed paths. "reset" stands for all that has to be looked at again."""
-        if change.change in _OF_ONE_ENTRY:
-            yield from [change] * is_followed(change.path, self._tops)
-            return
-        named = [path for path in (change.source, change.path) if path is not None]
-        is_move = change.change == "removed" or (change.change in ("renamed", "copied") and change.source is not None)
-        if is_move and all(is_followed(path, self._tops) for path in named):
-            yield change
-            return
-        for path in _concerned(change):
-            inside = [path] if is_followed(path, self._tops) else [one for one in self._tops if path in above(one)]
-            yield from (Change(change="reset", path=one) for one in inside)
 
     def _add(self, change: Change) -> bool:
         named = [path for path in (change.source, change.path) if path is not None]

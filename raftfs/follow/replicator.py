@@ -30,6 +30,7 @@ from raftfs.errors import (
 from raftfs.follow import marker as markers
 from raftfs.follow.batch import Batch, above, is_followed
 from raftfs.follow.comparing import Difference, Side, differences, is_same
+from raftfs.follow.lag import require_not_ahead
 from raftfs.follow.marker import Marker, Stored
 from raftfs.follow.rate import Pace, Rate
 from raftfs.follow.step import Step
@@ -113,11 +114,8 @@ class _Replicator:
                 f"the target follows {', '.join(marker.paths)} of the cluster {marker.source}, not "
                 f"{', '.join(self._tops)} of {source_id}: name these, or begin with an empty target"
             )
-        if not self.must_compare and (marker.revision or 0) > (now := await _revision(self._source)):
-            raise Conflict(
-                f"the target has revision {marker.revision} of the source, which has only {now} by now and must have "
-                "lost changes: promote the target, or let it lose them, too, with --compare"
-            )
+        if not self.must_compare:
+            await require_not_ahead(self._source, marker)
         return stored
 
     async def _require_empty(self) -> None:

@@ -13,7 +13,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice, Transaction
-from raftfs.follow import Marker, Rate, follow, promote, read_marker
+from raftfs.follow import Marker, Rate, follow, measure_lag, promote, read_marker
 from raftfs.follow import marker as markers
 from raftfs.testing.inprocess import InProcessCluster
 
@@ -205,6 +205,25 @@ async def test_a_promoted_target_is_changed_no_more(sites):
     await source.write("/f", b"after")
     assert await running == promoted == await read_marker(target)
     assert await tree(target) == await tree(source, revision=promoted.revision)
+
+
+async def test_the_lag_counts_what_the_target_lacks_at_its_paths(sites):
+    source, target = sites
+    async with following(sites, ["/team"]):
+        pass
+    marker = await read_marker(target)
+    assert await measure_lag(source, marker) == (0, 0, 0)
+    await source.write("/other", b"not followed")
+    assert await measure_lag(source, marker) == (0, 0, 0)
+    await source.write("/team/a", b"12345")
+    await source.rename("/team/a", "/team/b")
+    await asyncio.sleep(0.1)
+    seconds, *counts = await measure_lag(source, marker)
+    assert (seconds >= 0.05, counts) == (True, [2, 5])
+    with pytest.raises(errors.Conflict, match="follows the cluster a, not b"):
+        await measure_lag(target, marker)
+    with pytest.raises(errors.Conflict, match="must have lost changes"):
+        await measure_lag(source, msgspec.structs.replace(marker, revision=10**6))
 
 
 async def test_a_target_is_not_overwritten_by_mistake(sites):
