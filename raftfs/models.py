@@ -412,7 +412,7 @@ class LockRequest(_Request):
     path: str
     type: Literal["read", "write", "none"]
     lease: str
-    token: int
+    token: _Place
     owner: _Place = 0
     start: _Place = 0
     stop: _Place = 2**63 - 1
@@ -440,7 +440,7 @@ class DelegationRequest(_Request):
 
     path: str
     lease: str
-    token: int
+    token: _Place
     number: _Place
 
 

@@ -31,6 +31,15 @@ async def test_a_lease_is_taken_renewed_and_given_back(api: Api) -> None:
     assert (await api("DELETE", "leases/job"))[0] == 404
 
 
+async def test_a_token_that_no_lease_can_have_is_refused(api: Api) -> None:
+    for token in (2**63, 2**64, -(2**64)):
+        claim = {"path": "/a", "lease": "/job", "token": token}
+        for target, more in (("locks", {"type": "read"}), ("delegations", {"number": 1})):
+            status, problem = await api("POST", target, claim | more)
+            assert (status, "token" in problem["detail"]) == (400, True), problem
+        assert (await api("GET", f"delegations?lease=/job&token={token}"))[0] == 400
+
+
 async def test_whatever_changes_something_can_name_a_lease(api: Api) -> None:
     await take(api, "/b\u00e4 r")
     held, lost = "/b%C3%A4%20r=1", "/b%C3%A4%20r=9"
