@@ -3,10 +3,25 @@
 from __future__ import annotations
 
 import random
+import sqlite3
+from contextlib import closing
 
 import pytest
 
-from raftfs.server.state import Claim, Code, Delegate, GiveBack, LeaseAcquire, LeaseRelease, Lock, LockSet, OwnLock
+from raftfs.errors import CorruptData
+from raftfs.server.state import (
+    Claim,
+    Code,
+    Delegate,
+    GiveBack,
+    LeaseAcquire,
+    LeaseRelease,
+    Lock,
+    LockSet,
+    OwnLock,
+    check_copy,
+    copy_database,
+)
 
 from .driver import Driver
 
@@ -39,6 +54,23 @@ def test_one_writes_or_many_read(driver: Driver) -> None:
     assert driver.do(LockSet("/g", other, 1, "write", 0, 5)).code is Code.OK, "another file"
     assert locks(driver) == [(0, 5, "write", 1, "/one"), (5, 10, "read", 1, "/one"), (5, 15, "read", 1, "/other")]
     assert driver.machine.revision == revision, "files are as before"
+
+
+def test_a_copy_of_a_state_with_locks_is_whole_unless_a_value_is_missing(driver: Driver) -> None:
+    driver.do(LockSet("/f", lease(driver), 1, "write", 0, 10))
+    copy_database(driver.path, copy := driver.path.with_name("copy.db"))
+    for check in ("quick_check", "integrity_check"):
+        assert check_copy(copy, check) == driver.reader.applied()
+
+    def run(*statements: str) -> None:
+        with closing(sqlite3.connect(copy)) as db:
+            db.executescript(";".join(("PRAGMA writable_schema = ON", *statements)))
+
+    declare = "UPDATE sqlite_schema SET sql = replace(sql, '{}', '{}') WHERE name = 'lock'"
+    run(declare.format("is_write INTEGER NOT NULL", "is_write INTEGER"))
+    run("UPDATE lock SET is_write = NULL", declare.format("is_write INTEGER", "is_write INTEGER NOT NULL"))
+    with pytest.raises(CorruptData, match=r"NULL value in lock\.is_write"):
+        check_copy(copy)
 
 
 def test_they_end_with_their_lease(driver: Driver) -> None:

@@ -11,7 +11,7 @@ from raftfs.errors import CorruptData
 from raftfs.server.state.packs import PACKS_SINCE, Packs
 from raftfs.server.state.pages import PageSums, read_log
 from raftfs.server.state.reader import Reader
-from raftfs.server.state.schema import SQLITE_ERRORS, Applied, open_reader, refers_to_lost, translate
+from raftfs.server.state.schema import SQLITE_ERRORS, Applied, find_damage, open_reader, refers_to_lost, translate
 
 
 def copy_database(source: Path, target: Path) -> None:
@@ -63,12 +63,12 @@ def check_copy(path: Path, check: str = "quick_check") -> Applied:
     CorruptData, DataTooNew or DataTooOld if it cannot be used."""
     db = open_reader(path)
     try:
-        found = db.execute(f"PRAGMA {check}(1)").fetchone()[0]
+        found = find_damage(db, check)
     except SQLITE_ERRORS as error:
         raise translate(path, error) from error
     finally:
         db.close()
-    if found != "ok":
+    if found is not None:
         raise CorruptData(f"{path}: {found}")
     reader = Reader(path)
     try:

@@ -8,9 +8,10 @@ suffix ``_past``, with the revision at which it ended (``rev_to``, exclusive).
 from __future__ import annotations
 
 import logging
+import re
 import sqlite3
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -323,14 +324,31 @@ def _create_sums(path: Path, sums: PageSums) -> None:
     db = _open(path, "rw", writer=True)
     try:
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
-        found = db.execute("PRAGMA quick_check(1)").fetchone()[0]
+        found = find_damage(db)
     except SQLITE_ERRORS as error:
         raise translate(path, error) from error
     finally:
         db.close()
-    if found != "ok":
+    if found is not None:
         raise CorruptData(f"{path}: {found}")
     sums.begin()
+
+
+def find_damage(db: sqlite3.Connection, check: str = "quick_check") -> str | None:
+    """Return the first damage that SQLite's pragma ``check`` finds; None if there is none.
+
+    SQLite 3.40, as in Debian 12, reports NULL in every row of a table without rowid whose key is not its first columns,
+    such as ``lock``. So such a report counts only if the column has a NULL indeed."""
+    harmless = {"ok"}
+    with closing(db.execute(f"PRAGMA {check}({2**31 - 1})")) as reports:
+        for (found,) in reports:
+            if found not in harmless:
+                null = re.fullmatch(r"NULL value in (\w+)\.(\w+)", found)
+                # Not IS NULL, which SQLite answers from the column's declaration.
+                if not null or db.execute(f"SELECT 1 FROM [{null[1]}] WHERE quote([{null[2]}]) = 'NULL'").fetchone():
+                    return str(found)
+                harmless.add(found)
+    return None
 
 
 def copy_log(db: Database, path: Path, *, wait: bool) -> bool:
