@@ -8,6 +8,7 @@ import hashlib
 import logging
 import os
 import random
+import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -190,6 +191,7 @@ class Simulation:
 
     def run(self) -> Report:
         with ExitStack() as stack:
+            stack.enter_context(_abandoning_generators())
             stack.enter_context(_without_collections())
             self._loop = stack.enter_context(_virtual_loop())
             stack.enter_context(engine_time(self._loop.time))
@@ -478,6 +480,23 @@ def _virtual_loop() -> Iterator[VirtualLoop]:
         yield loop
     finally:
         loop.close()
+
+
+@contextmanager
+def _abandoning_generators() -> Iterator[None]:
+    """Keep Python from reporting an asynchronous generator that was waiting when its process died: it counts as
+    running, and cannot be closed."""
+    report = sys.unraisablehook
+
+    def unless_abandoned(error: Any) -> None:
+        if "asynchronous generator is already running" not in str(error.exc_value):
+            report(error)
+
+    sys.unraisablehook = unless_abandoned
+    try:
+        yield
+    finally:
+        sys.unraisablehook = report
 
 
 @contextmanager
