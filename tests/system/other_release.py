@@ -72,12 +72,12 @@ NEXT: Sequence[Edit] = (
     ),
     (
         "server/state/machine.py",
-        "    def __repr__(",
+        "    def _make_handlers(",
         "        from raftfs.server.state.commands import Stamp\n"
         "        self._handlers[Stamp] = self._stamp\n"
         "        self._handlers[MakeDirectory] = self._make_directory\n"
         "\n"
-        "    def __repr__(",
+        "    def _make_handlers(",
     ),
     (
         "server/state/machine.py",
