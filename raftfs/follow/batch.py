@@ -1,4 +1,4 @@
-"""Which changes of the source travel together, and what has to be done for them.
+"""Batches: the changes of the source that the target makes together.
 
 Renames, copies and removals are *moves*: the target makes them, too, in their order. Other changes make a path *dirty*:
 it is made as the source has it after the last change of the batch. That is right in any order as long as no move

@@ -1,4 +1,4 @@
-"""What differs between source and target at a path, by their exports: memory does not grow with the tree."""
+"""Compares the trees of source and target at a path, by their exports: memory does not grow with the tree."""
 
 from __future__ import annotations
 
@@ -44,8 +44,12 @@ class Side(NamedTuple):
             return await anext(found, None)
 
 
+async def present_revision(client: AsyncClient) -> int:
+    return (await client.list_page(paths.ROOT, limit=1)).revision
+
+
 class Difference(NamedTuple):
-    """What the source has at a path (None: nothing), and the target (None: nothing that is of use)."""
+    """The entries at one path: the source's (None: it has none), and the target's (None: none that is of use)."""
 
     new: TreeEntry | None
     old: TreeEntry | None

@@ -1,4 +1,4 @@
-"""How far a target is behind its source, counted from the changes that it lacks."""
+"""The lag of a target behind its source, counted from the changes that it lacks."""
 
 from __future__ import annotations
 
@@ -11,11 +11,12 @@ from raftfs.client import AsyncClient
 from raftfs.client.storesync import find_cluster_id
 from raftfs.errors import Conflict
 from raftfs.follow.batch import followed_changes
+from raftfs.follow.comparing import present_revision
 from raftfs.follow.marker import Marker
 
 
 class Lag(NamedTuple):
-    """What the source has changed at the followed paths, and the target lacks."""
+    """The source's changes at the followed paths that the target lacks."""
 
     seconds: float
     """The age of the oldest such change, by this machine's clock."""
@@ -48,7 +49,7 @@ async def measure_lag(source: AsyncClient, marker: Marker) -> Lag | None:
 
 async def require_not_ahead(source: AsyncClient, marker: Marker) -> int:
     """Return the source's revision. Raises Conflict if the target has a later one."""
-    newest = (await source.list_page(paths.ROOT, limit=1)).revision
+    newest = await present_revision(source)
     if (marker.revision or 0) > newest:
         raise Conflict(
             f"the target has revision {marker.revision} of the source, which has only {newest} by now and must have "

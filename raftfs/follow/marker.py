@@ -16,7 +16,7 @@ PATH: Final = f"{FOLDER}/marker.json"
 
 
 class Marker(msgspec.Struct, frozen=True, kw_only=True):
-    """What a target has of its source."""
+    """A target's record of its source, and of the revision that it has reached."""
 
     source: str
     """The source's cluster id."""

@@ -29,7 +29,7 @@ from raftfs.errors import (
 )
 from raftfs.follow import marker as markers
 from raftfs.follow.batch import Batch, above, is_followed
-from raftfs.follow.comparing import Difference, Side, differences, is_same
+from raftfs.follow.comparing import Difference, Side, differences, is_same, present_revision
 from raftfs.follow.lag import require_not_ahead
 from raftfs.follow.marker import Marker, Stored
 from raftfs.follow.rate import Pace, Rate
@@ -119,7 +119,7 @@ class _Replicator:
         return stored
 
     async def _require_empty(self) -> None:
-        target = Side(self._target, await _revision(self._target))
+        target = Side(self._target, await present_revision(self._target))
         for top in self._tops:
             async with aclosing(target.entries(top)) as entries:
                 async for entry in entries:
@@ -128,7 +128,7 @@ class _Replicator:
 
     async def _begin_step(self, stored: Stored, revision: int) -> Step:
         source = Side(self._source, revision, stored.marker.revision or 0)
-        return Step(source, Side(self._target, await _revision(self._target)), stored, self._pace, self._jobs)
+        return Step(source, Side(self._target, await present_revision(self._target)), stored, self._pace, self._jobs)
 
     async def _compare(self, stored: Stored) -> Stored:
         """Make the target as the source is now, whatever it has."""
@@ -201,7 +201,3 @@ async def _add_tree(step: Step, path: str) -> None:
     async with aclosing(differences(step.source, step.target, path)) as found:
         async for difference in found:
             await step.add(difference)
-
-
-async def _revision(client: AsyncClient) -> int:
-    return (await client.list_page(paths.ROOT, limit=1)).revision

@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 
 
 class Shelved(NamedTuple):
-    """What is kept of a node. ``parent``: the number of its directory, 0 if it has lost its name. ``entry``: as JSON.
+    """A node's record. ``parent``: the number of its directory, 0 if it has lost its name. ``entry``: as JSON.
     The other fields are those of ``Node`` and its ``seen``."""
 
     number: int

@@ -1,4 +1,4 @@
-"""What becomes of small overwrites: patches at once, and chunks when there are enough of them or time has passed."""
+"""Small overwrites become patches at once, and chunks when there are enough of them or time has passed."""
 
 from __future__ import annotations
 
