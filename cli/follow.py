@@ -1,90 +1,180 @@
-"""``raftfs follow``: keep a second store as the first one is, tell how far it is, and make it a store of its own."""
+"""``raftfs follow``: keep a second site as the first one is, tell how far it is, and change their roles."""
 
 from __future__ import annotations
 
 import datetime
 import logging
 import re
-from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated
+import time
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
 from raftfs import limits
-from raftfs.errors import InvalidRequest
+from raftfs.errors import InvalidRequest, NotFound
 from raftfs_cli import amounts, connection, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.follow import Marker, Rate
+    from raftfs.follow import FollowStatus, Lag, Marker, Rate
+
+_GOES_WITH: Final = {
+    "--status": {"--from", "--to"},
+    "--promote": {"--from", "--to"},
+    "--forget": {"--from"},
+    "--back": {"--from", "--to", "--rate", "--with", "--once"},
+}
+"""Option that chooses what to do → the others that it takes, besides those for connections."""
+
+
+def _text(*names: str, metavar: str, help: str) -> Any:
+    return typer.Option(*names, metavar=metavar, help=help, show_default=False)
 
 
 @connection.asking
 def follow(
-    to: Annotated[str, typer.Option("--to", metavar="URL", help="The target. Separate several URLs by commas.")],
     paths: Annotated[list[str] | None, typer.Argument(metavar="[PATH]...", help="What to follow. Default: /.")] = None,
     source: Annotated[
-        str | None, typer.Option("--from", metavar="URL", help="The source. Default: as for --endpoint.")
+        str | None, _text("--from", metavar="URL", help="The source. Default: as for --endpoint.")
     ] = None,
-    to_token: Annotated[
-        str | None, typer.Option(metavar="TOKEN", help="The token for the target, or @FILE. --token is the source's.")
-    ] = None,
-    to_ca: Annotated[str | None, typer.Option(metavar="FILE", help="The CA of the target. Default: --ca.")] = None,
+    to: Annotated[str | None, _text("--to", metavar="URL", help="The target. Separate several URLs by commas.")] = None,
+    to_token: Annotated[str | None, _text(metavar="TOKEN", help="The token for the target, or @FILE.")] = None,
+    to_ca: Annotated[str | None, _text(metavar="FILE", help="The CA of the target. Default: --ca.")] = None,
+    to_cert: Annotated[str | None, _text(metavar="FILE", help="A client certificate for the target.")] = None,
+    to_key: Annotated[str | None, _text(metavar="FILE", help="The private key of --to-cert.")] = None,
     rate: Annotated[
         list[str] | None,
-        typer.Option(metavar="[TIMES=]SIZE", help="At most so many bytes a second: 50M, 08:00-18:00=5M; repeatable."),
+        _text(metavar="[TIMES=]SIZE", help="At most so many bytes a second: 50M, 08:00-18:00=5M; repeatable."),
     ] = None,
     jobs: Annotated[
         int, typer.Option(min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Parts of files that travel at once.")
     ] = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    extras: Annotated[
+        list[str] | None, _text("--with", metavar="KIND", help="Let tokens, quotas or settings travel; repeatable.")
+    ] = None,
+    once: Annotated[bool, typer.Option("--once", help="Exit when the target has all that the source has now.")] = False,
     compare: Annotated[
         bool, typer.Option("--compare", help="Begin by comparing all files, as after a recovery of the source.")
     ] = False,
-    status: Annotated[bool, typer.Option("--status", help="Only say what the target has of the source.")] = False,
+    status: Annotated[bool, typer.Option("--status", help="Only say how far the target is.")] = False,
     promote: Annotated[bool, typer.Option("--promote", help="Make the target a store of its own.")] = False,
+    back: Annotated[bool, typer.Option("--back", help="Let the old source follow the site that was promoted.")] = False,
+    forget: Annotated[
+        str | None, _text(metavar="NAME", help="Let the source forget a target that does not follow any more.")
+    ] = None,
 ) -> None:
-    """Keep a second store as the first one is.
+    """Keep a second site as the first one is.
 
     It copies all files, and then makes each change of the source at the target, once and in order. It keeps nothing on
-    this machine, and goes on where it ended. Run two for the same target, and one of them works at a time.
+    this machine, and goes on where it ended. Run two for the same target, and one of them works at a time. --token,
+    --ca and --cert are the source's.
 
-    --status and --promote need only the target. With --from, --status also says what it lacks.
+    If the source is lost, --promote needs only --to. With --from, the source becomes read-only first, and nothing is
+    lost. Later, --back --from PROMOTED --to OLD merges what only the old source has, and goes on following.
     """
-    if status and promote:
-        raise typer.BadParameter("give either --status or --promote")
-    if (status or promote) and (paths or rate or compare):
-        raise typer.BadParameter("paths, --rate and --compare are for following, not for --status and --promote")
-    if promote and source is not None:
-        raise typer.BadParameter("--promote needs only --to: leave out --from")
+    given = {"--from": source, "--to": to, "PATH": paths, "--rate": rate, "--with": extras, "--once": once}
+    given |= {"--compare": compare, "--status": status, "--promote": promote, "--back": back, "--forget": forget}
+    mode = _choose_mode({name for name, value in given.items() if value})
     if source is not None:
         connection.choose([source])
+    kinds = [kind.strip() for text in extras for kind in text.split(",")] if extras else None if back else []
+    how: dict[str, Any] = {"jobs": jobs, "extras": kinds, "compare": compare, "once": once}
 
     async def work(client: AsyncClient) -> None:
-        from raftfs import follow as following
-
-        rates = [_read_rate(text) for text in rate or ()]
-        async with _connect(client, to, to_token, to_ca) as target:
-            if status or promote:
-                marker = await (following.promote if promote else following.read_marker)(target)
-            else:
-                logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
-                marker = await following.follow(client, target, paths or ["/"], rates=rates, jobs=jobs, compare=compare)
-        told, lines = {name: getattr(marker, name) for name in marker.__struct_fields__}, _describe(marker)
-        if status and source is not None and (lag := await following.measure_lag(client, marker)) is not None:
-            told["lag"] = lag._asdict()
-            behind = f"{lag.changes} changes with {output.human_bytes(lag.bytes)}, the oldest for {lag.seconds:.0f} s"
-            lines.append(f"it lacks {behind if lag.changes else 'nothing'}")
-        output.result(told, *lines)
+        logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s")
+        logging.getLogger("raftfs.follow").setLevel(logging.INFO)
+        if to is None:
+            return await _ask_source(client, forget)
+        how["rates"] = [_read_rate(text) for text in rate or ()]
+        async with _connect(client, to, token=to_token, ca=to_ca, cert=to_cert, key=to_key) as target:
+            return await _Sites(client, target, source is not None).do(mode, paths or ["/"], how)
 
     connection.run(work, talks=False)
 
 
-def _connect(source: AsyncClient, url: str, token: str | None, ca: str | None) -> AsyncClient:
-    """Return a client for the target. The source's token is never sent there."""
+def _choose_mode(given: set[str]) -> str | None:
+    """Return the option that chooses what to do; None for following. Raises BadParameter."""
+    mode = next((name for name in _GOES_WITH if name in given), None)
+    if mode is not None and (others := given - {mode} - _GOES_WITH[mode]):
+        raise typer.BadParameter(f"{mode} does not go with {', '.join(sorted(others))}")
+    if "--to" not in given and mode not in ("--status", "--forget"):
+        raise typer.BadParameter("name the target with --to")
+    return mode
+
+
+def _connect(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
+    """Return a client for the target. The source's token and certificate are never shown there."""
     from raftfs.client.options import exactly, resolve_endpoints
 
-    options = replace(source.options, endpoints=resolve_endpoints(url), token=token, ca=ca or source.options.ca)
+    options = replace(source.options, endpoints=resolve_endpoints(url), ca=ca or source.options.ca, **secrets)
     return exactly(type(source), options)
+
+
+@dataclass
+class _Sites:
+    """Two clusters. ``has_source``: the user has named the source, so it can be reached."""
+
+    source: AsyncClient
+    target: AsyncClient
+    has_source: bool
+
+    async def do(self, mode: str | None, paths: list[str], how: dict[str, Any]) -> None:
+        from raftfs import follow as following
+
+        if mode == "--status":
+            return await self._show_status()
+        if mode == "--promote":
+            return await self._promote(how["jobs"])
+        if mode == "--back":
+            paths = await following.go_back(self.source, self.target)
+        return _show(await following.follow(self.source, self.target, paths, **how))
+
+    async def _show_status(self) -> None:
+        from raftfs.follow import measure_lag, read_status
+
+        status = await read_status(self.target)
+        if (marker := status.marker) is None:
+            raise NotFound(f"the cluster {status.cluster_id} follows no other one, and never has")
+        lag, age_s = _last_report(status)
+        if self.has_source and not marker.is_promoted and not marker.is_returning:
+            lag = await measure_lag(self.source, marker, self.target)
+            lines = [f"it lacks {_describe_lag(lag)}"]
+        else:
+            lines = [] if lag is None else [f"{age_s:.0f} s ago, it lacked {_describe_lag(lag)}"]
+        if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
+            lines.append(f"NO replicator has reached both sites for {age_s:.0f} s")
+        _show(marker, *lines, lag=lag, report_age_s=age_s)
+
+    async def _promote(self, jobs: int) -> None:
+        from raftfs.follow import change_sites, promote, read_status
+
+        if self.has_source:
+            marker = await change_sites(self.source, self.target, jobs=jobs)
+            return _show(marker, f"the cluster {marker.source} is read-only now; --back lets it follow")
+        lag, age_s = _last_report(await read_status(self.target))
+        when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
+        lines = [] if lag is None else [f"at the last report, {when}, it lacked {_describe_lag(lag)}"]
+        return _show(await promote(self.target), *lines, lag=lag, report_age_s=age_s)
+
+
+async def _ask_source(source: AsyncClient, forget: str | None) -> None:
+    """Show the reports that a site has, after deleting one."""
+    from raftfs.follow import forget_target, read_status
+
+    if forget is not None:
+        await forget_target(source, forget)
+    status = await read_status(source)
+    lines = [
+        f"{one.target} follows {one.source}; {one.age_s:.0f} s ago, it lacked {_describe_lag(one.lag)}"
+        for one in status.lags
+    ]
+    output.result({"lags": status.lags}, *lines or [f"no replicator reports to the cluster {status.cluster_id}"])
+
+
+def _last_report(status: FollowStatus) -> tuple[Lag, float] | tuple[None, None]:
+    """Return the lag of a target as a replicator has reported it, and the age of that report."""
+    return next(((one.lag, one.age_s) for one in status.lags if one.target == status.cluster_id), (None, None))
 
 
 def _read_rate(text: str) -> Rate:
@@ -97,16 +187,24 @@ def _read_rate(text: str) -> Rate:
     return Rate(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
 
 
-def _describe(marker: Marker) -> list[str]:
+def _describe_lag(lag: Lag) -> str:
+    if not lag.revisions:
+        return "nothing"
+    revisions = f"{lag.revisions} revision{'s' * (lag.revisions != 1)}"
+    return f"{revisions} with {output.human_bytes(lag.bytes)}, the oldest for {lag.seconds:.0f} s"
+
+
+def _show(marker: Marker, *more: str, **fields: object) -> None:
+    """Print a marker. ``more``: further lines; ``fields``: the same for --json."""
     what = f"{', '.join(marker.paths)} of the cluster {marker.source}"
-    lines = [
-        f"the target is a store of its own; it has followed {what}"
-        if marker.is_promoted
-        else f"the target follows {what}"
-    ]
-    if marker.revision is None:
-        return [*lines, "the first copy is NOT complete: files are missing"]
-    lines.append(f"it has all changes up to revision {marker.revision}, of {output.local_time(marker.time_ms)}")
-    if not marker.is_whole:
-        lines.append(f"and a part of later ones; without these it is read with --revision {marker.whole_at}")
-    return lines
+    role = f"is a store of its own; it has followed {what}" if marker.is_promoted else f"follows {what}"
+    if marker.is_returning:
+        state = "it was the source, and is read-only; a replicator has still to merge its last changes"
+    elif marker.revision is not None:
+        state = f"it has all changes up to revision {marker.revision}"
+        state += f", of {output.local_time(marker.time_ms)}" if marker.time_ms else ""
+    elif marker.turn == 1:
+        state = "the first copy is NOT complete: files are missing"
+    else:
+        state = "it has what it had as the source, and NO changes of the other site"
+    output.result(marker.model_dump() | fields, f"the target {role}", state, *more)

@@ -115,7 +115,7 @@ async def _handle_events(
     if since is not None:
         place.set(since)
     elif place.revision is None:
-        place.set((await client.list_page("/", limit=1)).revision)
+        place.set(await client.revision())
     seen, saved_s = 0, time.monotonic()
     # As with client.watch, but the revision moves on without changes, too, so that it is never too old to go on from.
     async with aclosing(client._watch_revisions(path, place.revision)) as told:

@@ -305,7 +305,7 @@ class S3Secret(_Answer):
 
 class TokenEntry(_Answer):
     """A token, or a certificate, with which clients are accepted until ``expires_ms`` (null: for ever). ``s3`` is true
-    for an S3 key."""
+    for an S3 key. ``sha256`` is the hash of a token, if the request asked for it."""
 
     name: str
     type: Literal["token", "certificate"]
@@ -314,6 +314,7 @@ class TokenEntry(_Answer):
     expires_ms: int | None
     requests_per_s: int
     s3: bool = False
+    sha256: str | None = Field(default=None, exclude=True)
 
 
 class TokenList(_Answer):

@@ -7,6 +7,7 @@ sends is never joined to a path of the local file system.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import Final, TypeAlias
 
@@ -93,3 +94,20 @@ def below(path: str, ancestor: str) -> str:
 def is_inside(path: str, ancestor: str) -> bool:
     """Return True if ``path`` is ``ancestor`` or lies below it (both normal)."""
     return path == ancestor or ancestor == ROOT or path.startswith(ancestor + "/")
+
+
+def above(path: str) -> Iterator[str]:
+    """Yield the directories above a normal path, from the nearest one up."""
+    while path != ROOT:
+        path = split(path)[0]
+        yield path
+
+
+def with_note(path: str, note: str) -> str:
+    """Return the path for another version of a file: ``report (note).txt``. A name that gets too long is shortened."""
+    folder, slash, name = path.rpartition("/")
+    stem, dot, ending = name.rpartition(".")
+    rest = f" ({note}){dot}{ending}"
+    if not stem or len(rest.encode()) >= COMPONENT_BYTES_MAX:
+        stem, rest = name, f" ({note})"
+    return f"{folder}{slash}{stem.encode()[: COMPONENT_BYTES_MAX - len(rest.encode())].decode('utf-8', 'ignore')}{rest}"

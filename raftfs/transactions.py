@@ -7,6 +7,7 @@ from typing import Annotated, Literal, Self
 from pydantic import ConfigDict, Field, model_validator
 
 from raftfs.limits import COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
+from raftfs.markers import MarkerChange
 from raftfs.models import EntryType, MetadataPatch, MoveRequest, _Answer, _Request, _Revision
 
 
@@ -166,10 +167,11 @@ Operation = Annotated[
 
 class TransactionRequest(_Request):
     """The body of ``POST /v1/transactions``: if all conditions in ``if`` hold, the operations in ``do`` are applied in
-    order. Each sees the results of those before it."""
+    order. Each sees the results of those before it. ``marker`` is for replicators, and needs ``admin:/``."""
 
     conditions: list[Precondition] = Field(alias="if", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
     operations: list[Operation] = Field(alias="do", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
+    marker: MarkerChange | None = None
 
 
 class OperationResult(_Answer):

@@ -17,14 +17,14 @@ log = logging.getLogger(__name__)
 
 
 @asynccontextmanager
-async def pinned_revision(client: AsyncClient) -> AsyncIterator[int]:
-    """Provide the present revision, which is not pruned as long as the ``with`` block lasts.
+async def pinned_revision(client: AsyncClient, revision: int | None = None) -> AsyncIterator[int]:
+    """Provide a revision (None: the present one), which is not pruned as long as the ``with`` block lasts.
 
     A snapshot keeps it, which is renewed every third of ``HOLD_S``. If this process is killed, the snapshot expires
     after ``HOLD_S``. Raises what ``snapshot_create`` raises.
     """
     name = f"{HOLD_PREFIX}{uuid.uuid4().hex[:12]}"
-    revision = (await client.snapshot_create(name, expires_s=limits.HOLD_S)).revision
+    revision = (await client.snapshot_create(name, revision=revision, expires_s=limits.HOLD_S)).revision
     renewing = asyncio.create_task(_renew(client, name, revision))
     try:
         yield revision

@@ -330,7 +330,7 @@ class ClusterTree:
                             waiting = None
         except NotFound:
             if self.revision is None:
-                self.revision = (await self._client.list_page("/", limit=1)).revision
+                self.revision = await self._client.revision()
 
 
 async def pair_entries(items: Iterator[tuple[str, Item]], present: ClusterTree) -> AsyncGenerator[Pair, None]:

@@ -397,15 +397,9 @@ def _with_execution(mode: int, is_executable_: bool) -> int:
 
 def _other_name(name: str, taken: Container[str]) -> str:
     """Return a free name for the version of this machine: ``report (anna-laptop 2026-12-22 14.30).txt``."""
-    folder, slash, last = name.rpartition("/")
-    stem, dot, ending = last.rpartition(".")
-    if not stem:
-        stem, dot, ending = last, "", ""
     mark = f"{platform.node().replace('/', '-')[:60]} {time.strftime('%Y-%m-%d %H.%M')}"
     for number in itertools.count(1):
-        note = f" ({mark})" if number == 1 else f" ({mark} {number})"
-        room = limits.COMPONENT_BYTES_MAX - len(f"{note}{dot}{ending}".encode())
-        found = f"{folder}{slash}{stem.encode()[:room].decode('utf-8', 'ignore')}{note}{dot}{ending}"
+        found = paths.with_note(name, mark if number == 1 else f"{mark} {number}")
         if found not in taken:
             break
     return found

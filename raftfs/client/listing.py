@@ -33,6 +33,10 @@ _WILD: Final = re.compile(r"[*?[]")
 class ListingCalls(Calls):
     """The part of ``AsyncClient`` that shows which files and directories there are."""
 
+    async def revision(self, *, timeout: float | None = None) -> int:
+        """Return the present revision of the store."""
+        return (await self.list_page(paths.ROOT, limit=1, timeout=timeout)).revision
+
     async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> int:
         """Return the revision that the store had at a moment: a ``datetime`` (without a time zone: of this machine), or
         a text such as ``2h``, ``yesterday``, ``14:30`` or ``2026-12-01``.

@@ -55,10 +55,11 @@ class ContentStager:
             drop = partial(drop_upload, self._transport)
             await transfer.each(self._begun, drop, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
 
-    async def send(self, path: str, body: SeekableBody) -> str:
-        """Send the bytes, at the latest when ``finish`` is called. Return the name of their upload."""
+    async def send(self, path: str, body: SeekableBody, name: str | None = None) -> str:
+        """Send the bytes, at the latest when ``finish`` is called. Return the name of their upload. ``name``: the one
+        for a large content, of which an earlier attempt may have left a part."""
         if body.size > _SMALL_BYTES_MAX:
-            return await self._send_alone(path, body, Upload())
+            return await self._send_alone(path, body, Upload(name))
         data, full = b"".join([chunk async for chunk in body.chunks()]), None
         if not self._batch.has_room(data):
             full, self._batch = self._batch, _Batch()

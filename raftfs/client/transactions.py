@@ -20,6 +20,7 @@ from raftfs.client.leases import HeldLease
 from raftfs.client.options import StrPath
 from raftfs.client.request import change
 from raftfs.client.staging import ContentStager
+from raftfs.markers import MarkerChange
 from raftfs.models import EntryType
 from raftfs.paths import StorePath
 from raftfs.transactions import (
@@ -54,6 +55,7 @@ class Transaction:
         has the outcome of each change."""
         self.conditions: list[Precondition] = [] if asked is None else asked.conditions
         self.operations: list[Operation] = [] if asked is None else asked.operations
+        self.marker: MarkerChange | None = None if asked is None else asked.marker  # of a replicator
         # Contents that join their operations when the transaction is sent: index of the operation → the bytes, or the
         # local file that has them.
         self.bodies: dict[int, SeekableBody | Path] = {}
@@ -220,7 +222,9 @@ class TransactionCalls(Calls):
         """Make the changes of a transaction that was collected without ``with``. Arguments and errors are those of
         ``transaction``."""
         # Checked before any content is uploaded: a transaction with too many changes is refused.
-        request = made(TransactionRequest, conditions=asked.conditions, operations=asked.operations)
+        request = made(
+            TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker
+        )
         claim = encoding.precondition(None, lease=lease)
         async with ContentStager(self._transport) as stager:
             request = request.model_copy(update={"operations": await _add_contents(asked, request, stager)})

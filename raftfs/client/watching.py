@@ -50,26 +50,33 @@ class WatchCalls(Calls):
         The server reports a revision every few seconds also if nothing has changed below the path, and with
         ``progress`` as soon as anything has changed in the store. ``events`` is empty then.
         """
-        query = {"prefix": paths.normalize(path), **encoding.flags(progress=progress)}
         while True:
-            if since is not None:
-                query["since"] = str(since)
-            response = await self._transport.send(Request("GET", "/v1/watch", query=query), _opened)
-            try:
-                async with aclosing(_blocks(response)) as groups:
-                    async for blocks in groups:
-                        events = []
-                        for fields in blocks:
-                            since = answers.number_of(fields, "id", str(response.url))
-                            if "data" in fields and "event" not in fields:
-                                events.append(answers.parse(WatchEvent, fields["data"].encode(), str(response.url)))
-                        if since is not None and blocks:
-                            yield since, events
-            except _BROKEN:
-                pass  # the next connection begins after the last event that arrived
-            finally:
-                response.close()
+            async with aclosing(self._watch_once(path, since, progress=progress)) as told:
+                async for since, events in told:
+                    yield since, events
             await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
+
+    async def _watch_once(
+        self, path: StorePath, since: int | None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[int, list[WatchEvent]], None]:
+        """Iterate as ``_watch_revisions`` does, until the connection ends."""
+        query = {"prefix": paths.normalize(path), **encoding.flags(progress=progress)}
+        query |= {} if since is None else {"since": str(since)}
+        response = await self._transport.send(Request("GET", "/v1/watch", query=query), _opened)
+        try:
+            async with aclosing(_blocks(response)) as groups:
+                async for blocks in groups:
+                    events = []
+                    for fields in blocks:
+                        since = answers.number_of(fields, "id", str(response.url))
+                        if "data" in fields and "event" not in fields:
+                            events.append(answers.parse(WatchEvent, fields["data"].encode(), str(response.url)))
+                    if since is not None and blocks:
+                        yield since, events
+        except _BROKEN:
+            pass
+        finally:
+            response.close()
 
 
 async def _opened(response: Answer) -> Answer:

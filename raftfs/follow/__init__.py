@@ -1,12 +1,25 @@
-"""A second store that follows the first one: a client of both, without data of its own.
+"""A second site that follows the first one. A *replicator* is a client of both, without data of its own.
 
 It reads the changes of the *source* by a watch, and makes them at the *target* in transactions, each together with a
-*marker* that names the source's revision. What may never happen here: a change is made twice or left out, the marker
-names a revision whose changes the target lacks, or a target that has files of its own is overwritten."""
+*marker* that names the source's revision. What may never happen here: a change is made twice or left out, readers of
+the target see a tree that the source never had, or something that only one site has is overwritten."""
 
-from raftfs.follow.lag import Lag, measure_lag
-from raftfs.follow.marker import Marker, promote, read_marker
+from raftfs.follow.lag import measure_lag
 from raftfs.follow.rate import Rate
-from raftfs.follow.replicator import follow
+from raftfs.follow.sites import change_sites, follow, forget_target, go_back, promote
+from raftfs.follow.target import read_status
+from raftfs.markers import FollowStatus, Lag, Marker
 
-__all__ = ["Lag", "Marker", "Rate", "follow", "measure_lag", "promote", "read_marker"]
+__all__ = [
+    "FollowStatus",
+    "Lag",
+    "Marker",
+    "Rate",
+    "change_sites",
+    "follow",
+    "forget_target",
+    "go_back",
+    "measure_lag",
+    "promote",
+    "read_status",
+]

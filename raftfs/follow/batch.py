@@ -1,49 +1,80 @@
-"""Batches: the changes of the source that the target makes together.
+"""Batches: the events of the source that the target makes in one transaction, change by change.
 
-Renames, copies and removals are *moves*: the target makes them, too, in their order. Other changes make a path *dirty*:
-it is made as the source has it after the last change of the batch. That is right in any order as long as no move
-concerns a dirty path. A change that would break this begins the next batch. Within one transaction of the source it
-cannot; then its moves become dirty paths as well, and their bytes travel again.
+Renames, copies and removals are *moves*, which the target makes, too. Every other change makes a path *dirty*: it is
+made as the source had it after that event. An event begins the next batch if it would take a version out of the
+target's history, which has nothing that came and went in one transaction, or if it needs a look at a part of the target
+that the batch changes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
 
 from raftfs import limits, paths
-from raftfs.follow.marker import FOLDER
 from raftfs.models import Change, WatchEvent
 
-_CHANGES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4  # a directory takes two operations, and metadata take room
-_SENT_AGAIN_BYTES_MAX: Final = 1024 * 1024  # so a file that is written and renamed at once needs no batch of its own
+_ITEMS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory with metadata takes two operations
+_BYTES_MAX: Final = 256 * 1024**2  # so that the marker moves on while large files travel
+SENT_AGAIN_BYTES_MAX: Final = 1024 * 1024
+"""A file of this size is sent again, if its rename or copy would take a transaction of its own."""
+_MOVES: Final = frozenset({"renamed", "copied", "removed"})
 _OF_ONE_ENTRY: Final = frozenset({"created", "modified", "metadata"})
 
 
-def above(path: str) -> Iterator[str]:
-    """Yield the directories above a path, from the nearest one up."""
-    while path != paths.ROOT:
-        path = paths.split(path)[0]
-        yield path
-
-
 def is_followed(path: str, tops: Sequence[str]) -> bool:
-    return not paths.is_inside(path, FOLDER) and any(paths.is_inside(path, top) for top in tops)
+    return any(paths.is_inside(path, top) for top in tops)
 
 
-def followed_changes(change: Change, tops: Sequence[str]) -> Iterator[Change]:
-    """Yield a change as it is for the followed paths. "reset" stands for all that has to be looked at again."""
-    if change.change in _OF_ONE_ENTRY:
-        yield from [change] * is_followed(change.path, tops)
-        return
-    named = [path for path in (change.source, change.path) if path is not None]
-    is_move = change.change == "removed" or (change.change in ("renamed", "copied") and change.source is not None)
-    if is_move and all(is_followed(path, tops) for path in named):
-        yield change
-        return
-    for path in _concerned(change):
-        inside = [path] if is_followed(path, tops) else [one for one in tops if path in above(one)]
-        yield from (Change(change="reset", path=one) for one in inside)
+def outermost(named: Iterable[str]) -> list[str]:
+    """Return those of these paths that are not inside another one."""
+    wanted = set(named)
+    return sorted(path for path in wanted if wanted.isdisjoint(paths.above(path)))
+
+
+def followed_changes(event: WatchEvent, tops: Sequence[str]) -> list[Change]:
+    """Return the changes of an event as they are for the followed paths. "reset" stands for all that has to be looked
+    at again."""
+    found = []
+    for change in event.changes:
+        is_plain = change.change in _OF_ONE_ENTRY or change.change == "removed" or change.source is not None
+        if is_plain and all(is_followed(path, tops) for path in _named(change)):
+            found.append(change)
+        elif change.change not in _OF_ONE_ENTRY:
+            for path in changed_paths(change):
+                inside = [path] if is_followed(path, tops) else [top for top in tops if paths.is_inside(top, path)]
+                found += (Change(change="reset", path=one) for one in inside)
+    return found
+
+
+def changed_paths(change: Change) -> list[str]:
+    """Return the paths at which something else is after a change."""
+    return _named(change) if change.change == "renamed" else [change.path]
+
+
+def is_worth_moving(change: Change) -> bool:
+    """Return True for a rename or copy of a directory or a large file."""
+    return change.source is not None and (change.type == "directory" or (change.size or 0) > SENT_AGAIN_BYTES_MAX)
+
+
+def _named(change: Change) -> list[str]:
+    return [change.path] if change.source is None else [change.source, change.path]
+
+
+class Dirty(NamedTuple):
+    """A path that is made as the source had it at ``revision``. ``kind``: "created" if the target has nothing there,
+    "modified", "metadata", or "tree" if all at and below it may differ. ``last``: its last change."""
+
+    kind: str
+    revision: int
+    last: Change
+
+    @property
+    def is_small_write(self) -> bool:
+        """True if it is written without a look at the target."""
+        is_small = self.last.type == "file" and (self.last.size or 0) <= limits.INLINE_BYTES_MAX
+        return is_small and self.kind in ("created", "modified")
 
 
 class _Paths:
@@ -54,73 +85,106 @@ class _Paths:
 
     def add(self, path: str) -> None:
         self._own.add(path)
-        self._above.update(above(path))
+        self._above.update(paths.above(path))
 
     def covers(self, path: str) -> bool:
-        return path in self._own or not self._own.isdisjoint(above(path))
+        return path in self._own or not self._own.isdisjoint(paths.above(path))
 
     def reaches_into(self, path: str) -> bool:
         return path in self._own or path in self._above
 
 
 class Batch:
-    """The changes from one revision of the source to a later one. ``tops``: the paths that are followed."""
+    """The changes of some events, as ``items`` in their order. ``last``: the last of these events. ``is_tangled``: it
+    is the only one, and its changes depend on each other in a way that one transaction cannot repeat.
 
-    def __init__(self, tops: Sequence[str]) -> None:
-        self._tops = tops
-        self.moves: list[Change] = []
-        # Path -> True if all below it may have changed, too, or its type.
-        self.dirty: dict[str, bool] = {}
-        self._moved, self._changed, self._trees = _Paths(), _Paths(), _Paths()
+    ``later``: for each path, how many changes are known to come. ``kept``: how many versions the target keeps of a
+    file; one with more successors need not be in its history.
+    """
+
+    def __init__(self, later: Counter[str], kept: int) -> None:
+        self._later, self._kept = later, kept
+        self.items: list[Change | Dirty] = []
         self.last: WatchEvent | None = None
+        self.is_tangled = False
+        self._bytes = 0
+        self._open: dict[str, int] = {}  # dirty path that no move has concerned since → its place in ``items``
+        self._touched, self._moved = _Paths(), _Paths()  # all changed paths; those of moves and trees
 
-    def add(self, event: WatchEvent) -> bool:
-        """Add the changes of the next event. Returns False if it has to begin another batch; then this one is as
-        before, and takes no more."""
-        moves, dirty = list(self.moves), dict(self.dirty)
-        changes = [seen for change in event.changes for seen in followed_changes(change, self._tops)]
-        if self.last is not None and len(moves) + len(dirty) + len(changes) > _CHANGES_MAX:
+    def add(self, event: WatchEvent, changes: Sequence[Change]) -> bool:
+        """Add the followed changes of the next event. Returns False if it has to begin another batch; then this one is
+        as before, and takes no more."""
+        is_full = len(self.items) + len(changes) > _ITEMS_MAX or self._bytes >= _BYTES_MAX or self.is_tangled
+        if self.last is not None and is_full:
             return False
-        if not all(map(self._add, changes)):
-            self.moves, self.dirty = moves, dirty
+        length, replaced = len(self.items), dict[int, Change | Dirty]()
+        read = _Paths()  # paths that are read as they are after this event
+        if not all(self._add(change, event.revision, read, replaced) for change in changes):
+            del self.items[length:]
+            for place, item in replaced.items():
+                self.items[place : place + 1] = [item] * (place < length)
             if self.last is not None:
                 return False
-            self._moved, self._changed, self._trees = _Paths(), _Paths(), _Paths()
-            for change in changes:
-                for path in _concerned(change):
-                    self._make_dirty(path, is_tree=change.change not in _OF_ONE_ENTRY)
+            self._add_as_trees(event.revision, changes)
         self.last = event
         return True
 
-    def _add(self, change: Change) -> bool:
-        named = [path for path in (change.source, change.path) if path is not None]
-        if change.change in _OF_ONE_ENTRY or change.change == "reset":
-            return self._make_dirty(change.path, is_tree=change.change == "reset")
-        if change.change == "removed" and (self._moved.covers(change.path) or self._moved.reaches_into(change.path)):
-            return False  # what comes and goes in one transaction is in no history, and could not be brought back
-        if not any(self._changed.reaches_into(path) or self._trees.covers(path) for path in named):
-            self.moves.append(change)
-            for path in named:
-                self._moved.add(path)
+    def _add(self, change: Change, revision: int, read: _Paths, replaced: dict[int, Change | Dirty]) -> bool:
+        path, may_lose = change.path, self._later[change.path] > self._kept
+        if change.change in _MOVES:
+            if any(read.reaches_into(one) or read.covers(one) for one in _named(change)):
+                return False
+            ends = change.change == "removed" or change.replaced
+            if ends and not may_lose and (self._touched.reaches_into(path) or self._moved.covers(path)):
+                return False
+            self._append(change, _named(change))
             return True
-        is_cheap = change.change != "removed" and change.type == "file" and (change.size or 0) <= _SENT_AGAIN_BYTES_MAX
-        return is_cheap and all(self._make_dirty(path, is_tree=True) for path in _concerned(change))
-
-    def _make_dirty(self, path: str, *, is_tree: bool) -> bool:
-        if self._moved.covers(path) or (is_tree and self._moved.reaches_into(path)):
+        kind = change.change if change.change in _OF_ONE_ENTRY else "tree"
+        dirty = Dirty(kind, revision, change)
+        read.add(path)
+        if kind != "tree" and (place := self._open.get(path)) is not None:
+            earlier = replaced.setdefault(place, self.items[place])
+            assert isinstance(earlier, Dirty)
+            self.items[place] = dirty if earlier.kind == "metadata" else dirty._replace(kind=earlier.kind)
+            is_version = kind == "modified" and earlier.kind != "metadata" and earlier.revision != revision
+            return may_lose or not is_version
+        is_changed = self._moved.covers(path) or (kind == "tree" and self._touched.reaches_into(path))
+        if kind != "created" and is_changed and not (may_lose and dirty.is_small_write):
             return False
-        self.dirty[path] = is_tree or self.dirty.get(path, False)
-        self._changed.add(path)
-        if is_tree:
-            self._trees.add(path)
+        self._append(dirty, [path] * (kind == "tree"))
         return True
 
-    def outermost(self) -> list[tuple[str, bool]]:
-        """Return the items of ``dirty`` that are not inside a dirty tree, each directory before what is in it."""
-        found = [item for item in self.dirty.items() if not any(self.dirty.get(one) for one in above(item[0]))]
-        return sorted(found, key=lambda item: paths.components(item[0]))
+    def _append(self, item: Change | Dirty, moved: Sequence[str]) -> None:
+        """``moved``: the paths below which anything may be different after the item."""
+        for path in moved:
+            if self._touched.reaches_into(path):
+                self._open = {one: at for one, at in self._open.items() if not paths.is_inside(one, path)}
+            self._moved.add(path)
+            self._touched.add(path)
+        if isinstance(item, Dirty) and not moved:
+            self._open[item.last.path] = len(self.items)
+            self._touched.add(item.last.path)
+            self._bytes += (item.last.size or 0) * (item.kind != "metadata")
+        self.items.append(item)
+
+    def _add_as_trees(self, revision: int, changes: Sequence[Change]) -> None:
+        """Make the only event by comparing all of its paths, unless it has moves that are worth repeating."""
+        self.is_tangled = any(map(is_worth_moving, changes))
+        self._bytes = _BYTES_MAX
+        named = outermost(path for change in changes for path in changed_paths(change))
+        self.items = [Dirty("tree", revision, Change(change="reset", path=path)) for path in named]
 
 
-def _concerned(change: Change) -> list[str]:
-    """Return the paths at which something else is after a change."""
-    return [change.source, change.path] if change.change == "renamed" and change.source is not None else [change.path]
+def make_batches(events: Sequence[WatchEvent], tops: Sequence[str], kept: int, stops: set[int]) -> Iterator[Batch]:
+    """Yield these events as batches. ``kept``: as in Batch. ``stops``: revisions at which a batch has to end."""
+    followed = [followed_changes(event, tops) for event in events]
+    later = Counter(change.path for changes in followed for change in changes)
+    batch = Batch(later, kept)
+    for event, changes in zip(events, followed, strict=True):
+        if (batch.last is not None and batch.last.revision in stops) or not batch.add(event, changes):
+            yield batch
+            batch = Batch(later, kept)
+            batch.add(event, changes)
+        later.subtract(change.path for change in changes)
+    if batch.last is not None:
+        yield batch

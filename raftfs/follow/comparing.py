@@ -10,7 +10,6 @@ from raftfs import limits, paths
 from raftfs.client import AsyncClient
 from raftfs.client.tree import TreeEntry
 from raftfs.errors import NotFound
-from raftfs.follow.marker import FOLDER
 
 
 class Side(NamedTuple):
@@ -32,7 +31,7 @@ class Side(NamedTuple):
                         if begun is not None:
                             begun.chunks += entry.chunks
                         whole, begun = begun or entry, (begun or entry) if entry.more else None
-                        if begun is None and not paths.is_inside(whole.path, FOLDER):
+                        if begun is None:
                             yield whole
                             if not is_tree:
                                 return
@@ -44,15 +43,13 @@ class Side(NamedTuple):
             return await anext(found, None)
 
 
-async def present_revision(client: AsyncClient) -> int:
-    return (await client.list_page(paths.ROOT, limit=1)).revision
-
-
 class Difference(NamedTuple):
-    """The entries at one path: the source's (None: it has none), and the target's (None: none that is of use)."""
+    """The entries at one path: the source's (None: it has none), and the target's (None: none that is of use).
+    ``revision``: that of the source at which ``new`` can be read."""
 
     new: TreeEntry | None
     old: TreeEntry | None
+    revision: int
 
 
 def is_same(new: TreeEntry, old: TreeEntry) -> bool:
@@ -71,17 +68,19 @@ def _order(entry: TreeEntry) -> list[bytes]:
 async def differences(source: Side, target: Side, path: str) -> AsyncGenerator[Difference, None]:
     """Yield all that differs at and below a path, in the order in which it can be made. A directory that has to go is
     one difference, with all that is in it."""
-    async with aclosing(source.entries(path)) as news, aclosing(target.entries(path)) as olds:
-        new, old = await anext(news, None), await anext(olds, None)
-        while new is not None or old is not None:
-            if old is None or (new is not None and _order(new) < _order(old)):
-                yield Difference(new, None)
-                new = await anext(news, None)
-            elif new is not None and (new.path, new.type) == (old.path, old.type):
-                if not is_same(new, old):
-                    yield Difference(new, old)
-                new, old = await anext(news, None), await anext(olds, None)
-            else:
-                yield Difference(None, gone := old)
-                while old is not None and paths.is_inside(old.path, gone.path):
-                    old = await anext(olds, None)
+    async with aclosing(target.entries(path)) as olds:
+        old, at = await anext(olds, None), source.revision
+        async with aclosing((source._replace(data_since=0) if old is None else source).entries(path)) as news:
+            new = await anext(news, None)
+            while new is not None or old is not None:
+                if new is not None and old is not None and (new.path, new.type) == (old.path, old.type):
+                    if not is_same(new, old):
+                        yield Difference(new, old, at)
+                    new, old = await anext(news, None), await anext(olds, None)
+                elif old is None or (new is not None and _order(new) < _order(old)):
+                    yield Difference(new, None, at)
+                    new = await anext(news, None)
+                else:
+                    yield Difference(None, gone := old, at)
+                    while old is not None and paths.is_inside(old.path, gone.path):
+                        old = await anext(olds, None)

@@ -1,58 +1,132 @@
-"""The lag of a target behind its source, counted from the changes that it lacks."""
+"""The lag of a target behind its source, counted from the changes that it lacks, and its reports to both sites."""
 
 from __future__ import annotations
 
+import asyncio
+import logging
 import time
-from contextlib import aclosing
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import aclosing, asynccontextmanager, suppress
 from typing import NamedTuple
 
-from raftfs import paths
+from raftfs import limits, paths
 from raftfs.client import AsyncClient
+from raftfs.client.answers import read_answer
+from raftfs.client.request import Request, change
 from raftfs.client.storesync import find_cluster_id
-from raftfs.errors import Conflict
+from raftfs.errors import Conflict, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
 from raftfs.follow.batch import followed_changes
-from raftfs.follow.comparing import present_revision
-from raftfs.follow.marker import Marker
+from raftfs.follow.feed import lost_changes
+from raftfs.markers import Lag, LagRequest, Marker
+
+log = logging.getLogger(__name__)
 
 
-class Lag(NamedTuple):
-    """The source's changes at the followed paths that the target lacks."""
+class _Lacked(NamedTuple):
+    """Events with changes at the followed paths, up to ``revision``. ``time_ms``: that of the first one."""
 
-    seconds: float
-    """The age of the oldest such change, by this machine's clock."""
-    changes: int
-    bytes: int
-    """The sizes of the files that these changes have written; fewer bytes may have to travel."""
+    revision: int
+    time_ms: int
+    revisions: int
+    size: int
 
 
-async def measure_lag(source: AsyncClient, marker: Marker) -> Lag | None:
-    """Return how far a target with this marker is behind; None during its first copy. Raises Conflict if it follows
-    another store or has more than the source, and Pruned if the source has dropped the changes that it lacks."""
+class Meter:
+    """Measures the lag again and again, and reads each event only once."""
+
+    def __init__(self, source: AsyncClient) -> None:
+        self._source, self._read, self._begun_ms = source, 0, time.time_ns() // 10**6
+        self._lacked: deque[_Lacked] = deque()
+
+    async def measure(self, marker: Marker, target: AsyncClient | None = None) -> Lag:
+        """Return how far a target with this marker is behind. If the events cannot tell, as during the first copy, the
+        bytes are those that the source has more than ``target``. Raises Conflict if the source has lost changes."""
+        newest = await self._source.revision()
+        if marker.revision is not None:
+            if marker.revision > newest:
+                raise lost_changes(marker.revision)
+            with suppress(Pruned):
+                await self._read_events(marker, newest)
+                while self._lacked and self._lacked[0].revision <= marker.revision:
+                    self._lacked.popleft()
+                return Lag(
+                    seconds=_age_s(self._lacked[0].time_ms) if self._lacked else 0,
+                    revisions=sum(one.revisions for one in self._lacked), bytes=sum(one.size for one in self._lacked),
+                )  # fmt: skip
+        size = await _size(self._source, marker.paths) - (0 if target is None else await _size(target, marker.paths))
+        seconds = _age_s(marker.time_ms or self._begun_ms)
+        return Lag(seconds=seconds, revisions=newest - (marker.revision or 0), bytes=max(0, size))
+
+    async def _read_events(self, marker: Marker, newest: int) -> None:
+        if self._read > newest:  # the source has lost changes, and the target has followed
+            self._read, self._lacked = 0, deque()
+        self._read = max(self._read, marker.revision or 0)
+        if self._read >= newest:
+            return
+        async with aclosing(self._source._watch_revisions(paths.ROOT, self._read)) as told:
+            async for _, events in told:
+                found = list[_Lacked]()
+                for event in events:
+                    if changes := followed_changes(event, marker.paths):
+                        size = sum(one.size or 0 for one in changes if one.change in ("created", "modified"))
+                        found.append(_Lacked(event.revision, event.time_ms, event.revision - self._read, size))
+                    self._read = event.revision
+                if found:  # together, so that a long lag takes little memory
+                    revisions, size = sum(one.revisions for one in found), sum(one.size for one in found)
+                    self._lacked.append(_Lacked(found[-1].revision, found[0].time_ms, revisions, size))
+                if self._read >= newest:
+                    return
+
+
+def _age_s(time_ms: int) -> float:
+    return max(0.0, round(time.time() - time_ms / 1000, 3))
+
+
+async def _size(client: AsyncClient, tops: Sequence[str]) -> int:
+    size = 0
+    for top in tops:
+        with suppress(NotFound, NotADirectory, IsADirectory):
+            size += (await client.quota(top)).bytes
+    return size
+
+
+async def measure_lag(source: AsyncClient, marker: Marker, target: AsyncClient | None = None) -> Lag:
+    """Return how far a target with this marker is behind. ``target``: makes the bytes more exact during the first copy.
+    Raises Conflict if it follows another cluster, or has changes that the source has lost."""
     if marker.source != (source_id := await find_cluster_id(source)):
         raise Conflict(f"the target follows the cluster {marker.source}, not {source_id}")
-    if marker.revision is None:
-        return None
-    newest = await require_not_ahead(source, marker)
-    oldest_ms, count, size = None, 0, 0
-    if newest > marker.revision:
-        async with aclosing(source._watch_revisions(paths.ROOT, marker.revision)) as told:
-            async for revision, events in told:
-                for event in events:
-                    changes = [seen for change in event.changes for seen in followed_changes(change, marker.paths)]
-                    oldest_ms = oldest_ms or (event.time_ms if changes else None)
-                    count += len(changes)
-                    size += sum(change.size or 0 for change in changes if change.change in ("created", "modified"))
-                if revision >= newest:
-                    break
-    return Lag(max(0.0, time.time() - oldest_ms / 1000) if oldest_ms else 0.0, count, size)
+    return await Meter(source).measure(marker, target)
 
 
-async def require_not_ahead(source: AsyncClient, marker: Marker) -> int:
-    """Return the source's revision. Raises Conflict if the target has a later one."""
-    newest = await present_revision(source)
-    if (marker.revision or 0) > newest:
-        raise Conflict(
-            f"the target has revision {marker.revision} of the source, which has only {newest} by now and must have "
-            "lost changes: promote the target, or let it lose them, too, with --compare"
-        )
-    return newest
+async def report_lag(site: AsyncClient, source: str, target: str, lag: Lag | None) -> None:
+    """Tell a site how far a target is behind; None deletes the report."""
+    asked = change("POST", "/v1/follow/lag", LagRequest(source=source, target=target, lag=lag), None)
+    sent = Request(asked.method, asked.target, frozenset({204}), headers=asked.headers, body=asked.body, mutation=True)
+    await site._transport.send(sent, read_answer)
+
+
+@asynccontextmanager
+async def reporting(
+    source: AsyncClient, target: AsyncClient | None, name: str, marker: Callable[[], Marker]
+) -> AsyncIterator[None]:
+    """Report the lag to both sites as long as the ``with`` block lasts. ``target``: None if it is a bucket; ``name``:
+    its cluster id or URL."""
+
+    async def report() -> None:
+        meter = Meter(source)
+        while True:
+            try:
+                lag = await meter.measure(marker(), target)
+                for site in filter(None, (target, source)):
+                    await report_lag(site, marker().source, name, lag)
+            except RaftfsError as error:
+                log.debug("the lag is not reported: %s", error)  # the age of the last report shows it
+            await asyncio.sleep(limits.LAG_REPORT_S)
+
+    task = asyncio.create_task(report())
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)

@@ -1,72 +1,98 @@
-"""One step of the target from a revision of the source to a later one: a single transaction if the changes fit into
-one, else several, of which all but the last mark the target as not whole."""
+"""One step of the target from a revision of the source to another one: a single transaction if the changes fit into
+one, else several, of which readers see nothing until the last."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator, Sequence
+from contextlib import aclosing
 from typing import Final
 
 import msgspec
-from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client import Held, Slice, Transaction
-from raftfs.client.body import SeekableBody
-from raftfs.client.chunks import Chunk, locate_chunks
-from raftfs.client.staging import ContentStager
-from raftfs.client.transfer import each
 from raftfs.client.tree import TreeEntry
-from raftfs.errors import CorruptData
-from raftfs.follow import marker as markers
-from raftfs.follow.comparing import Difference, Side
-from raftfs.follow.marker import Stored
+from raftfs.follow.comparing import Difference, Side, differences
+from raftfs.follow.contents import Content, Link, fetch
 from raftfs.follow.rate import Pace
+from raftfs.follow.target import Target
+from raftfs.markers import Marker
 from raftfs.models import Change
+from raftfs.transactions import WriteOperation
 
-_GROUP: Final = 100  # differences whose bytes are fetched at the same time
-_RUN_CHUNKS_MIN: Final = 16  # that one upload has, so that several travel at the same time
-_RUNS_MAX: Final = 2000  # of one file, so that a transaction can name them
-_OPERATION_BYTES: Final = 300  # of JSON, besides paths and metadata; and of each part of a file
-_SAVED_BYTES: Final = 1024**3  # a target that is not whole anyway gets its next transaction after so many
+_GROUP: Final = 250  # differences whose bytes are fetched at the same time
+_GROUP_BYTES: Final = 1024**3  # a step that takes several transactions anyway makes one after so many
+_COMPOSED_MAX: Final = 100  # files that the leader puts together, one after the other, for one transaction
+_OPERATION_BYTES: Final = 300  # of JSON, besides paths and metadata; and of three parts of a file
 _ROOM_BYTES: Final = limits.TRANSACTION_BODY_BYTES_MAX * 3 // 4
-
-_Content = bytes | list[Slice | Held]
-
-
-class _Run(SeekableBody):
-    """Chunks of a file of the source that follow each other."""
-
-    def __init__(self, source: Side, path: str, pace: Pace, chunks: Sequence[Chunk]) -> None:
-        self._source, self._path, self._pace, self._chunks = source, path, pace, chunks
-        self.size = sum(chunk.length for chunk in chunks)
-
-    async def since(self, start: int) -> AsyncIterator[bytes]:
-        start += self._chunks[0].start
-        for at, digest, length in self._chunks:
-            if start < at + length:
-                await self._pace.wait(length)
-                data = await self._source.client.read(
-                    self._path, start=at, stop=at + length, revision=self._source.revision
-                )
-                if (await asyncio.to_thread(blake3, data)).hexdigest() != digest:
-                    raise CorruptData(f"bytes {at} to {at + length} of {self._path} arrived with another digest")
-                yield data[max(0, start - at) :]
 
 
 class Step:
-    """Collects the changes up to the revision of ``source``. ``stored``: the target's marker, which is kept current."""
+    """Collects changes for the target. ``goal``: the revision of the source at which a replicator that finds the step
+    unfinished ends it. ``newest_ms``: the latest date of all that it has written."""
 
-    def __init__(self, source: Side, target: Side, stored: Stored, pace: Pace, jobs: int) -> None:
-        self.source, self.target, self.stored, self._pace, self._jobs = source, target, stored, pace, jobs
-        self._waiting: list[Difference] = []
+    def __init__(self, link: Link, target: Target, goal: int | None) -> None:
+        self._link, self._target, self._goal = link, target, goal
+        self.before = target.side
+        self.newest_ms = 0
+        self._waiting: list[Change | Difference] = []
+        self._waiting_bytes, self._is_divided = 0, target.status.is_hidden or target.marker.revision is None
         self._begin()
 
     def _begin(self) -> None:
-        self._asked, self._json_bytes, self._file_bytes = Transaction(), 0, 0
+        self._asked, self._dates = Transaction(), list[tuple[int, int, int]]()
+        self._json_bytes = self._file_bytes = self._composed = 0
 
-    async def move(self, change: Change) -> None:
-        """Add a rename, a copy or a removal. They come before all differences."""
+    async def add(self, item: Change | Difference) -> None:
+        """Add a rename, a copy or a removal, or a difference. They are made in this order."""
+        self._waiting.append(item)
+        self._waiting_bytes += item.new.size if isinstance(item, Difference) and item.new is not None else 0
+        if len(self._waiting) >= _GROUP or self._waiting_bytes >= _GROUP_BYTES:
+            await self._add_waiting()
+
+    async def add_tree(self, source: Side, path: str) -> None:
+        """Add all that differs at and below a path, which the step has not changed so far."""
+        async with aclosing(differences(source, self.before, path)) as found:
+            async for difference in found:
+                await self.add(difference)
+
+    async def save(self) -> None:
+        """Make all changes so far, hidden. Only the first copy is seen while it grows."""
+        await self._add_waiting()
+        await self._save()
+
+    async def finish(self, marker: Marker) -> None:
+        """Make the last transaction, with this marker."""
+        await self._add_waiting()
+        await self._target.commit(marker, self._asked, is_hidden=False, dates=self._dates)
+
+    async def _save(self) -> None:
+        target, asked, dates = self._target, self._asked, self._dates
+        self._begin()
+        self._is_divided = True
+        is_hidden = target.status.is_hidden or target.marker.revision is not None
+        await target.commit(target.marked(goal=self._goal), asked, is_hidden=is_hidden, dates=dates)
+
+    async def _add_waiting(self) -> None:
+        waiting, self._waiting, self._waiting_bytes = self._waiting, [], 0
+        files = [one for one in waiting if isinstance(one, Difference) and _has_new_bytes(one)]
+        contents = iter(await fetch(self._link, self.before, files))
+        for item in waiting:
+            if isinstance(item, Change):
+                await self._add_move(item)
+            elif item.new is None:
+                assert item.old is not None
+                await self._add_move(Change(change="removed", path=item.old.path))
+            else:
+                if _has_new_bytes(item):
+                    await self._add_file(item.new, next(contents))
+                else:
+                    await self._add_labels(item.new, item.old)
+                self._dates.append((len(self._asked.operations) - 1, item.new.created_ms, item.new.modified_ms))
+                self.newest_ms = max(self.newest_ms, item.new.modified_ms)
+        if self._is_divided and self._file_bytes >= _GROUP_BYTES:
+            await self._save()
+
+    async def _add_move(self, change: Change) -> None:
         await self._make_room(1, len(msgspec.json.encode((change.path, change.source))))
         if change.source is None:
             self._asked.remove(change.path, recursive=True)
@@ -74,114 +100,60 @@ class Step:
             how = self._asked.rename if change.change == "renamed" else self._asked.copy
             how(change.source, change.path, replace=change.replaced, parents=True)
 
-    async def add(self, difference: Difference) -> None:
-        self._waiting.append(difference)
-        size = sum(one.new.size for one in self._waiting if one.new is not None)
-        if len(self._waiting) >= _GROUP or size >= _SAVED_BYTES:
-            await self._add_waiting()
+    async def _add_labels(self, new: TreeEntry, old: TreeEntry | None) -> None:
+        """Add a directory, or the content type and the metadata of a file whose bytes stay."""
+        gone = dict.fromkeys(key for key in (old.metadata if old else ()) if key not in new.metadata)
+        has_labels = bool(new.metadata) or new.type == "file"
+        count = (old is None) + bool(gone) + has_labels
+        await self._make_room(count, len(msgspec.json.encode((count * [new.path], gone, new.metadata))))
+        if old is None:
+            self._asked.mkdir(new.path, parents=True, exist_ok=True)
+        if gone:  # alone, as old and new keys together may be more than one operation takes
+            self._asked.set_metadata(new.path, gone)
+        if has_labels:
+            self._asked.set_metadata(new.path, new.metadata, content_type=new.content_type)
 
-    async def finish(self, time_ms: int) -> None:
-        """Make the last transaction. ``time_ms``: when the source had its revision."""
-        await self._add_waiting()
-        await self._commit(revision=self.source.revision, time_ms=time_ms, is_whole=True, whole_at=None)
-
-    async def _add_waiting(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        contents = await self._fetch([one for one in waiting if one.new is not None and one.new.type == "file"])
-        for new, old in waiting:
-            if new is None:
-                assert old is not None
-                await self.move(Change(change="removed", path=old.path))
-            elif new.type == "directory":
-                await self._add_directory(new, old)
-            else:
-                await self._add_file(new, contents[new.path])
-        if self._file_bytes >= _SAVED_BYTES and not self.stored.marker.is_whole:
-            await self._commit()
-
-    async def _add_directory(self, new: TreeEntry, old: TreeEntry | None) -> None:
-        metadata = dict.fromkeys(old.metadata if old else ()) | new.metadata
-        await self._make_room(1 + bool(metadata), 2 * len(msgspec.json.encode((new.path, metadata))))
-        self._asked.mkdir(new.path, parents=True, exist_ok=True)
-        if metadata:
-            self._asked.set_metadata(new.path, metadata)
-
-    async def _add_file(self, new: TreeEntry, content: _Content) -> None:
+    async def _add_file(self, new: TreeEntry, content: Content) -> None:
         path, kind, metadata = new.path, new.content_type, new.metadata
         size = len(msgspec.json.encode((path, kind, metadata)))
         if isinstance(content, bytes):
-            await self._make_room(1, size)
+            # While the step may be a single transaction, contents that the request has no room for become uploads.
+            await self._make_room(1, size + len(content) * self._is_divided)
             self._asked.write(path, content, content_type=kind, metadata=metadata, parents=True)
+        elif len(content) == 1 and isinstance(held := content[0], Held):
+            await self._make_room(1, size)
+            self._asked.operations.append(WriteOperation(
+                path=path, upload=held.upload, size=new.size, content_type=kind, metadata=metadata, parents=True
+            ))  # fmt: skip
         else:
             named = sum(len(path.encode()) * isinstance(part, Slice) + _OPERATION_BYTES // 3 for part in content)
             await self._make_room(1, size + named)
             self._asked.compose(path, content, content_type=kind, metadata=metadata, parents=True)
+            self._composed += 1
         self._file_bytes += new.size
 
-    async def _fetch(self, files: Sequence[Difference]) -> dict[str, _Content]:
-        """Return the bytes of small files, and the parts of others, whose missing chunks are uploaded to the target."""
-        contents: dict[str, _Content] = {}
-        runs: list[tuple[str, int, _Run]] = []
-        for new, old in files:
-            assert new is not None
-            if new.data is not None or not new.size:
-                await self._pace.wait(new.size)
-                contents[new.path] = new.data or b""
-                continue
-            parts = contents[new.path] = list[Slice | Held]()
-            for part in _parts(new, old, self.target.revision):
-                if isinstance(part, list):
-                    runs.append((new.path, len(parts), _Run(self.source, new.path, self._pace, part)))
-                parts.append(Held("") if isinstance(part, list) else part)
-        async with ContentStager(self.target.client._transport) as stager:
-
-            async def send(run: tuple[str, int, _Run]) -> None:
-                path, number, body = run
-                parts = contents[path]
-                assert isinstance(parts, list)
-                parts[number] = Held(await stager.send(path, body))
-
-            await each(runs, send, self._jobs)
-            await stager.finish()
-        return contents
-
     async def _make_room(self, operations: int, json_bytes: int) -> None:
-        """Make the transaction if these operations would not fit beside the marker."""
+        """Make the transaction if these operations would not fit."""
         json_bytes += operations * _OPERATION_BYTES
-        is_full = len(self._asked.operations) + operations >= limits.TRANSACTION_OPERATIONS_MAX
-        if self._asked.operations and (is_full or self._json_bytes + json_bytes > _ROOM_BYTES):
-            marker, version = self.stored
-            await self._commit(is_whole=False, whole_at=version if marker.is_whole else marker.whole_at)
+        is_full = len(self._asked.operations) + operations > limits.TRANSACTION_OPERATIONS_MAX
+        is_full |= self._json_bytes + json_bytes > _ROOM_BYTES or self._composed >= _COMPOSED_MAX
+        if is_full and self._asked.operations:
+            await self._save()
         self._json_bytes += json_bytes
 
-    async def _commit(self, **changes: object) -> None:
-        """Make the transaction, with the marker as its last change: the marker's version then shows all of it."""
-        marker = msgspec.structs.replace(self.stored.marker, **changes)
-        self._asked.require(markers.PATH, revision=self.stored.version)
-        self._asked.write(markers.PATH, markers.encode(marker), content_type="application/json")
-        self.stored = Stored(marker, (await self.target.client.commit(self._asked)).revision)
-        self._begin()
+
+def _has_new_bytes(item: Change | Difference) -> bool:
+    if isinstance(item, Change) or item.new is None or item.new.type != "file":
+        return False
+    old = item.old
+    is_relabelled = old is not None and old.chunks == item.new.chunks and old.modified_ms == item.new.modified_ms
+    return not is_relabelled
 
 
-def _parts(new: TreeEntry, old: TreeEntry | None, revision: int) -> list[Slice | list[Chunk]]:
-    """Return the parts of a file: ranges of the old one, at this revision of the target, and runs of chunks that have
-    to travel. A run ends with a short chunk, so the target cuts it as the source has."""
-    chunks = locate_chunks(new.chunks)
-    held = {} if old is None else {chunk.digest: chunk.start for chunk in locate_chunks(old.chunks)}
-    for known in (held, {}):
-        parts: list[Slice | list[Chunk]] = []
-        for chunk in chunks:
-            last, at = parts[-1] if parts else None, known.get(chunk.digest)
-            if at is None:
-                is_open = isinstance(last, list) and len(last) < max(_RUN_CHUNKS_MIN, 2 * len(chunks) // _RUNS_MAX)
-                if isinstance(last, list) and is_open and (last[-1].length == limits.CHUNK_BYTES or known is not held):
-                    last.append(chunk)
-                else:
-                    parts.append([chunk])
-            elif isinstance(last, Slice) and last.offset + (last.length or 0) == at:
-                parts[-1] = Slice(new.path, last.offset, at + chunk.length - last.offset, revision)
-            else:
-                parts.append(Slice(new.path, at, chunk.length, revision))
-        if len(parts) <= _RUNS_MAX:  # else all of it travels, in long runs
-            break
-    return parts
+async def undo_hidden(target: Target, marker: Marker) -> None:
+    """Make the target again as its readers see it, out of its own history, and end with this marker."""
+    shown = Side(target.client, target.status.shown)
+    step = Step(Link(target.client, Pace(()), 1), target, target.marker.goal)
+    for top in marker.paths:
+        await step.add_tree(shown, top)
+    await step.finish(marker)

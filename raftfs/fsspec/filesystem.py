@@ -221,7 +221,7 @@ class RaftfsFileSystem(NamesFirst):
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
         if revision is None:
-            revision = (await self.client.list_page("/", limit=1)).revision
+            revision = await self.client.revision()
         path, found = self._strip_protocol(path), []
         try:
             found = await self._ls(path, revision=revision)

@@ -48,6 +48,7 @@ ROUTES: Final = {
     "thumbnails": Route("/v1/thumbnails/{path}", _READ),
     "archive": Route("/v1/archive/{path}", _READ, "/v1/archive(/.*|)"),
     "export": Route("/v1/export", _READ),
+    "export/written": Route("/v1/export/written", _READ),
     "uploads": Route(
         "/v1/uploads", {"OPTIONS": Need.NOTHING, "GET": Need.PATHS, "POST": Need.PATHS, "PUT": Need.PATHS}
     ),
@@ -78,6 +79,8 @@ ROUTES: Final = {
     "locks": Route("/v1/locks", {"GET": Need.PATHS, "POST": Need.PATHS}),
     "delegations": Route("/v1/delegations", {"GET": Need.PATHS, "POST": Need.PATHS}),
     "delegations/return": Route("/v1/delegations/return", _CHANGE),
+    "follow": Route("/v1/follow", {"GET": Need.RIGHTS}),
+    "follow/lag": Route("/v1/follow/lag", _CHANGE),
     "whoami": Route("/v1/whoami", _STATUS),
     "cluster": Route("/v1/cluster", _STATUS),
     # Forwarders ask for the leader, and have no token of their own.

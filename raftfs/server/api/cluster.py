@@ -23,7 +23,7 @@ class ClusterRoutes(Routes):
 
     def __init__(self, service: Service, metrics: HttpMetrics) -> None:
         super().__init__(service)
-        self._metrics, self._of_node = metrics, NodeMetrics(service.replicas, service.scrub)
+        self._metrics, self._of_node = metrics, NodeMetrics(service)
         metrics.registry.register(self._of_node)
 
     @operation(

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftfs.server.api.archive import ArchiveRoute
+from raftfs.server.api.following import FollowRoutes
 from raftfs.server.api.history import HistoryRoutes
 from raftfs.server.api.leases import LeaseRoutes
 from raftfs.server.api.links import LinkRoutes
@@ -23,5 +24,5 @@ from raftfs.server.api.transactions import TransactionRoutes
 
 LATER: Final = (
     TransactionRoutes, HistoryRoutes, QuotaRoutes, TokenRoutes, LeaseRoutes, LockRoutes, MemberRoutes,
-    DocumentRoute, ArchiveRoute, ShareRoutes, LinkRoutes, ThumbnailRoute, PlacementRoutes,
+    DocumentRoute, ArchiveRoute, ShareRoutes, LinkRoutes, ThumbnailRoute, PlacementRoutes, FollowRoutes,
 )  # fmt: skip

@@ -10,23 +10,23 @@ from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
 from raftfs.disk import fsync
-from raftfs.server.service.replicas import Replicas
 from raftfs.server.service.reports import models
-from raftfs.server.service.scrub import Scrub
+from raftfs.server.service.service import Service
 
 
 class NodeMetrics(Collector):
     """Collects the metrics of a node. ``status``: the cluster as this node sees it; the route sets it before each
     scrape."""
 
-    def __init__(self, replicas: Replicas, scrub: Scrub) -> None:
-        self._replicas, self._scrub = replicas, scrub
+    def __init__(self, service: Service) -> None:
+        self._service, self._replicas, self._scrub = service, service.replicas, service.scrub
         self.status: models.ClusterStatus | None = None
 
     def collect(self) -> Iterator[Metric]:
         if self.status is not None:
             yield from _node_metrics(self.status)
             yield from _member_metrics(self.status)
+            yield from _follow_metrics(self._service)
         chunks, scrub, report = self._replicas.counters, self._scrub, self._scrub.report()
         for name, text, value in (
             ("chunks_damaged", "Chunks of which the copy here was found damaged", chunks.damaged),
@@ -102,6 +102,23 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
         for member in status.members:
             if (value := getattr(member, field)) is not None:
                 family.add_metric([member.id], value.max if field == "formats" else value)
+        yield family
+
+
+def _follow_metrics(service: Service) -> Iterator[Metric]:
+    """Yield the last reports of replicators, with a series for each pair of sites."""
+    text = "1 if this cluster follows another one"
+    yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.is_read_only())
+    reports, now_ms = service.reader.lags(), service.access.lease_time_ms()
+    for name, text, values in (
+        ("lag_seconds", "Age of the oldest change that the target lacks", [one.lag.ms / 1000 for one in reports]),
+        ("lag_revisions", "Revisions of the source that the target lacks", [one.lag.revisions for one in reports]),
+        ("lag_bytes", "Bytes of the files that these revisions write", [one.lag.size for one in reports]),
+        ("report_age_seconds", "Time since a replicator told that", [(now_ms - one.time_ms) / 1000 for one in reports]),
+    ):
+        family = GaugeMetricFamily(f"raftfs_follow_{name}", text, labels=["source", "target"])
+        for one, value in zip(reports, values, strict=True):
+            family.add_metric([one.source, one.target], value)
         yield family
 
 

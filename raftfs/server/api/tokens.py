@@ -8,11 +8,12 @@ from typing import Any
 from raftfs.errors import AlreadyExists, NotFound
 from raftfs.http import Request, Response, json_response
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
-from raftfs.paths import normalize
+from raftfs.paths import ROOT, normalize
 from raftfs.server.api.changes import change
-from raftfs.server.api.operations import Answer, Routes, operation
+from raftfs.server.api.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.parameters import FLAG
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.access import EVERYTHING, current_caller
+from raftfs.server.service.access import EVERYTHING, current_caller, require
 from raftfs.server.state import Code, Grant, Token, TokenCreate, TokenRevoke
 
 
@@ -20,10 +21,17 @@ class TokenRoutes(Routes):
     """The routes for tokens. Clients make tokens themselves, and send only their SHA-256. So a token cannot be read in
     a log, or get lost with a response."""
 
-    @operation("GET /v1/tokens", "List the tokens that you may revoke.", answers={200: Answer("By name.", TokenList)})
+    @operation(
+        "GET /v1/tokens", "List the tokens that you may revoke.", answers={200: Answer("By name.", TokenList)},
+        query=(Parameter("hashes", "Add the SHA-256 of each token, for a second site. Needs `admin:/`.", FLAG),),
+    )  # fmt: skip
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response({"tokens": list(map(self._entry, self.service.access.tokens()))})
+        tokens = self.service.access.tokens()
+        if not request.query.get("hashes"):
+            return json_response({"tokens": list(map(self._entry, tokens))})
+        require("admin", ROOT)
+        return json_response({"tokens": [self._entry(t) | {"sha256": t.digest and t.digest.hex()} for t in tokens]})
 
     @operation("GET /v1/whoami", "Show your name and your rights.", answers={200: Answer("Name and rights.", Whoami)})
     async def whoami(self, request: Request) -> Response:

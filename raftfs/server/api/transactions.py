@@ -13,6 +13,7 @@ from raftfs.paths import normalize
 from raftfs.server import state
 from raftfs.server.api.changes import change
 from raftfs.server.api.fields import check_content_type, check_metadata
+from raftfs.server.api.following import marker_change
 from raftfs.server.api.operations import Answer, Routes
 from raftfs.server.api.parameters import ACK, REPLAYED, REVISION
 from raftfs.server.api.writing import MADE, REPLACED, THERE, entry_response, metadata_command, revision_headers
@@ -97,7 +98,8 @@ def _parse_transaction(
                 composed[number] = _parts(operation)
     except errors.RaftfsError as error:
         raise type(error)(f"{where}: {error.detail}") from None
-    return state.Transaction(conditions, operations), uploads, composed
+    marker = None if asked.marker is None else marker_change(asked.marker)
+    return state.Transaction(conditions, operations, marker), uploads, composed
 
 
 def _condition(asked: shapes.Precondition) -> state.Condition:

@@ -138,7 +138,7 @@ def take_survey(
                 missing = {digest: size for digest, size in missing.items() if digest[:_BEGINNING] not in held}
             is_placed = bool(reader.placement().slots)
             holders = reader.chunk_uses(missing.keys()) if missing else []
-            revision_after, clock_ms = reader.revision(), reader.clock_ms()
+            revision_after, clock_ms = reader.newest_revision(), reader.clock_ms()
         return Survey(
             id=identity.id,
             cluster_id=identity.cluster_id,

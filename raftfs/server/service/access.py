@@ -25,6 +25,7 @@ from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.server.service.ports import Context
 from raftfs.server.state import Lease, Reader, Share, Token, commands
 from raftfs.server.state.commands import Command, Grant
+from raftfs.server.state.following import why_read_only
 from raftfs.server.state.tokens import ROLES
 
 T = TypeVar("T")
@@ -298,8 +299,11 @@ class Access:
     def _needed_rights(self, command: Command) -> Iterator[_Needed]:
         """Yield the rights that a command needs: a role and a path each."""
         match command:
-            case commands.MakeDirectory() | commands.SetMetadata() | commands.UploadBegin() | commands.Forget():
+            case commands.MakeDirectory() | commands.SetMetadata() | commands.Forget():
                 yield "writer", command.path
+            case commands.UploadBegin():
+                yield "writer", command.path
+                self._protect_followed(command.path)
             case commands.Remove():
                 yield from self._rights_to_remove(command.path)
             case commands.LeaseAcquire() | commands.LeaseRenew() | commands.LeaseRelease():
@@ -333,12 +337,14 @@ class Access:
                 yield "writer", paths.ROOT if shared is None else shared.path, "where the share is"
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]
-            case commands.Transaction():
+            case commands.Transaction(marker=None):
                 for condition in command.conditions:
                     yield "reader", condition.path
                 for operation in command.operations:
                     yield from self._needed_rights(operation)
             case commands.SnapshotCreate() | commands.SnapshotDelete() if self._is_backup_hold(command):
+                yield "reader", paths.ROOT
+            case commands.NoteLag():
                 yield "reader", paths.ROOT
             case commands.UploadChunk() | commands.UploadCopy() | commands.UploadAbort():
                 yield from self._rights_to_upload(command.upload)
@@ -381,6 +387,16 @@ class Access:
         found = self._reader.upload(upload)
         if found is not None:
             yield "writer", found.path, _UPLOAD
+            self._protect_followed(found.path)
+
+    def _protect_followed(self, path: str) -> None:
+        """Raise Forbidden for an upload to a followed path, unless the caller may be a replicator: the bytes of another
+        client could get into a file through a replicator's upload."""
+        caller = _caller.get()
+        if caller is None or caller.may("admin", paths.ROOT) or not self._reader.is_read_only():
+            return
+        if (stored := self._reader.marker()) and (refusal := why_read_only(stored.marker, path)):
+            raise Forbidden(refusal, outcome="not_applied")
 
     def leases(self) -> list[Lease]:
         """Return the leases that are held and that the present caller may know of."""

@@ -252,7 +252,8 @@ class Uploads:
             refused |= present.is_directory
         else:
             refused |= not command.parents if above is None else not above.is_directory
-        return refused or command.if_match not in (None, present and present.revision) or self._reader.has_quotas()
+        refused |= command.if_match not in (None, present and present.revision)
+        return refused or self._reader.has_quotas() or self._reader.is_read_only()
 
     # Bytes for a later transaction, which makes files of them; their paths may differ from that of the upload
 

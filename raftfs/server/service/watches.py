@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 from raftfs import limits
@@ -21,7 +22,7 @@ from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.ports import Context
 from raftfs.server.service.reads import Freshness
 from raftfs.server.service.workers import ReaderThread
-from raftfs.server.state import Event, seen_from
+from raftfs.server.state import Event, Reader, seen_from
 
 
 class Watches:
@@ -110,9 +111,15 @@ class Watches:
 
     async def _read_anew(self, since: int) -> list[Event]:
         try:
-            return await self._thread.call(lambda reader: reader.events(since))
+            return await self._thread.call(partial(_shown_events, since))
         finally:
             del self._pages[since]  # in the same step: a watch that asks later needs newer events than these
+
+
+def _shown_events(since: int, reader: Reader) -> list[Event]:
+    """Return a page of the events after a revision, without those whose changes reads do not show yet."""
+    with reader.snapshot():
+        return [event for event in reader.events(since) if event.revision <= reader.revision()]
 
 
 class Watch:

@@ -26,6 +26,7 @@ _DATED: Final = {  # table → its columns with dates
     "directory_gone": ("ended_ms",),
     "outcome": ("time_ms",),
     "event": ("time_ms",),
+    "lag": ("time_ms",),
 }
 _LASTING: Final = ("snapshot", "token", "share")  # tables whose rows have a date, and an end at a fixed time after it
 

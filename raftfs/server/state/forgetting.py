@@ -20,6 +20,7 @@ import msgspec
 from raftfs import paths
 from raftfs.server.state import namespace
 from raftfs.server.state.commands import Code, Done, Forget, Result
+from raftfs.server.state.following import Following
 from raftfs.server.state.forgotten import add_forgotten, load_forgotten
 from raftfs.server.state.namespace import VERSION_COLUMNS, Version
 from raftfs.server.state.pathhistory import Held, NameBinding, Past, Removal, name_bindings
@@ -58,8 +59,8 @@ class _Part(NamedTuple):
 class Forgetting:
     """Carries out ``Forget``."""
 
-    def __init__(self, tree: Tree) -> None:
-        self._tree = tree
+    def __init__(self, tree: Tree, following: Following) -> None:
+        self._tree, self._following = tree, following
         self._db, self._meta = tree.db, tree.meta
 
     def forget(self, command: Forget) -> Result:
@@ -132,9 +133,10 @@ class Forgetting:
         present = place.present
         if isinstance(newest, Held) != (present is not None) or (present is not None and present.is_directory):
             return unchanged
-        following = next((one for one in told if one.revision not in wanted), None)
-        if isinstance(following, Held):
-            return self._restore_version(path, place, following)
+        self._following.check_change(path)
+        left = next((one for one in told if one.revision not in wanted), None)
+        if isinstance(left, Held):
+            return self._restore_version(path, place, left)
         if present is None:
             return unchanged
         revision = self._meta.next_revision()

@@ -60,6 +60,8 @@ class Quotas:
         self._changes: dict[int, Amount] = {}  # directory → change by this entry that is not written yet
         self._limits: dict[int, tuple[int | None, int | None]] | None = None
         """directory → its limits for files and bytes, for all quotas; None if they have to be read again"""
+        self.are_waived = False
+        """True during a replicator's transaction: the source has judged its changes, and the target must have them"""
 
     def discard_changes(self) -> None:
         """Drop the changes that were not written, as the commands that made them are undone."""
@@ -108,7 +110,7 @@ class Quotas:
     def check(self, path: str, chain: Sequence[int], amount: Amount, besides: Collection[int] = ()) -> None:
         """Refuse if ``amount`` would exceed the quota of a directory above ``path``. ``chain``: the inodes from the
         root down to the directory of ``path``. ``besides``: directories that have this amount below them already."""
-        if not self.exist:
+        if not self.exist or self.are_waived:
             return
         assert self._limits is not None
         for depth, inode in enumerate(chain):

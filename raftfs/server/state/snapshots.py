@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from typing import Final
 
 from raftfs import paths
 from raftfs.errors import Pruned, SnapshotNotFound
@@ -12,10 +13,26 @@ from raftfs.server.state.revisionspans import visible_revision
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.schema import Meta
 
+SHOWN: Final = "/shown"
+"""The snapshot that readers see while later changes are hidden (see ``following``). No client can use this name."""
+
 
 def load_snapshots(db: sqlite3.Connection) -> list[Snapshot]:
-    """Return all snapshots, by name."""
-    return [Snapshot(*row) for row in db.execute("SELECT * FROM snapshot ORDER BY name")]
+    """Return all snapshots of clients, by name."""
+    return [Snapshot(*row) for row in db.execute("SELECT * FROM snapshot WHERE name != ? ORDER BY name", (SHOWN,))]
+
+
+def shown_revision(db: sqlite3.Connection) -> int | None:
+    """Return the revision that reads of the present show while later ones are hidden; None if none are."""
+    row = db.execute("SELECT revision FROM snapshot WHERE name = ?", (SHOWN,)).fetchone()
+    return None if row is None else int(row[0])
+
+
+def release(db: sqlite3.Connection, name: str, revision: int) -> None:
+    """Delete the snapshot with this name and revision."""
+    db.execute("DELETE FROM snapshot WHERE name = ?", (name,))
+    # Rows that only this snapshot kept ended after its revision, so pruning has to judge all from there on again.
+    db.execute("UPDATE pruning SET by_age = min(by_age, :at), by_number = min(by_number, :at)", {"at": revision})
 
 
 def find_snapshot(db: sqlite3.Connection, name: str) -> Snapshot:
@@ -49,7 +66,8 @@ class Snapshots:
         if command.expires_ms is not None:
             check_range("expires_ms", command.expires_ms, 1, self._meta.rules.clock_ms_max)
             expires_at_ms = self._meta.clock_ms + command.expires_ms
-        revision = self._meta.revision if command.revision is None else command.revision
+        revision = shown_revision(self._db) if command.revision is None else command.revision
+        revision = self._meta.revision if revision is None else revision
         check_range("revision", revision, 0, self._meta.revision)
         revision = visible_revision(self._db, revision)
         present = self._db.execute("SELECT * FROM snapshot WHERE name = ?", (command.name,)).fetchone()
@@ -82,7 +100,7 @@ class Snapshots:
             present = find_snapshot(self._db, command.name)
         except SnapshotNotFound as error:
             raise Refused(Code.SNAPSHOT_NOT_FOUND, error.detail) from None
-        self._drop(present)
+        release(self._db, present.name, present.revision)
         return Result(Code.OK, self._meta.revision, snapshot=present)
 
     def expire(self) -> int:
@@ -90,16 +108,9 @@ class Snapshots:
         expired = self._db.execute(
             "SELECT * FROM snapshot WHERE expires_at_ms <= ? ORDER BY name", (self._meta.clock_ms,)
         ).fetchall()
-        for row in expired:
-            self._drop(Snapshot(*row))
+        for name, revision, *_ in expired:
+            release(self._db, name, revision)
         return len(expired)
-
-    def _drop(self, snapshot: Snapshot) -> None:
-        self._db.execute("DELETE FROM snapshot WHERE name = ?", (snapshot.name,))
-        # Rows that only this snapshot kept ended after its revision, so pruning has to judge all from there on again.
-        self._db.execute(
-            "UPDATE pruning SET by_age = min(by_age, :at), by_number = min(by_number, :at)", {"at": snapshot.revision}
-        )
 
 
 def _check_name(name: str, rules: Rules) -> None:

@@ -9,8 +9,12 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 
+import msgspec
+
 from raftfs.server.state import namespace
 from raftfs.server.state.commands import Code, Condition, Done, Operation, Result, Transaction
+from raftfs.server.state.following import Following
+from raftfs.server.state.markers import MarkerChange
 from raftfs.server.state.newrows import NewRows
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.schema import Meta
@@ -20,8 +24,10 @@ from raftfs.server.state.tree import Tree, check_match
 class Transactions:
     """Carries out ``Transaction``. ``carry_out`` carries out an operation and returns its result, also a refusal."""
 
-    def __init__(self, tree: Tree, rows: NewRows, carry_out: Callable[[Operation], Result]) -> None:
-        self._tree, self._rows, self._carry_out = tree, rows, carry_out
+    def __init__(
+        self, tree: Tree, rows: NewRows, following: Following, carry_out: Callable[[Operation], Result]
+    ) -> None:
+        self._tree, self._rows, self._following, self._carry_out = tree, rows, following, carry_out
         self._db, self._meta = tree.db, tree.meta
 
     def run(self, command: Transaction) -> Result:
@@ -33,6 +39,26 @@ class Transactions:
                 self._check(condition)
             except Refused as refused:
                 raise Refused(refused.code, f"if[{number}]: {refused.detail}") from None
+        return self._carry_out_all(command) if command.marker is None else self._follow(command, command.marker)
+
+    def _follow(self, command: Transaction, change: MarkerChange) -> Result:
+        """Carry out a replicator's transaction. Its revisions come after that of the source: metadata can name
+        revisions, as those of a versioned bucket do, and new versions must be later than these after a promotion."""
+        self._following.check_marker(change, len(command.operations))
+        before = self._meta.revision
+        first = self._meta.revision = max(before, change.marker.revision or 0, change.marker.goal or 0)
+        self._tree.quotas.are_waived = True
+        try:
+            result = self._carry_out_all(command)
+        finally:
+            self._tree.quotas.are_waived = False
+        if self._meta.revision == first:  # nothing has changed
+            self._meta.revision = before
+        if result.code is Code.OK:
+            self._following.change(change, before, result.done)
+        return msgspec.structs.replace(result, revision=self._meta.revision)
+
+    def _carry_out_all(self, command: Transaction) -> Result:
         before, done = dataclasses.replace(self._meta), []
         self._tree.quotas.write()  # changes that are counted after this are dropped if the transaction is undone
         self._db.execute("SAVEPOINT before_operations")

@@ -21,6 +21,7 @@ from raftfs.server.state.commands import (
     Forget,
     GiveBack,
     LockSet,
+    NoteLag,
     PatchFile,
     Place,
     SetClock,
@@ -47,6 +48,7 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     FoldPatches: 4,
     Delegate: 4,
     GiveBack: 4,
+    NoteLag: 4,
 }
 """Command → the format that added it; 1 for those that are not listed."""
 
@@ -55,6 +57,7 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     UploadChunk: {"held_by": 4},
     CompactAppends: {"held_by": 4},
     TokenCreate: {"s3_secret": 2},
+    Transaction: {"marker": 4},
 }
 """Command → its later fields → the format that added each."""
 
@@ -106,6 +109,14 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
         "CREATE INDEX patched_by_series ON patched (series)",
         # Rows whose leases have expired do not count, see ``delegations``.
         "CREATE TABLE delegation (path TEXT PRIMARY KEY, token INTEGER NOT NULL, number INTEGER NOT NULL)",
+        # A second site, see ``following``. data is msgpack.
+        """CREATE TABLE marker (
+            id INTEGER PRIMARY KEY CHECK (id = 1), version INTEGER NOT NULL, data BLOB NOT NULL,
+            shown INTEGER NOT NULL)""",
+        "CREATE TABLE copied (id INTEGER PRIMARY KEY CHECK (id = 1), data BLOB NOT NULL)",
+        """CREATE TABLE lag (
+            source TEXT, target TEXT, ms INTEGER NOT NULL, revisions INTEGER NOT NULL, size INTEGER NOT NULL,
+            time_ms INTEGER NOT NULL, PRIMARY KEY (source, target))""",
     ),
 }
 """Format → the SQL statements that change the tables of the format before it into its own. Every node runs them in one

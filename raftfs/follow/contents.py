@@ -1,0 +1,134 @@
+"""Brings the bytes of files from one cluster to another, ahead of the transaction that makes files of them. Of a file
+that the other cluster has in an older version, only the missing chunks travel."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+from blake3 import blake3
+
+from raftfs import limits
+from raftfs.client import AsyncClient, Held, Slice
+from raftfs.client.body import SeekableBody
+from raftfs.client.chunks import Chunk, locate_chunks
+from raftfs.client.staging import ContentStager
+from raftfs.client.transfer import each
+from raftfs.client.tree import TreeEntry
+from raftfs.errors import Conflict, CorruptData, Unavailable
+from raftfs.follow.comparing import Difference, Side
+from raftfs.follow.rate import Pace
+
+_RUN_CHUNKS_MIN: Final = 16  # that one upload has, so that several travel at the same time
+_RUNS_MAX: Final = 2000  # of one file, so that a transaction can name them
+
+Content = bytes | list[Slice | Held]
+"""The bytes of a small file, or the parts of another one."""
+
+
+class Link(NamedTuple):
+    """The way on which bytes come from ``source``: within a rate, and ``jobs`` requests at a time."""
+
+    source: AsyncClient
+    pace: Pace
+    jobs: int
+
+    async def read(self, path: str, revision: int, chunk: Chunk) -> bytes:
+        """Return a chunk of a file. Raises CorruptData if it arrives with another digest."""
+        await self.pace.wait(chunk.length)
+        data = await self.source.read(path, start=chunk.start, stop=chunk.start + chunk.length, revision=revision)
+        digest = blake3(data) if len(data) <= limits.INLINE_BYTES_MAX else await asyncio.to_thread(blake3, data)
+        if digest.hexdigest() != chunk.digest:
+            raise CorruptData(f"{chunk.length} bytes of {path} from byte {chunk.start} on arrived with another digest")
+        return data
+
+    async def read_whole(self, new: TreeEntry, revision: int) -> bytes:
+        """Return the bytes of a small file."""
+        if new.data is not None:
+            await self.pace.wait(new.size)
+            return new.data
+        return b"".join([await self.read(new.path, revision, chunk) for chunk in locate_chunks(new.chunks)])
+
+
+class _Run(SeekableBody):
+    """Chunks of a file of the source that follow each other."""
+
+    def __init__(self, link: Link, path: str, revision: int, chunks: Sequence[Chunk]) -> None:
+        self._link, self.path, self._revision, self._chunks = link, path, revision, chunks
+        self.size = sum(chunk.length for chunk in chunks)
+
+    @property
+    def name(self) -> str:
+        """The name of its upload, which is the same for the next replicator: that one goes on with it."""
+        return blake3(msgspec.msgpack.encode((self.path, self._revision, self._chunks))).hexdigest(16)
+
+    async def since(self, start: int) -> AsyncIterator[bytes]:
+        start += self._chunks[0].start
+        for chunk in self._chunks:
+            if start < chunk.start + chunk.length:
+                yield (await self._link.read(self.path, self._revision, chunk))[max(0, start - chunk.start) :]
+
+
+async def fetch(link: Link, target: Side, files: Sequence[Difference]) -> list[Content]:
+    """Return the contents of these files, whose missing chunks are uploaded to the target."""
+    contents: list[Content] = []
+    small: list[int] = []
+    runs: list[tuple[list[Slice | Held], int, _Run]] = []
+    for new, old, revision in files:
+        assert new is not None
+        parts: list[Slice | Held] = []
+        if link.source is target.client:
+            parts.append(Slice(new.path, revision=revision))
+        elif new.size <= limits.INLINE_BYTES_MAX:
+            small.append(len(contents))
+        else:
+            for part in _parts(new, old, target.revision):
+                if isinstance(part, list):
+                    runs.append((parts, len(parts), _Run(link, new.path, revision, part)))
+                parts.append(Held("") if isinstance(part, list) else part)
+        contents.append(parts)
+
+    async def read(number: int) -> None:
+        new, _, revision = files[number]
+        assert new is not None
+        contents[number] = await link.read_whole(new, revision)
+
+    await each(small, read, link.jobs)
+    async with ContentStager(target.client._transport) as stager:
+
+        async def send(run: tuple[list[Slice | Held], int, _Run]) -> None:
+            parts, number, body = run
+            try:
+                parts[number] = Held(await stager.send(body.path, body, body.name))
+            except Conflict as error:
+                raise Unavailable(f"another replicator sends {body.path}, too: {error.detail}") from None
+
+        await each(runs, send, link.jobs)
+        await stager.finish()
+    return contents
+
+
+def _parts(new: TreeEntry, old: TreeEntry | None, revision: int) -> list[Slice | list[Chunk]]:
+    """Return the parts of a file: ranges of the old one, at this revision of the target, and runs of chunks that have
+    to travel. A run ends with a short chunk, so the target cuts it as the source has."""
+    chunks = locate_chunks(new.chunks)
+    held = {} if old is None else {chunk.digest: chunk.start for chunk in locate_chunks(old.chunks)}
+    for known in (held, {}):
+        parts: list[Slice | list[Chunk]] = []
+        for chunk in chunks:
+            last, at = parts[-1] if parts else None, known.get(chunk.digest)
+            if at is None:
+                is_open = isinstance(last, list) and len(last) < max(_RUN_CHUNKS_MIN, 2 * len(chunks) // _RUNS_MAX)
+                if isinstance(last, list) and is_open and (last[-1].length == limits.CHUNK_BYTES or known is not held):
+                    last.append(chunk)
+                else:
+                    parts.append([chunk])
+            elif isinstance(last, Slice) and last.offset + (last.length or 0) == at:
+                parts[-1] = Slice(new.path, last.offset, at + chunk.length - last.offset, revision)
+            else:
+                parts.append(Slice(new.path, at, chunk.length, revision))
+        if len(parts) <= _RUNS_MAX:  # else all of it travels, in long runs
+            break
+    return parts

@@ -1,0 +1,156 @@
+"""Makes changes of the source at the target: a batch, all changes up to a revision, or whatever a comparison finds.
+Each is one step, after which the target's marker names that revision."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from functools import partial
+from typing import Final
+
+from raftfs import limits, paths
+from raftfs.backup.pin import pinned_revision
+from raftfs.client import Transaction
+from raftfs.client.answers import read_answer
+from raftfs.client.request import Request
+from raftfs.client.transfer import each
+from raftfs.client.tree import TreeEntry, decode_page
+from raftfs.errors import AlreadyExists, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned
+from raftfs.follow import feed
+from raftfs.follow.batch import Batch, Dirty, changed_paths, followed_changes, is_followed, is_worth_moving, outermost
+from raftfs.follow.comparing import Difference, Side, is_same
+from raftfs.follow.contents import Link
+from raftfs.follow.step import Step
+from raftfs.follow.target import Target
+from raftfs.models import Change
+
+REFUSED: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
+"""The errors of a change that does not fit the target's tree."""
+_TOGETHER_MIN: Final = 4  # small files that are asked for in one request
+_TREES_MAX: Final = 5000  # with more changed paths, a comparison of all is quicker
+
+
+async def make_batch(link: Link, target: Target, batch: Batch) -> None:
+    """Raises Pruned if the source has dropped a version that the batch needs."""
+    assert batch.last is not None
+    if batch.is_tangled:
+        return await skip_to(link, target, batch.last.revision)
+    step = Step(link, target, batch.last.revision)
+    await _add_items(link, target, step, batch.items)
+    await step.finish(target.marked(revision=batch.last.revision, time_ms=batch.last.time_ms, goal=None))
+    return None
+
+
+async def skip_to(link: Link, target: Target, goal: int) -> None:
+    """Make all changes up to a revision, without the versions between. The renames and copies of large things are
+    repeated as far as they can be, and then the changed paths are compared. Raises Pruned if events are gone."""
+    marker, named, time_ms = target.marker, set[str](), None
+    assert marker.revision is not None
+    async with aclosing(feed.events_after(link.source, marker.revision, marker.time_ms)) as told:
+        async for events in told:
+            for event in (event for event in events if event.revision <= goal):
+                for change in followed_changes(event, marker.paths):
+                    named.update(changed_paths(change) if len(named) <= _TREES_MAX else ())
+                    if is_worth_moving(change):
+                        await _try_move(target, change, goal)
+                time_ms = event.time_ms
+            if events and events[-1].revision >= goal:
+                break
+    async with pinned_revision(target.client, target.status.newest):
+        step, trees = Step(link, target, goal), outermost(named if len(named) <= _TREES_MAX else marker.paths)
+        await _add_items(link, target, step, [Dirty("tree", goal, Change(change="reset", path=one)) for one in trees])
+        await step.finish(target.marked(revision=goal, time_ms=time_ms, goal=None))
+
+
+async def _try_move(target: Target, change: Change, goal: int) -> None:
+    assert change.source is not None
+    asked = Transaction()
+    (asked.rename if change.change == "renamed" else asked.copy)(change.source, change.path, replace=True, parents=True)
+    with suppress(*REFUSED, InvalidRequest):  # it needs a change that was left out
+        await target.commit(target.marked(goal=goal), asked, is_hidden=True)
+
+
+async def compare(link: Link, target: Target, goal: int | None) -> None:
+    """Make the target as the source is at a revision (None: now), whatever it has. Raises Pruned."""
+    async with pinned_revision(link.source, goal) as goal, pinned_revision(target.client, target.status.newest):
+        marker, step = target.marker, Step(link, target, goal)
+        for top in marker.paths:
+            await step.add_tree(Side(link.source, goal, marker.revision), top)
+        time_ms = await feed.time_of(link.source, goal)
+        if time_ms is None:  # then the source had the revision at this time or later
+            await step.save()
+            time_ms = max(step.newest_ms, marker.time_ms or 0)
+        await step.finish(target.marked(revision=goal, time_ms=time_ms, goal=None))
+
+
+async def _add_items(link: Link, target: Target, step: Step, items: Sequence[Change | Dirty]) -> None:
+    """Add moves and dirty paths. What both sites have at the dirty ones is asked for first, many at a time."""
+    dirty, tops = {at: item for at, item in enumerate(items) if isinstance(item, Dirty)}, target.marker.paths
+    written = await _read_written(link, target, [item for item in dirty.values() if item.is_small_write])
+    found: dict[int, Difference | None] = {}
+
+    async def look(at: int) -> None:
+        item = dirty[at]
+        new = written.get((item.last.path, item.last.revision))
+        found[at] = await _look(link, target, step, item) if new is None else Difference(new, None, item.revision)
+
+    await each(dirty, look, link.jobs)
+    for at, item in enumerate(items):
+        if isinstance(item, Change):
+            await step.add(item)
+            continue
+        source = Side(link.source, item.revision, target.marker.revision)
+        if (difference := found[at]) is None:
+            await step.add_tree(source, item.last.path)
+            continue
+        new, old, _ = difference
+        if (new or old) and not (new and old and item.kind != "modified" and is_same(new, old)):
+            await step.add(difference)
+        if new is None:
+            await _add_parent(step, source, item.last.path, tops)
+
+
+async def _read_written(link: Link, target: Target, wanted: Sequence[Dirty]) -> dict[tuple[str, int | None], TreeEntry]:
+    """Return versions of small files with their bytes, by path and revision: those wanted, if there are many of them
+    and few others among them."""
+    if len(wanted) < _TOGETHER_MIN:
+        return {}
+    first, until = min(one.last.revision or 0 for one in wanted) - 1, max(one.revision for one in wanted)
+    found: dict[tuple[str, int | None], TreeEntry] = {}
+    for top in target.marker.paths if until - first <= 4 * len(wanted) else ():
+        since = first
+        while since < until and any(paths.is_inside(one.last.path, top) for one in wanted):
+            query = {"path": top, "since": str(since), "until": str(until)}
+            body = await link.source._transport.send(Request("GET", "/v1/export/written", query=query), read_answer)
+            page = decode_page(body, link.source.options.endpoints[0])
+            found |= {(entry.path, entry.revision): entry for entry in page.entries}
+            since = page.revision if page.revision > since else until
+    return found
+
+
+async def _look(link: Link, target: Target, step: Step, item: Dirty) -> Difference | None:
+    """Return what both sites have at a dirty path; None if the trees there have to be compared."""
+    path, difference = item.last.path, partial(Difference, revision=item.revision)
+    new = await Side(link.source, item.revision, None if item.kind == "metadata" else 0).entry(path)
+    if item.kind != "tree" and (new is None or new.type != item.last.type):
+        raise Pruned(f"the source has forgotten {path} as it was at revision {item.revision}")
+    if item.kind == "created" or item.is_small_write:
+        return difference(new, None)
+    if item.kind == "modified" and new is not None and new.size > limits.INLINE_BYTES_MAX:
+        # The target may have cut the same bytes into other chunks, so the source's old version tells more.
+        assert target.marker.revision is not None
+        with suppress(Pruned):
+            if (old := await Side(link.source, target.marker.revision).entry(path)) is not None:
+                return difference(new, old)
+    old = await step.before.entry(path)
+    has_directory = "directory" in (new and new.type, old and old.type)
+    return None if item.kind == "tree" and new is not None and has_directory else difference(new, old)
+
+
+async def _add_parent(step: Step, source: Side, path: str, tops: Sequence[str]) -> None:
+    """Make the directory that is left of a file which came and went: it may have been made with the file."""
+    for parent in paths.above(path):
+        if is_followed(parent, tops) and (new := await source.entry(parent)) is not None:
+            if new.type == "directory" and await step.before.entry(parent) is None:
+                await step.add(Difference(new, None, source.revision))
+            return

@@ -1,0 +1,65 @@
+"""``/v1/follow``: the marker of a store that follows another one, and the reports of replicators."""
+
+from __future__ import annotations
+
+import msgspec
+
+from raftfs import markers as shapes
+from raftfs.http import Request, Response, json_response
+from raftfs.paths import ROOT, normalize
+from raftfs.server.api.changes import change
+from raftfs.server.api.operations import Answer, Routes, operation
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.access import current_caller
+from raftfs.server.state import NoteLag
+from raftfs.server.state.markers import Copied, Dated, Lag, Marker, MarkerChange
+
+
+class FollowRoutes(Routes):
+    """The routes about a second site. The marker itself is changed by transactions."""
+
+    @operation(
+        "GET /v1/follow", "Show which store this one follows, and how far targets are behind.",
+        answers={200: Answer("As it is now.", shapes.FollowStatus)},
+    )  # fmt: skip
+    async def status(self, request: Request) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+        reader, caller, now_ms = self.service.reader, current_caller(), self.service.access.lease_time_ms()
+        with reader.snapshot():
+            stored = reader.marker()
+            lags = [
+                {
+                    "source": one.source, "target": one.target, "age_s": max(0, now_ms - one.time_ms) / 1000,
+                    "lag": {"seconds": one.lag.ms / 1000, "revisions": one.lag.revisions, "bytes": one.lag.size},
+                }
+                for one in reader.lags()
+            ]  # fmt: skip
+            copied = reader.copied() if caller is None or caller.may("admin", ROOT) else Copied()
+            return json_response({
+                "cluster_id": self.service.cluster.cluster_id,
+                "marker": None if stored is None else msgspec.structs.asdict(stored.marker),
+                "version": 0 if stored is None else stored.version,
+                "shown": reader.revision() if stored is None else stored.shown,
+                "newest": reader.newest_revision(),
+                "is_hidden": reader.is_hidden(),
+                "is_read_only": reader.is_read_only(),
+                "copied": msgspec.structs.asdict(copied),
+                "lags": lags,
+            })  # fmt: skip
+
+    @change(
+        "POST /v1/follow/lag", "Report how far a target is behind, for metrics and the dashboard.",
+        text="This needs `reader:/`, which a replicator has at the source.",
+        body=shapes.LagRequest, answers={204: Answer("The report was taken.")},
+    )  # fmt: skip
+    async def note_lag(self, request: Request, write: WriteOptions, asked: shapes.LagRequest) -> Response:
+        lag = None if asked.lag is None else Lag(round(asked.lag.seconds * 1000), asked.lag.revisions, asked.lag.bytes)
+        await self.service.proposer.write(NoteLag(asked.source, asked.target, lag), write)
+        return Response(status=204)
+
+
+def marker_change(asked: shapes.MarkerChange) -> MarkerChange:
+    """Return the marker of a transaction as its command has it. Raises InvalidPath."""
+    marker = Marker(**asked.marker.model_dump() | {"paths": [normalize(path) for path in asked.marker.paths]})
+    copied = None if asked.copied is None else Copied(**asked.copied.model_dump())
+    return MarkerChange(asked.if_match, marker, asked.is_hidden, copied, [Dated(*one) for one in asked.dates])

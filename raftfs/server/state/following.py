@@ -1,0 +1,177 @@
+"""A store that follows another one: its marker, the paths that only replicators may change, and reports of the lag.
+
+While a replicator makes one change of the source in several transactions, they are *hidden*: a snapshot with a reserved
+name keeps the revision before them, and reads of the present show that one.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from raftfs import paths
+from raftfs.server.state import commands
+from raftfs.server.state.commands import Code, Command, Done, NoteLag, Result
+from raftfs.server.state.markers import Copied, Lag, LagReport, Marker, MarkerChange, StoredMarker
+from raftfs.server.state.refusals import Refused, check_path, check_range
+from raftfs.server.state.schema import Meta
+from raftfs.server.state.snapshots import SHOWN, release, shown_revision
+from raftfs.server.state.versions import COMMANDS_SINCE
+
+FOLLOWING_SINCE: Final = COMMANDS_SINCE[NoteLag]
+"""The data format in which the tables were added."""
+
+_encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
+
+
+def load_marker(db: sqlite3.Connection) -> StoredMarker | None:
+    """Return the marker; None if this store has never followed another one."""
+    row = db.execute("SELECT version, data, shown FROM marker").fetchone()
+    return None if row is None else StoredMarker(row[0], msgspec.msgpack.decode(row[1], type=Marker), row[2])
+
+
+def load_copied(db: sqlite3.Connection) -> Copied:
+    row = db.execute("SELECT data FROM copied").fetchone()
+    return Copied() if row is None else msgspec.msgpack.decode(row[0], type=Copied)
+
+
+def list_lags(db: sqlite3.Connection) -> list[LagReport]:
+    """Return the reports, without that about a direction which the marker has ended."""
+    rows = db.execute("SELECT source, target, ms, revisions, size, time_ms FROM lag ORDER BY source, target")
+    found = [LagReport(source, target, Lag(*lag), time_ms) for source, target, *lag, time_ms in rows]
+    if (stored := load_marker(db)) is None:
+        return found
+    marker = stored.marker
+    return [one for one in found if (one.source if marker.is_promoted else one.target) != marker.source]
+
+
+def is_read_only(db: sqlite3.Connection, marker: Marker) -> bool:
+    """Return True if only replicators may change the paths of this marker."""
+    return not marker.is_promoted or shown_revision(db) is not None
+
+
+def why_read_only(marker: Marker, path: str, *, with_all_below: bool = True) -> str | None:
+    """Return the refusal for a change of a path on a store that is read-only; None if the path is not followed."""
+    for top in marker.paths:
+        if paths.is_inside(path, top) or (with_all_below and paths.is_inside(top, path)):
+            return (
+                f"{top} is read-only here, as it follows the cluster {marker.source}: write there. If that one is "
+                "lost, `raftfs follow --promote` lets this one take over"
+            )
+    return None
+
+
+class Following:
+    """Changes the marker, refuses other changes of the followed paths, and carries out ``NoteLag``."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+        self._db, self._meta = db, meta
+        self.reload()
+
+    def reload(self) -> None:
+        """Read the marker again, as commands were undone."""
+        self._stored = load_marker(self._db) if self._meta.version >= FOLLOWING_SINCE else None
+        self.is_read_only = self._stored is not None and is_read_only(self._db, self._stored.marker)
+        self._is_hidden = self.is_read_only and shown_revision(self._db) is not None
+
+    def check(self, command: Command) -> None:
+        """Refuse a command that would change what only replicators may change. Only needed if ``is_read_only``."""
+        for path, with_all_below in _changed(command):
+            self.check_change(path, with_all_below=with_all_below)
+        if isinstance(command, commands.Forget) and self._is_hidden:  # else it asks itself, if it changes the tree
+            self.check_change(command.path)
+
+    def check_change(self, path: str, *, with_all_below: bool = True) -> None:
+        """Refuse a change of this path by another client than a replicator."""
+        if self._stored is None or not self.is_read_only:
+            return
+        marker = self._stored.marker
+        if (refusal := why_read_only(marker, path, with_all_below=with_all_below)) is not None:
+            raise Refused(Code.READ_ONLY, refusal)
+        if self._is_hidden:
+            raise Refused(Code.CATCHING_UP, f"this store is making a large change of the cluster {marker.source}")
+
+    def check_marker(self, change: MarkerChange, operations: int) -> None:
+        """Refuse the marker of a transaction that has so many operations."""
+        marker, rules = change.marker, self._meta.rules
+        if change.present != (version := 0 if self._stored is None else self._stored.version):
+            raise Refused(Code.PRECONDITION_FAILED, f"the marker has version {version}, not {change.present}")
+        _check_name(marker.source, self._meta)
+        check_range("number of followed paths", len(marker.paths), 1, rules.followed_paths_max)
+        for path in marker.paths:
+            check_path(path, rules)
+        for revision in (marker.revision, marker.goal):
+            check_range("revision of the source", revision or 0, 0, rules.followed_revision_max)
+        for dated in change.dates:
+            check_range("number of a dated operation", dated.operation, 0, operations - 1)
+            for date in (dated.created_ms, dated.modified_ms):
+                check_range("date", date, 0, rules.clock_ms_max)
+
+    def change(self, change: MarkerChange, before: int, done: Sequence[Done]) -> None:
+        """Store the marker and the dates of a transaction that was carried out. ``before``: the revision before it."""
+        self._db.executemany(
+            "UPDATE version SET created_ms = ?, modified_ms = ? WHERE inode = ? AND rev_from = ? AND rev_from > ?",
+            [
+                (one.created_ms, one.modified_ms, done[one.operation].inode, done[one.operation].revision, before)
+                for one in change.dates
+            ],
+        )
+        if change.is_hidden:
+            self._db.execute(
+                "INSERT OR IGNORE INTO snapshot VALUES (?, ?, ?, NULL)", (SHOWN, before, self._meta.clock_ms)
+            )
+        elif (kept := shown_revision(self._db)) is not None:
+            release(self._db, SHOWN, kept)
+        shown = shown_revision(self._db)
+        row = (change.present + 1, _encode(change.marker), self._meta.revision if shown is None else shown)
+        self._db.execute("REPLACE INTO marker VALUES (1, ?, ?, ?)", row)
+        if change.copied is not None:
+            self._db.execute("REPLACE INTO copied VALUES (1, ?)", (_encode(change.copied),))
+        self.reload()
+
+    def note_lag(self, command: NoteLag) -> Result:
+        rules, key = self._meta.rules, (command.source, command.target)
+        for name in key:
+            _check_name(name, self._meta)
+        if (lag := command.lag) is None:
+            self._db.execute("DELETE FROM lag WHERE source = ? AND target = ?", key)
+            return Result(Code.OK, self._meta.revision)
+        numbers = (lag.ms, lag.revisions, lag.size)
+        for number in numbers:
+            check_range("lag", number, 0, rules.followed_revision_max)
+        self._db.execute("REPLACE INTO lag VALUES (?, ?, ?, ?, ?, ?)", (*key, *numbers, self._meta.clock_ms))
+        self._db.execute(
+            "DELETE FROM lag WHERE (source, target) NOT IN"
+            " (SELECT source, target FROM lag ORDER BY time_ms DESC, source, target LIMIT ?)",
+            (rules.lag_reports_max,),
+        )
+        return Result(Code.OK, self._meta.revision)
+
+
+def _check_name(name: str, meta: Meta) -> None:
+    check_range("length of the name of a site", len(name.encode()), 1, meta.rules.site_name_bytes_max)
+
+
+def _changed(command: Command) -> Iterator[tuple[str, bool]]:
+    """Yield the paths that a command changes, each with whether that may change all below it."""
+    match command:
+        case commands.Transaction(marker=None):
+            for operation in command.operations:
+                yield from _changed(operation)
+        case commands.MakeDirectory() | commands.SetMetadata():
+            yield command.path, False
+        case commands.CommitFile() | commands.Append() | commands.Remove():
+            yield command.path, True
+        case commands.PatchFile():
+            yield command.file.path, True
+        case commands.Rename():
+            yield from ((command.source, True), (command.target, True))
+        case commands.Copy():
+            yield command.target, True
+        case commands.Undelete():
+            yield command.target or command.path, True
+        case commands.UploadBegin() if command.plan is not None:  # before its bytes are sent in vain
+            yield command.path, True
