@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from raftfs.client import AsyncClient
     from raftfs.models import Change, WatchEvent
+    from raftfs.outgoing.webhook import Webhook
 
 _SAVE_S: Final = 60.0  # how often the position is written while nothing changes
 
@@ -66,13 +67,13 @@ def watch(
             await _show(client, path, since, count)
             return
         from raftfs.client.storesync import find_cluster_id
-        from raftfs_cli.webhook import Webhook
+        from raftfs.outgoing.webhook import Webhook
 
         async with AsyncExitStack() as stack:
             hook = None if secret is None else await stack.enter_async_context(Webhook(whom, secret))
             cluster = await find_cluster_id(client)
             place = _Place(stack.enter_context(remembering("watches", cluster, paths.normalize(path), whom)))
-            handle = partial(_run_for_each, whom, place) if hook is None else partial(hook.post, cluster)
+            handle = partial(_run_for_each, whom, place) if hook is None else partial(_post, hook, cluster)
             await _handle_events(client, path, since, count, place, handle)
 
     connection.run(follow)
@@ -129,6 +130,11 @@ async def _handle_events(
             if not events and time.monotonic() > saved_s + _SAVE_S:
                 place.set(revision)
                 saved_s = time.monotonic()
+
+
+async def _post(hook: Webhook, cluster: str, event: WatchEvent) -> None:
+    body = event.model_dump_json(by_alias=True).encode()
+    await hook.post(f"{cluster}-r{event.revision}", body, f"r{event.revision}", output.say)
 
 
 async def _run_for_each(command: str, place: _Place, event: WatchEvent) -> None:

@@ -8,4 +8,6 @@ write is unknown. ``uploads`` has what a sender knows of an upload that goes on 
 node that failed is left alone. Which node to ask next and what to do with an answer are for the callers to say: a
 frontend passes bytes on, a client consumes them. What may never happen here: a write that may have been applied is sent
 again without an idempotency key, or is called not applied.
+
+``webhook`` alone goes elsewhere: it posts events to a URL, for ``raftfs watch`` and S3 endpoints.
 """

@@ -7,21 +7,20 @@ import base64
 import binascii
 import hmac
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final, Self
 
 import aiohttp
 from yarl import URL
 
+from raftfs import limits
 from raftfs.disk import textfiles
 from raftfs.errors import ConfigError
-from raftfs.models import WatchEvent
-from raftfs_cli import output
 
 _ENCODED: Final = "whsec_"
-_SECRET_BYTES_MIN: Final = 24
-_ANSWER_S_MAX: Final = 30.0
-_PAUSE_S_MIN, _PAUSE_S_MAX = 0.5, 60.0
+_SECRET_BYTES_MIN: Final = limits.WEBHOOK_SECRET_BYTES_MIN
+_ANSWER_S_MAX: Final = limits.WEBHOOK_ANSWER_S_MAX
 
 
 class Webhook:
@@ -33,7 +32,7 @@ class Webhook:
         except ValueError:
             self._url = URL()
         if self._url.scheme not in ("http", "https") or not self._url.host:
-            raise ConfigError("--post takes a URL that begins with http:// or https://")
+            raise ConfigError("a URL to post to begins with http:// or https://")
         self._key = _read_key(secret)
 
     async def __aenter__(self) -> Self:
@@ -44,13 +43,14 @@ class Webhook:
     async def __aexit__(self, *_: object) -> None:
         await self._session.close()
 
-    async def post(self, cluster: str, event: WatchEvent) -> None:
-        """Return when the event was taken. Messages name only the URL's host, as its path may be a secret."""
-        body, pause_s = event.model_dump_json(by_alias=True).encode(), _PAUSE_S_MIN
-        while (why := await self._send(f"{cluster}-r{event.revision}".replace(".", "_"), body)) is not None:
-            output.say(f"{self._url.host} has not taken r{event.revision}: {why}. Again in {pause_s:g} s")
+    async def post(self, id: str, body: bytes, what: str, say: Callable[[str], None]) -> None:
+        """Post a JSON document until it is taken. ``id``: the same whenever this event is posted. ``say`` gets a
+        message about ``what`` for each failure, which names only the URL's host, as its path may be a secret."""
+        pause_s = limits.WEBHOOK_PAUSE_S_MIN
+        while (why := await self._send(id.replace(".", "_"), body)) is not None:  # dots divide the signed text
+            say(f"{self._url.host} has not taken {what}: {why}. Again in {pause_s:g} s")
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+            pause_s = min(2 * pause_s, limits.WEBHOOK_PAUSE_S_MAX)
 
     async def _send(self, name: str, body: bytes) -> str | None:
         """Post once. Returns why it was not taken; None if it was."""
