@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -10,6 +11,9 @@ from raftfs_cli import connection
 from raftfs_cli.gateway import Insecure, Listen, TlsCert, TlsKey, credentials, serve_gateway
 from raftfs_cli.server import ExitWithStdin, LogFormat
 from raftfs_cli.starting import importing_server
+
+if TYPE_CHECKING:
+    from raftfs.outgoing.webhook import Webhook
 
 LISTEN_DEFAULT = "127.0.0.1:7410"
 
@@ -25,6 +29,13 @@ def run(
         typer.Option(help="Accept BUCKET.DOMAIN as the host name of a bucket; repeatable."),
     ] = None,
     region: Annotated[str, typer.Option(help="Region that clients are told.")] = "us-east-1",
+    notify: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME=URL", help="A receiver for the notifications of buckets; repeatable."),
+    ] = None,
+    notify_secret: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="The file with the secret by which notifications are signed.")
+    ] = None,
     tls_cert: TlsCert = None,
     tls_key: TlsKey = None,
     insecure: Insecure = False,
@@ -35,6 +46,8 @@ def run(
 
     It stores nothing itself, so you can run several. Its own token needs the role admin:/, as it reads the secrets of
     S3 keys from the nodes. S3 clients may do what the tokens of their keys allow.
+
+    S3 clients name a receiver of --notify as arn:raftfs:sqs::NAME:webhook. Give all endpoints the same receivers.
     """
     with importing_server():
         from raftfs.client.doorclient import DoorClient
@@ -44,7 +57,26 @@ def run(
         from raftfs_cli.serving import set_up_logging
 
     tls = credentials(listen, tls_cert, tls_key, insecure=insecure)
+    receivers = _receivers(notify or [], notify_secret)
     set_up_logging("INFO", log_format, "s3")
     keys = Keys(DoorClient(**connection.options()).options)
     settings = Settings(region, tuple(name.lower() for name in domain or ["localhost"]))
-    serve_gateway(S3Server(S3Config(listen, settings, tls), keys), keys.endpoints, exit_with_stdin)
+    serve_gateway(S3Server(S3Config(listen, settings, tls, receivers=receivers), keys), keys.endpoints, exit_with_stdin)
+
+
+def _receivers(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
+    """Return the receivers of ``--notify`` by name. Raises BadParameter and ConfigError."""
+    from raftfs.outgoing.webhook import Webhook
+    from raftfs.s3.notify.rules import RECEIVER
+
+    if bool(pairs) != (secret is not None):
+        raise typer.BadParameter("--notify and --notify-secret go together; `openssl rand -hex 32` makes a secret")
+    found = dict[str, Webhook]()
+    for name, is_pair, url in (pair.partition("=") for pair in pairs):
+        if not is_pair or RECEIVER.fullmatch(name) is None:
+            raise typer.BadParameter("--notify takes NAME=URL, with a name of up to 64 letters, digits, - and _")
+        if name in found:
+            raise typer.BadParameter(f"--notify has {name} twice")
+        assert secret is not None
+        found[name] = Webhook(url, secret)
+    return found

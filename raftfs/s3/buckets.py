@@ -14,6 +14,7 @@ from raftfs.models import Entry
 VERSIONING: Final = "s3:versioning"
 SWITCHES: Final = "s3:versioned"
 CORS: Final = "s3:cors"
+NOTIFICATION: Final = "s3:notification"
 TAGS: Final = "s3:tags"
 OWNERSHIP: Final = "s3:ownership"
 NULL: Final = "null"

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -21,6 +21,7 @@ from raftfs.s3 import checksums, xml
 from raftfs.s3.buckets import Buckets, BucketSettings
 from raftfs.s3.content import Content
 from raftfs.s3.errors import S3Error, from_store
+from raftfs.s3.notify.position import PositionFile
 from raftfs.s3.parameters import DOCUMENTS
 from raftfs.s3.request import Request
 from raftfs.s3.signature import Signer
@@ -52,14 +53,15 @@ class Call:
     """A request whose signature is verified. ``store``: a client with the token of the request's access key;
     ``everybody``: one that reads only what everybody may, which is also the ``store`` of a request without a signature;
     ``payload``: the signed value of ``x-amz-content-sha256``, against which the body is checked; ``later``: runs a
-    coroutine after the answer."""
+    coroutine after the answer; ``receivers``: the names to which notifications can go, with their positions."""
 
     def __init__(
         self, request: Request, store: DoorClient, everybody: DoorClient, signer: Signer, payload: str,
         buckets: Buckets, settings: Settings, later: Callable[[Coroutine[None, None, None]], None],
+        receivers: Mapping[str, PositionFile],
     ) -> None:  # fmt: skip
         self.request, self.store, self.buckets, self.settings = request, store, buckets, settings
-        self.everybody = everybody
+        self.everybody, self.receivers = everybody, receivers
         self._signer, self._payload, self.later = signer, payload, later
         self.bucket, self.key = request.bucket, request.key
 
@@ -186,10 +188,15 @@ def answer(root: str, content: xml.Value, *, status: int = 200, headers: dict[st
     return Response(xml.render(root, content), status=status, headers=headers, content_type="application/xml")
 
 
+def is_bucket(name: str) -> bool:
+    """Return True if a top-level directory with this name is a bucket."""
+    return _BUCKET.fullmatch(name) is not None and name not in (".", "..")
+
+
 @lru_cache(1024)
 def bucket_path(bucket: str) -> str:
     """Return the path of a bucket's directory. Raises S3Error."""
-    if _BUCKET.fullmatch(bucket) is None or bucket in (".", ".."):
+    if not is_bucket(bucket):
         raise S3Error("InvalidBucketName", BucketName=bucket)
     return f"/{bucket}"
 

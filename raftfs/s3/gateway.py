@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
@@ -19,6 +19,7 @@ from raftfs.s3.call import Call, Settings, bucket_path
 from raftfs.s3.errors import S3Error, from_store
 from raftfs.s3.keys import Keys
 from raftfs.s3.lane import ObjectLane
+from raftfs.s3.notify.position import PositionFile
 from raftfs.s3.operations import find
 from raftfs.s3.request import Request, new_id
 from raftfs.s3.signature import NOBODY, UNSIGNED, Signer
@@ -33,11 +34,15 @@ _FOR_EVERYBODY: Final = ("GetObject", "HeadObject", "ListObjects", "ListObjectsV
 
 
 class Gateway:
-    """Answers S3 requests with the data of a cluster. ``deadline_s``: the time that a request may take."""
+    """Answers S3 requests with the data of a cluster. ``deadline_s``: the time that a request may take.
+    ``receivers``: as in ``Call``."""
 
     audited = False
 
-    def __init__(self, keys: Keys, settings: Settings, deadline_s: float) -> None:
+    def __init__(
+        self, keys: Keys, settings: Settings, deadline_s: float, receivers: Mapping[str, PositionFile]
+    ) -> None:
+        self._receivers = receivers
         self.metrics, self.deadline_s = HttpMetrics(), deadline_s
         self._keys, self._settings, self._buckets = keys, settings, Buckets(keys.own)
         self.lane = ObjectLane(keys, self._buckets, settings.domains, self.respond)
@@ -105,7 +110,9 @@ class Gateway:
     def _call(self, request: Request, signer: Signer, payload: str) -> Call:
         everybody = self._keys.everybody
         store = everybody if signer is NOBODY else self._keys.store_of(signer.secret)
-        return Call(request, store, everybody, signer, payload, self._buckets, self._settings, self._do_later)
+        return Call(
+            request, store, everybody, signer, payload, self._buckets, self._settings, self._do_later, self._receivers
+        )
 
     async def _answer_health(self, path: str) -> Response:
         """Answer a health check of a load balancer or monitor. A signed request to the same path is one to a bucket of

@@ -99,6 +99,9 @@ it. All operations support ``x-amz-expected-bucket-owner``."""
 _TEXT: Final[Elements] = {}
 _TAGS: Final[Elements] = {"Tag*": {"Key": _TEXT, "Value": _TEXT}}
 _PERSON: Final[Elements] = {"ID": _TEXT, "DisplayName": _TEXT}
+_NOTIFIED: Final[Elements] = {
+    "Id": _TEXT, "Event*": _TEXT, "Filter": {"S3Key": {"FilterRule*": {"Name": _TEXT, "Value": _TEXT}}},
+}  # fmt: skip
 DOCUMENTS: Final[Elements] = {
     "AccelerateConfiguration": {},
     "AccessControlPolicy": {
@@ -118,7 +121,9 @@ DOCUMENTS: Final[Elements] = {
     "Delete": {"Quiet": _TEXT, "Object*": {
         "ETag": _TEXT, "Key": _TEXT, "LastModifiedTime": _TEXT, "Size": _TEXT, "VersionId": _TEXT,
     }},
-    "NotificationConfiguration": {},
+    "NotificationConfiguration": {
+        "QueueConfiguration*": {**_NOTIFIED, "Queue": _TEXT}, "TopicConfiguration*": {**_NOTIFIED, "Topic": _TEXT},
+    },
     "OwnershipControls": {"Rule": {"ObjectOwnership": _TEXT}},
     "RequestPaymentConfiguration": {"Payer": _TEXT},
     "Tagging": {"TagSet": _TAGS},

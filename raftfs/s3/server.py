@@ -2,25 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Mapping
 from contextlib import AsyncExitStack
+from types import MappingProxyType
 from typing import NamedTuple
 
 from raftfs.http.gatewayserver import GatewayServer
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.tls import Credentials
+from raftfs.outgoing.webhook import Webhook
 from raftfs.s3.call import Settings
 from raftfs.s3.gateway import Gateway
 from raftfs.s3.keys import Keys
+from raftfs.s3.notify.notifier import Notifier
 
 
 class S3Config(NamedTuple):
     """Configuration of an S3 endpoint. ``listen``: ``host:port``; port 0 takes a free one. ``tls``: None for HTTP
-    without TLS. ``deadline_s``: the time that a request may take."""
+    without TLS. ``deadline_s``: the time that a request may take. ``receivers``: where the notifications of
+    buckets can go, by name."""
 
     listen: str
     settings: Settings = Settings()
     tls: Credentials | None = None
     deadline_s: float = REQUEST_DEADLINE_S_DEFAULT
+    receivers: Mapping[str, Webhook] = MappingProxyType({})
 
 
 class S3Server(GatewayServer):
@@ -35,7 +42,16 @@ class S3Server(GatewayServer):
 
     def open(self, stack: AsyncExitStack) -> Gateway:
         stack.push_async_callback(self._keys.close)
-        gateway = Gateway(self._keys, self._config.settings, self._config.deadline_s)
+        config, store = self._config, self._keys.own
+        notifiers = [Notifier(store, name, hook, config.settings.region) for name, hook in config.receivers.items()]
+        stack.push_async_callback(_cancel, [asyncio.create_task(each.run()) for each in notifiers])
+        gateway = Gateway(self._keys, config.settings, config.deadline_s, {each.name: each.file for each in notifiers})
         stack.push_async_callback(gateway.close)
         self.lane = gateway.lane
         return gateway
+
+
+async def _cancel(tasks: list[asyncio.Task[None]]) -> None:
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)

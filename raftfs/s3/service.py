@@ -16,6 +16,7 @@ from raftfs.s3 import access, buckets, cors
 from raftfs.s3.call import OWNER_ELEMENT, PUBLIC, Call, answer
 from raftfs.s3.errors import S3Error, from_store, not_implemented
 from raftfs.s3.listing import from_token, to_token
+from raftfs.s3.notify import rules as notifications
 from raftfs.s3.objects import read_tags, tag_set, tags_in
 from raftfs.s3.versionlists import has_versions
 from raftfs.s3.xml import from_ms
@@ -185,6 +186,21 @@ async def put_cors(call: Call) -> Response:
 
 async def delete_cors(call: Call) -> Response:
     return await _set(call, {buckets.CORS: None}, 204)
+
+
+async def get_notification(call: Call) -> Response:
+    text = (await _stat(call)).metadata.get(buckets.NOTIFICATION, "")
+    return answer("NotificationConfiguration", notifications.elements(notifications.load(text)))
+
+
+async def put_notification(call: Call) -> Response:
+    rules = notifications.parse(await call.document("NotificationConfiguration"), call.receivers)
+    await _stat(call)
+    # With a position before the rules, all later changes are told, whenever an endpoint gets the receiver's lease.
+    for name, position in call.receivers.items():
+        if any(rule.receiver == name for rule in rules):
+            await position.open()
+    return await _set(call, {buckets.NOTIFICATION: notifications.dump(rules) if rules else None}, 200)
 
 
 async def get_tagging(call: Call) -> Response:

@@ -25,7 +25,6 @@ _MISSING: Final[Mapping[str, str]] = {
 _EMPTY: Final[Mapping[str, tuple[str, Value]]] = {
     "accelerate": ("AccelerateConfiguration", None),
     "logging": ("BucketLoggingStatus", None),
-    "notification": ("NotificationConfiguration", None),
     "requestPayment": ("RequestPaymentConfiguration", {"Payer": "BucketOwner"}),
 }
 """Query parameter → root and content of the document for a bucket with the default setting."""

@@ -1,0 +1,140 @@
+"""The notifier of one receiver: it waits for the receiver's lease, and then posts all that a watch brings."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import time
+from contextlib import aclosing, suppress
+
+from msgspec.structs import replace
+
+from raftfs import errors, limits, paths
+from raftfs.client import AsyncClient
+from raftfs.client.leases import AsyncLease
+from raftfs.errors import RaftfsError
+from raftfs.models import WatchEvent
+from raftfs.outgoing.webhook import Webhook
+from raftfs.s3.notify.position import FOLDER, Position, PositionFile
+from raftfs.s3.notify.records import Records
+
+log = logging.getLogger(__name__)
+
+
+class Notifier:
+    """Tells the receiver ``name`` the changes of buckets. ``store``: a client with the endpoint's own token."""
+
+    def __init__(self, store: AsyncClient, name: str, hook: Webhook, region: str) -> None:
+        self.store, self.name, self.hook, self.region = store, name, hook, region
+        self.file = PositionFile(store, name)
+
+    async def run(self) -> None:
+        """Work until it is cancelled."""
+        said = ""
+        async with self.hook:
+            while True:
+                try:
+                    async with self.store.lease(f"{FOLDER}/{self.name}") as lease:
+                        await self._hold(lease)
+                except RaftfsError as error:
+                    if error.detail != said:
+                        log.warning("notifications for %s wait: %s", self.name, error.detail)
+                    said = error.detail
+                except Exception:
+                    log.exception("bug while notifying %s", self.name)
+                    await asyncio.sleep(limits.WEBHOOK_PAUSE_S_MAX)
+                await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
+
+    async def _hold(self, lease: AsyncLease) -> None:
+        """Post until the lease is lost, which also ends the repetitions of a message."""
+        tasks = asyncio.create_task(self._post_when_writable(lease)), asyncio.create_task(lease.wait_lost())
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            done.pop().result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _post_when_writable(self, lease: AsyncLease) -> None:
+        is_waiting = False
+        while True:
+            try:
+                position = await self.file.open()
+                log.info("this endpoint tells %s the changes after r%d", self.name, position.revision)
+                is_waiting = False
+                await _Delivery(self, lease, position).run()
+            except errors.Forbidden as error:  # as at a second site, whose changes the first one has told
+                if not is_waiting:
+                    log.info("nothing is told to %s until its position can be saved: %s", self.name, error.detail)
+                is_waiting = True
+                await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
+
+
+class _Delivery:
+    """The posting from a position on, under one lease."""
+
+    def __init__(self, notifier: Notifier, lease: AsyncLease, position: Position) -> None:
+        self._notifier, self._lease, self._position = notifier, lease, position
+        self._saved_s = -math.inf
+        self._due_s = math.inf  # when the position has to be saved; never while the stored one is as good
+
+    async def run(self) -> None:
+        """Post without an end. Raises the errors of the store."""
+        try:
+            while True:
+                try:
+                    await self._follow()
+                except errors.Pruned:
+                    await self._skip()
+        except asyncio.CancelledError:
+            if self._due_s < math.inf:  # so that the next endpoint repeats nothing
+                with suppress(RaftfsError, TimeoutError):
+                    await asyncio.wait_for(self._save(), limits.S3_NOTIFY_STOP_S_MAX)
+            raise
+
+    async def _follow(self) -> None:
+        notifier = self._notifier
+        records = Records(notifier.store, notifier.name, notifier.region)
+        # A step without events comes every few seconds, so the last changes get saved, too.
+        async with aclosing(notifier.store._watch_revisions(paths.ROOT, self._position.revision)) as steps:
+            async for _, events in steps:
+                for event in events:
+                    await self._tell(records, event)
+                if time.monotonic() >= self._due_s:
+                    await self._save()
+
+    async def _tell(self, records: Records, event: WatchEvent) -> None:
+        name, hook = self._notifier.name, self._notifier.hook
+        async for path, messages in records.messages(self._position, event):
+            # Before the post, not after it: only a write shows that this is no second site by now.
+            if time.monotonic() >= self._saved_s + limits.S3_NOTIFY_SAVE_S:
+                await self._save()
+            for message in messages:
+                self._lease.check()
+                await hook.post(message.id, message.body, f"r{event.revision} for {name}", log.warning)
+            self._position = replace(self._position, after=path)
+            self._save_within(limits.S3_NOTIFY_SAVE_S)
+        self._position = Position(self._position.cluster, event.revision)
+        # Changes that nobody wants move the position, too, or it would become too old to go on from.
+        if not all(paths.is_inside(change.path, FOLDER) for change in event.changes):
+            self._save_within(limits.S3_NOTIFY_UNTOLD_SAVE_S)
+
+    async def _skip(self) -> None:
+        """Go on at the present, as the next changes are not kept."""
+        old, now = self._position, await self._notifier.file.present_revision()
+        self._position = Position(old.cluster, now)
+        await self._save()
+        log.error(
+            "NOTIFICATIONS ARE LOST: %s is not told the changes from r%d to r%d, as the first of them are no longer "
+            "kept. List the buckets to see what they have now", self._notifier.name, old.revision + 1, now,
+        )  # fmt: skip
+
+    def _save_within(self, wait_s: float) -> None:
+        self._due_s = min(self._due_s, time.monotonic() + wait_s)
+
+    async def _save(self) -> None:
+        began_s = time.monotonic()
+        await self._notifier.file.save(self._position, self._lease)
+        self._saved_s, self._due_s = began_s, math.inf

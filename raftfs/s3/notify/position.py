@@ -1,0 +1,83 @@
+"""The position of a receiver: a file in the store that says up to which change all was taken."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from raftfs import errors
+from raftfs.client import AsyncClient
+from raftfs.client.leases import HeldLease
+from raftfs.client.storesync import find_cluster_id
+
+log = logging.getLogger(__name__)
+
+FOLDER: Final = "/.raftfs+notify"
+"""The directory of positions and leases. No bucket can have a ``+`` in its name, so S3 clients cannot reach it."""
+
+
+class Position(msgspec.Struct, frozen=True, omit_defaults=True):
+    """All changes up to ``revision`` are told; of the next event, those of the objects up to the path ``after``.
+    ``cluster``: the id of the cluster whose revision it is, as a second site gets the file, too."""
+
+    cluster: str
+    revision: int
+    after: str = ""
+
+
+class PositionFile:
+    """The file with the position of the receiver ``name``. ``store``: a client with the endpoint's own token."""
+
+    def __init__(self, store: AsyncClient, name: str) -> None:
+        self._store, self._path = store, f"{FOLDER}/{name}.json"
+        self._refused_at = 0  # the store took no writes at this revision, so no earlier change is told
+
+    async def open(self) -> Position:
+        """Return the stored position. If there is none that counts here, store the present one first. Raises Forbidden
+        if the store takes no writes, and its other errors."""
+        cluster = await find_cluster_id(self._store)
+        while True:
+            stored, version = await self._read()
+            now = await self.present_revision()
+            if stored is not None and stored.cluster == cluster and self._refused_at <= stored.revision <= now:
+                return stored
+            position = Position(cluster, now)
+            with suppress(errors.AlreadyExists, errors.PreconditionFailed):  # another endpoint was quicker
+                await self._write(position, version=version)
+                if version is not None:
+                    log.warning("%s had no position that counts here: changes after r%d are told", self._path, now)
+                return position
+
+    async def save(self, position: Position, lease: HeldLease) -> None:
+        """Store a position. Raises LeaseLost, and as ``open``."""
+        await self._write(position, lease=lease)
+
+    async def present_revision(self) -> int:
+        return (await self._store.list_page("/", limit=1)).revision
+
+    async def _read(self) -> tuple[Position | None, int | None]:
+        """Return the position in the file, if it has one, and the file's revision, if it exists."""
+        try:
+            version = (await self._store.stat(self._path)).revision
+            data = await self._store.read(self._path)
+        except errors.NotFound:
+            return None, None
+        try:
+            return msgspec.json.decode(data, type=Position), version
+        except msgspec.MsgspecError:
+            return None, version
+
+    async def _write(self, position: Position, *, lease: HeldLease | None = None, version: int | None = None) -> None:
+        """Write the file: under a lease, or else only if it still has this ``version`` (None: does not exist)."""
+        try:
+            await self._store.write(
+                self._path, msgspec.json.encode(position) + b"\n", content_type="application/json", parents=True,
+                lease=lease, if_match=version, if_absent=lease is None and version is None,
+            )  # fmt: skip
+        except errors.Forbidden:
+            # A position that another endpoint begins after this refusal is not before the revision of ``open``.
+            self._refused_at = position.revision if lease is None else await self.present_revision()
+            raise

@@ -1,0 +1,158 @@
+"""The messages for a receiver: S3's event documents, for the changes that the rules of their buckets ask for."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections.abc import AsyncIterator
+from typing import NamedTuple
+from urllib.parse import quote_plus
+
+import msgspec
+
+from raftfs import errors, limits
+from raftfs.client import AsyncClient
+from raftfs.models import WatchEvent
+from raftfs.s3 import attributes, buckets, xml
+from raftfs.s3.buckets import NULL, BucketSettings
+from raftfs.s3.call import OWNER, is_bucket
+from raftfs.s3.notify import rules
+from raftfs.s3.notify.changes import ObjectChange, Place, changes_at, order, places_of
+from raftfs.s3.notify.position import Position
+from raftfs.s3.notify.rules import Rule
+
+log = logging.getLogger(__name__)
+
+
+class Message(NamedTuple):
+    """A document to post. ``id`` is the same whichever endpoint posts it, and however often."""
+
+    id: str
+    body: bytes
+
+
+class _Bucket(NamedTuple):
+    """The settings of a bucket at a revision, and its rules for one receiver."""
+
+    settings: BucketSettings
+    rules: list[Rule]
+
+
+class Records:
+    """Makes the messages for the receiver ``name``. It has to get all events of a watch of the whole tree, in order."""
+
+    def __init__(self, store: AsyncClient, name: str, region: str) -> None:
+        self._store, self._name, self._region = store, name, region
+        self._known: dict[str, _Bucket] = {}  # as they were at the last event
+
+    async def messages(self, position: Position, event: WatchEvent) -> AsyncIterator[tuple[str, list[Message]]]:
+        """Yield the path and the messages of each object that is to be told of the event after ``position``."""
+        places = places_of(event)
+        # A bucket whose own directory changes has other rules before and after: removals go by the former.
+        earlier = dict[str, _Bucket]()
+        for place in places:
+            bucket, slash, key = place.path[1:].partition("/")
+            if not slash or not is_bucket(bucket):
+                continue
+            if not key:
+                earlier[bucket] = await self._bucket(bucket, position.revision)
+                del self._known[bucket]
+            now = await self._bucket(bucket, event.revision)
+            then = earlier.get(bucket, now)
+            fits = Rule.may_fit_below if place.what == "tree" else Rule.fits
+            if (not key and place.what != "tree") or not any(fits(rule, key) for rule in (*then.rules, *now.rules)):
+                continue
+            try:
+                async for change in changes_at(self._store, place, position.revision, event.revision):
+                    if order(change.path) > order(position.after) and change.path != f"/{bucket}/":
+                        found = await self._messages(position, event, place, change, then if change.is_removed else now)
+                        if found:
+                            yield change.path, found
+            except errors.Pruned as error:
+                log.error(
+                    "NOTIFICATIONS ARE LOST: %s is not told all that r%d did to the objects in %s: %s",
+                    self._name, event.revision, place.path, error.detail,
+                )  # fmt: skip
+
+    async def _bucket(self, name: str, revision: int) -> _Bucket:
+        if name not in self._known:
+            if len(self._known) >= limits.S3_NOTIFY_BUCKETS_MAX:
+                self._known.clear()
+            self._known[name] = await self._read(name, revision)
+        return self._known[name]
+
+    async def _read(self, name: str, revision: int) -> _Bucket:
+        """Return a bucket as it was at a revision, or as it is if history has that no more."""
+        try:
+            try:
+                entry = await self._store.stat(f"/{name}", revision=revision)
+            except errors.Pruned:
+                log.warning("the rules that %s had at r%d are not kept: its present ones count", name, revision)
+                entry = await self._store.stat(f"/{name}")
+        except errors.NotFound:
+            return _Bucket(BucketSettings(), [])
+        try:
+            found = rules.load(entry.metadata.get(buckets.NOTIFICATION, ""))
+            return _Bucket(buckets.settings_of(entry.metadata), [one for one in found if one.receiver == self._name])
+        except ValueError as error:
+            log.error("nothing is told of the bucket %s, as its settings cannot be read: %s", name, error)
+            return _Bucket(BucketSettings(), [])
+
+    async def _messages(
+        self, position: Position, event: WatchEvent, place: Place, change: ObjectChange, bucket: _Bucket
+    ) -> list[Message]:
+        name, _, key = change.path[1:].partition("/")
+        if not (fitting := [rule for rule in bucket.rules if rule.fits(key)]):
+            return []
+        if not change.is_removed:
+            kind, about = rules.PUT, _made(change, bucket.settings)
+        elif (
+            marker := await self._marker(change.path, bucket.settings, position.revision, event.revision)
+        ) is not None:
+            kind, about = rules.MARKER, {"versionId": marker}
+        elif place.what == "fleeting":
+            return []
+        else:
+            kind, about = rules.DELETE, {}
+        about = {"key": quote_plus(key, safe="/"), **about, "sequencer": f"{event.revision:016X}"}
+        return [
+            Message(self._id(position.cluster, event, change, rule), self._document(event, kind, rule, name, about))
+            for rule in fitting if rule.wants(kind)
+        ]  # fmt: skip
+
+    async def _marker(self, path: str, settings: BucketSettings, before: int, after: int) -> str | None:
+        """Return the id of the delete marker that a removal between two revisions has left; None if there is none."""
+        if not settings.versioning or path.endswith("/"):
+            return None
+        try:
+            removals = (await self._store.history(path, limit=2, before=after + 1)).removals
+        except errors.InvalidPath:  # a rename above it has made the path too long to ask for
+            return None
+        revision = max((one.revision for one in removals if before < one.revision <= after), default=None)
+        return None if revision is None else settings.id_of(revision)
+
+    def _id(self, cluster: str, event: WatchEvent, change: ObjectChange, rule: Rule) -> str:
+        digest = hashlib.sha256(msgspec.json.encode((self._name, rule.id, change.path))).hexdigest()
+        return f"{cluster}-r{event.revision}-{digest[:32]}"
+
+    def _document(self, event: WatchEvent, kind: str, rule: Rule, bucket: str, about: dict[str, str | int]) -> bytes:
+        record = {
+            "eventVersion": "2.1", "eventSource": "aws:s3", "awsRegion": self._region,
+            "eventTime": xml.format_time(xml.from_ms(event.time_ms)), "eventName": kind,
+            "s3": {
+                "s3SchemaVersion": "1.0", "configurationId": rule.id,
+                "bucket": {"name": bucket, "ownerIdentity": {"principalId": OWNER}, "arn": f"arn:aws:s3:::{bucket}"},
+                "object": about,
+            },
+        }  # fmt: skip
+        return msgspec.json.encode({"Records": [record]})
+
+
+def _made(change: ObjectChange, settings: BucketSettings) -> dict[str, str | int]:
+    """Return what a record says of a new object."""
+    found: dict[str, str | int] = {"size": change.size}
+    if (entry := change.entry) is not None:
+        found["eTag"] = attributes.sums(entry).etag
+        if settings.versioning:
+            found["versionId"] = NULL if entry.type == "directory" else settings.id_of(entry.contents_revision)
+    return found
