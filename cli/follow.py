@@ -13,7 +13,7 @@ import typer
 
 from raftfs import limits
 from raftfs.errors import InvalidRequest, NotFound
-from raftfs_cli import amounts, connection, output
+from raftfs_cli import amounts, connection, exitcodes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -38,7 +38,7 @@ def follow(
     source: Annotated[
         str | None, _text("--from", metavar="URL", help="The source. Default: as for --endpoint.")
     ] = None,
-    to: Annotated[str | None, _text("--to", metavar="URL", help="The target. Separate several URLs by commas.")] = None,
+    to: Annotated[str | None, _text("--to", metavar="URL", help="The target, or s3://BUCKET/PREFIX.")] = None,
     to_token: Annotated[str | None, _text(metavar="TOKEN", help="The token for the target, or @FILE.")] = None,
     to_ca: Annotated[str | None, _text(metavar="FILE", help="The CA of the target. Default: --ca.")] = None,
     to_cert: Annotated[str | None, _text(metavar="FILE", help="A client certificate for the target.")] = None,
@@ -87,6 +87,12 @@ def follow(
         if to is None:
             return await _ask_source(client, forget)
         how["rates"] = [_read_rate(text) for text in rate or ()]
+        if to.lower().startswith("s3://"):
+            refused = {"--to-token": to_token, "--to-cert": to_cert, "--with": extras, "--back": back}
+            refused |= {"--to-key": to_key, "--from and --promote": promote and source}
+            if names := [name for name, value in refused.items() if value]:
+                raise typer.BadParameter(f"a bucket does not go with {', '.join(names)}")
+            return await _use_bucket(client, to, to_ca, mode, paths or ["/"], how, has_source=source is not None)
         async with _connect(client, to, token=to_token, ca=to_ca, cert=to_cert, key=to_key) as target:
             return await _Sites(client, target, source is not None).do(mode, paths or ["/"], how)
 
@@ -158,6 +164,27 @@ class _Sites:
         return _show(await promote(self.target), *lines, lag=lag, report_age_s=age_s)
 
 
+async def _use_bucket(
+    source: AsyncClient, url: str, ca: str | None, mode: str | None, paths: list[str], how: dict[str, Any], *,
+    has_source: bool,
+) -> None:  # fmt: skip
+    from raftfs.follow import measure_lag
+    from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
+
+    del how["extras"]
+    with Bucket(url, ca=ca) as bucket:
+        if mode is None:
+            record = await follow_to_bucket(source, bucket, paths, **how)
+        else:
+            record = await (promote_bucket if mode == "--promote" else read_record)(bucket)
+    lag = await measure_lag(source, record.marker) if mode == "--status" and has_source else None
+    lines = [] if lag is None else [f"it lacks {_describe_lag(lag)}"]
+    lines += [f"it does NOT have {path}: {why}" for path, why in record.left_out.items()]
+    _show(record.marker, *lines, lag=lag, left_out=record.left_out)
+    if mode is None and record.left_out:
+        raise typer.Exit(exitcodes.FAILURE)
+
+
 async def _ask_source(source: AsyncClient, forget: str | None) -> None:
     """Show the reports that a site has, after deleting one."""
     from raftfs.follow import forget_target, read_status
@@ -203,7 +230,7 @@ def _show(marker: Marker, *more: str, **fields: object) -> None:
     elif marker.revision is not None:
         state = f"it has all changes up to revision {marker.revision}"
         state += f", of {output.local_time(marker.time_ms)}" if marker.time_ms else ""
-    elif marker.turn == 1:
+    elif marker.turn:
         state = "the first copy is NOT complete: files are missing"
     else:
         state = "it has what it had as the source, and NO changes of the other site"

@@ -13,14 +13,16 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from raftfs import limits, paths
+from raftfs.errors import InvalidRequest
 from raftfs.models import Change, WatchEvent
+from raftfs.paths import StorePath
 
 _ITEMS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory with metadata takes two operations
 _BYTES_MAX: Final = 256 * 1024**2  # so that the marker moves on while large files travel
 SENT_AGAIN_BYTES_MAX: Final = 1024 * 1024
 """A file of this size is sent again, if its rename or copy would take a transaction of its own."""
 _MOVES: Final = frozenset({"renamed", "copied", "removed"})
-_OF_ONE_ENTRY: Final = frozenset({"created", "modified", "metadata"})
+OF_ONE_ENTRY: Final = frozenset({"created", "modified", "metadata"})
 
 
 def is_followed(path: str, tops: Sequence[str]) -> bool:
@@ -33,15 +35,23 @@ def outermost(named: Iterable[str]) -> list[str]:
     return sorted(path for path in wanted if wanted.isdisjoint(paths.above(path)))
 
 
+def choose_tops(tops: Iterable[StorePath]) -> list[str]:
+    """Return the paths to follow, as a marker has them. Raises InvalidRequest."""
+    found = outermost(map(paths.normalize, tops))
+    if not 1 <= len(found) <= limits.FOLLOWED_PATHS_MAX:
+        raise InvalidRequest(f"name 1 to {limits.FOLLOWED_PATHS_MAX} paths to follow, not {len(found)}")
+    return found
+
+
 def followed_changes(event: WatchEvent, tops: Sequence[str]) -> list[Change]:
     """Return the changes of an event as they are for the followed paths. "reset" stands for all that has to be looked
     at again."""
     found = []
     for change in event.changes:
-        is_plain = change.change in _OF_ONE_ENTRY or change.change == "removed" or change.source is not None
+        is_plain = change.change in OF_ONE_ENTRY or change.change == "removed" or change.source is not None
         if is_plain and all(is_followed(path, tops) for path in _named(change)):
             found.append(change)
-        elif change.change not in _OF_ONE_ENTRY:
+        elif change.change not in OF_ONE_ENTRY:
             for path in changed_paths(change):
                 inside = [path] if is_followed(path, tops) else [top for top in tops if paths.is_inside(top, path)]
                 found += (Change(change="reset", path=one) for one in inside)
@@ -105,6 +115,7 @@ class Batch:
     def __init__(self, later: Counter[str], kept: int) -> None:
         self._later, self._kept = later, kept
         self.items: list[Change | Dirty] = []
+        self.changes: list[Change] = []  # as the events have them
         self.last: WatchEvent | None = None
         self.is_tangled = False
         self._bytes = 0
@@ -126,6 +137,7 @@ class Batch:
             if self.last is not None:
                 return False
             self._add_as_trees(event.revision, changes)
+        self.changes += changes
         self.last = event
         return True
 
@@ -139,7 +151,7 @@ class Batch:
                 return False
             self._append(change, _named(change))
             return True
-        kind = change.change if change.change in _OF_ONE_ENTRY else "tree"
+        kind = change.change if change.change in OF_ONE_ENTRY else "tree"
         dirty = Dirty(kind, revision, change)
         read.add(path)
         if kind != "tree" and (place := self._open.get(path)) is not None:

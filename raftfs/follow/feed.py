@@ -11,6 +11,7 @@ from typing import Final
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, Pruned, Unavailable
+from raftfs.markers import Marker
 from raftfs.models import WatchEvent
 
 _AHEAD_MAX: Final = 10_000  # changes that are read while the replicator is busy
@@ -38,9 +39,17 @@ async def time_of(source: AsyncClient, revision: int) -> int | None:
 
 
 async def require_kept(source: AsyncClient, revision: int, time_ms: int | None) -> None:
-    """Raise Conflict if the source has lost the revision that it got at this time."""
-    if await source.revision() < revision or await time_of(source, revision) not in (None, time_ms):
+    """Raise Conflict if the source has lost the revision that it got at this time. An earlier time is no loss: the
+    source's clock was set back."""
+    if await source.revision() < revision or (await time_of(source, revision) or 0) > (time_ms or 0):
         raise lost_changes(revision)
+
+
+async def has_event(site: AsyncClient, revision: int | None, time_ms: int | None) -> bool:
+    """Return True if it is certain that a site has got this revision at this time."""
+    if revision is None or await site.revision() < revision:
+        return False
+    return revision == 0 or await time_of(site, revision) == time_ms
 
 
 async def events_after(
@@ -56,6 +65,17 @@ async def events_after(
                     revision, time_ms = events[-1].revision, events[-1].time_ms
                 yield events
         await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
+
+
+async def events_until(source: AsyncClient, marker: Marker, goal: int) -> AsyncGenerator[WatchEvent, None]:
+    """Yield the events after the revision of a marker, up to a later one. Raises as ``events_after``."""
+    async with aclosing(events_after(source, marker.revision or 0, marker.time_ms)) as told:
+        async for events in told:
+            for event in events:
+                if event.revision <= goal:
+                    yield event
+                if event.revision >= goal:
+                    return
 
 
 async def read_ahead(told: AsyncGenerator[list[WatchEvent], None]) -> AsyncGenerator[list[WatchEvent], None]:

@@ -99,6 +99,14 @@ async def measure_lag(source: AsyncClient, marker: Marker, target: AsyncClient |
     return await Meter(source).measure(marker, target)
 
 
+async def has_reached(source: AsyncClient, marker: Marker | None, revision: int) -> bool:
+    """Return True if a target with this marker has all that the source had at a revision."""
+    if marker is None or marker.revision is None:
+        return False
+    lag = await measure_lag(source, marker)
+    return marker.revision >= revision or not lag.revisions
+
+
 async def report_lag(site: AsyncClient, source: str, target: str, lag: Lag | None) -> None:
     """Tell a site how far a target is behind; None deletes the report."""
     asked = change("POST", "/v1/follow/lag", LagRequest(source=source, target=target, lag=lag), None)

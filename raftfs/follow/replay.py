@@ -45,17 +45,13 @@ async def skip_to(link: Link, target: Target, goal: int) -> None:
     """Make all changes up to a revision, without the versions between. The renames and copies of large things are
     repeated as far as they can be, and then the changed paths are compared. Raises Pruned if events are gone."""
     marker, named, time_ms = target.marker, set[str](), None
-    assert marker.revision is not None
-    async with aclosing(feed.events_after(link.source, marker.revision, marker.time_ms)) as told:
-        async for events in told:
-            for event in (event for event in events if event.revision <= goal):
-                for change in followed_changes(event, marker.paths):
-                    named.update(changed_paths(change) if len(named) <= _TREES_MAX else ())
-                    if is_worth_moving(change):
-                        await _try_move(target, change, goal)
-                time_ms = event.time_ms
-            if events and events[-1].revision >= goal:
-                break
+    async with aclosing(feed.events_until(link.source, marker, goal)) as events:
+        async for event in events:
+            for change in followed_changes(event, marker.paths):
+                named.update(changed_paths(change) if len(named) <= _TREES_MAX else ())
+                if is_worth_moving(change):
+                    await _try_move(target, change, goal)
+            time_ms = event.time_ms
     async with pinned_revision(target.client, target.status.newest):
         step, trees = Step(link, target, goal), outermost(named if len(named) <= _TREES_MAX else marker.paths)
         await _add_items(link, target, step, [Dirty("tree", goal, Change(change="reset", path=one)) for one in trees])

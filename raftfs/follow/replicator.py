@@ -77,7 +77,8 @@ class Replicator:
                 raise Conflict(f"the cluster {source.cluster_id} follows {theirs.source}: exchange --from and --to")
         if target.status.marker is None:
             await self._require_empty()
-            await target.commit(Marker(source=source.cluster_id, paths=self._tops))
+            turn = theirs.turn if theirs is not None and theirs.source == target.status.cluster_id else 0
+            await target.commit(Marker(source=source.cluster_id, paths=self._tops, turn=turn + 1))
             await target.reload()
         marker = target.marker
         if (marker.source, marker.paths) != (source.cluster_id, self._tops):
@@ -106,10 +107,13 @@ class Replicator:
         async with AsyncExitStack() as stack:
             common = None
             with suppress(Pruned):
-                if source.marker.revision is not None:
+                # Else the target has been restored or made anew, and all that it lacks would count as removed.
+                if await feed.has_event(target.client, source.marker.revision, source.marker.time_ms):
                     common = await stack.enter_async_context(pinned_revision(link.source, source.shown))
             if common is None:
-                log.warning("the last common revision is not kept: all files of both sites stay, also removed ones")
+                log.warning(
+                    "the sites have no common revision: all files of both stay, also those that one has removed"
+                )
             back = link._replace(source=target.client)
             await Merge(back, target.status.newest, link.source, common, name).run(self._tops)
             there = {one.name: one.revision for one in await link.source.snapshot_list()}

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
@@ -14,56 +13,25 @@ from raftfs.errors import (
     Conflict,
     Forbidden,
     InvalidRequest,
-    LeaseHeld,
-    LeaseLost,
     NotFound,
     PreconditionFailed,
-    Pruned,
-    RaftfsError,
-    Unavailable,
-    UploadNotFound,
 )
 from raftfs.follow import snapshots
-from raftfs.follow.batch import outermost
+from raftfs.follow.batch import choose_tops
 from raftfs.follow.contents import Link
 from raftfs.follow.extras import EXTRAS
-from raftfs.follow.lag import measure_lag, report_lag
+from raftfs.follow.lag import has_reached, report_lag
 from raftfs.follow.rate import Pace, Rate
 from raftfs.follow.replicator import Replicator
+from raftfs.follow.running import LEASE, end_lease, keep_trying, run_with_lease
 from raftfs.follow.step import undo_hidden
 from raftfs.follow.target import Target
 from raftfs.markers import Marker
 from raftfs.paths import StorePath
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
-_LEASE: Final = "/.raftfs-follow"
-_PAUSE_S: Final = 0.5  # after an error that may pass, and between two looks at the lease
 _JOBS: Final = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
-
-
-def choose_tops(tops: Iterable[StorePath]) -> list[str]:
-    """Return the paths to follow, as a marker has them. Raises InvalidRequest."""
-    found = outermost(map(paths.normalize, tops))
-    if not 1 <= len(found) <= limits.FOLLOWED_PATHS_MAX:
-        raise InvalidRequest(f"name 1 to {limits.FOLLOWED_PATHS_MAX} paths to follow, not {len(found)}")
-    return found
-
-
-async def keep_trying(attempt: Callable[[], Awaitable[T | None]]) -> T:
-    """Return the first result of ``attempt`` that is not None. Raises the errors that waiting does not mend."""
-    while True:
-        try:
-            if (result := await attempt()) is not None:
-                return result
-        except PreconditionFailed:  # another replicator is at work
-            pass
-        except RaftfsError as error:
-            if error.status < 500 and not isinstance(error, Unavailable | Pruned | UploadNotFound):
-                raise
-            log.warning("the target cannot follow at the moment: %s", error)
-        await asyncio.sleep(_PAUSE_S)
 
 
 async def follow(
@@ -93,11 +61,11 @@ async def follow(
         await site.reload()
         if _is_promoted(site):
             return site.marker
-        if await _run_with_lease(replicator, target, until):
+        if await run_with_lease(target, LEASE, lambda _: replicator.run(until)):
             return site.marker
         if replicator.accepts_loss:  # it would wait for ever behind one that does not compare
-            await _take_lease(target)
-        elif until is not None and await _has_reached(source, site, until):
+            await end_lease(target, LEASE)
+        elif until is not None and await has_reached(source, site.status.marker, until):
             return site.marker
         return None
 
@@ -112,37 +80,8 @@ async def _require_admin(site: AsyncClient) -> bool:
     return True
 
 
-async def _run_with_lease(replicator: Replicator, target: AsyncClient, until: int | None) -> bool:
-    """Return False if another replicator has the lease, or takes it."""
-    with suppress(LeaseHeld, LeaseLost):
-        async with target.lease(_LEASE, ttl_s=limits.REPLICATOR_LEASE_S, timeout=0) as lease:
-            tasks = running, _ = asyncio.create_task(replicator.run(until)), asyncio.create_task(lease.wait_lost())
-            try:
-                await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                for task in tasks:
-                    task.cancel()
-                await asyncio.gather(*tasks, return_exceptions=True)
-            if not running.cancelled():
-                running.result()
-                return True
-    return False
-
-
 def _is_promoted(site: Target) -> bool:
     return site.status.marker is not None and site.marker.is_promoted
-
-
-async def _has_reached(source: AsyncClient, site: Target, revision: int) -> bool:
-    """Return True if the work of another replicator has brought the target so far."""
-    if site.status.marker is None or site.marker.revision is None:
-        return False
-    return site.marker.revision >= revision or not (await measure_lag(source, site.marker)).revisions
-
-
-async def _take_lease(target: AsyncClient) -> None:
-    with suppress(NotFound, LeaseLost):
-        await target.lease_release(_LEASE)
 
 
 async def promote(target: AsyncClient) -> Marker:
@@ -161,7 +100,7 @@ async def promote(target: AsyncClient) -> Marker:
 
 async def _promote(site: Target) -> None:
     marker = site.marked(is_promoted=True, is_returning=False, goal=None)
-    if marker.revision is None and marker.turn > 1:  # it has not gone back after all
+    if marker.revision is None and (site.marker.is_returning or site.status.is_hidden):  # it does not go back after all
         marker.turn = 0
     await site.commit(marker)
     if site.status.is_hidden:
@@ -218,8 +157,9 @@ async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = 
     replicator = Replicator(Link(source, Pace(()), jobs), site, tops, None, accepts_loss=False)
 
     async def finish() -> bool | None:
-        await _take_lease(target)
-        return await _run_with_lease(replicator, target, await source.revision()) or None
+        await end_lease(target, LEASE)
+        until = await source.revision()
+        return await run_with_lease(target, LEASE, lambda _: replicator.run(until)) or None
 
     await keep_trying(finish)
     return await promote(target)

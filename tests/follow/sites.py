@@ -32,15 +32,17 @@ def add_any(asked: Transaction, draw: random.Random) -> None:
     ])()  # fmt: skip
 
 
-async def tree(client: AsyncClient, tops=("/",), revision=None) -> dict:
-    found = {}
+async def tree(client: AsyncClient, tops=("/",), revision=None, known=None) -> dict:
+    """``known``: the bytes that were read from this client before, by their chunks."""
+    found, known = {}, {} if known is None else known
     for top in tops:
         with suppress(errors.NotFound):
             async for page in client.export_pages(top, revision=revision, data_since=0):
                 for entry in page.entries:
-                    data = entry.data
+                    data, chunks = entry.data, tuple(entry.chunks)
                     if data is None and entry.size:
-                        data = await client.read(entry.path, revision=page.revision)
+                        data = known.get(chunks) or await client.read(entry.path, revision=page.revision)
+                        known[chunks] = data
                     found[entry.path] = (entry.type, entry.content_type, entry.metadata, data or b"")
     return found
 
@@ -66,9 +68,12 @@ class Witness:
     async def check(self) -> None:
         """The target was as the source at each of these markers."""
         assert self.seen
+        there, here = {}, {}
         for theirs, own in sorted(self.seen):
-            found = await tree(self._target, self._tops, own)
-            assert found == await tree(self._source, self._tops, theirs), f"at revision {theirs} of the source"
+            wanted = await tree(self._source, self._tops, theirs, there)
+            found = await tree(self._target, self._tops, own, here)
+            wrong = sorted(path for path in wanted.keys() | found.keys() if wanted.get(path) != found.get(path))
+            assert not wrong, f"the target differs from revision {theirs} of the source at {wrong[:5]}"
 
 
 @asynccontextmanager

@@ -10,7 +10,9 @@ from contextlib import suppress
 import pytest
 
 from raftfs import errors, limits
+from raftfs.client import AsyncClient
 from raftfs.follow import Rate, change_sites, follow, go_back, promote, read_status
+from raftfs.testing.inprocess import InProcessCluster
 from tests.follow.sites import catch_up, changes, tree
 
 
@@ -138,3 +140,22 @@ async def test_the_site_that_was_promoted_last_is_not_turned_back(sites):
     with pytest.raises(errors.Conflict, match="a was promoted after b"):
         await go_back(b, a)
     await catch_up((a, b), await go_back(a, b))
+
+
+@pytest.mark.parametrize("goes_back", [True, False])
+async def test_an_old_source_that_was_made_anew_removes_nothing_and_can_take_over_again(sites, tmp_path, goes_back):
+    old, b = sites
+    await old.write("/f", b"only at b")
+    await catch_up(sites)
+    await promote(b)
+    async with InProcessCluster(tmp_path / "new", nodes=1, cluster_id="a") as new, AsyncClient(new.urls[0]) as a:
+        if goes_back:
+            await a.write("/g", b"at the same revision")
+            await go_back(b, a)
+        await catch_up((b, a))
+        await change_sites(b, a)
+        assert (
+            await files(a)
+            == await files(b)
+            == {"/f": b"only at b", **({"/g": b"at the same revision"} if goes_back else {})}
+        )

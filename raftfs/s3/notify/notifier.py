@@ -123,7 +123,7 @@ class _Delivery:
 
     async def _skip(self) -> None:
         """Go on at the present, as the next changes are not kept."""
-        old, now = self._position, await self._notifier.file.present_revision()
+        old, now = self._position, await self._notifier.store.revision()
         self._position = Position(old.cluster, now)
         await self._save()
         log.error(

@@ -41,7 +41,7 @@ class PositionFile:
         cluster = await find_cluster_id(self._store)
         while True:
             stored, version = await self._read()
-            now = await self.present_revision()
+            now = await self._store.revision()
             if stored is not None and stored.cluster == cluster and self._refused_at <= stored.revision <= now:
                 return stored
             position = Position(cluster, now)
@@ -54,9 +54,6 @@ class PositionFile:
     async def save(self, position: Position, lease: HeldLease) -> None:
         """Store a position. Raises LeaseLost, and as ``open``."""
         await self._write(position, lease=lease)
-
-    async def present_revision(self) -> int:
-        return (await self._store.list_page("/", limit=1)).revision
 
     async def _read(self) -> tuple[Position | None, int | None]:
         """Return the position in the file, if it has one, and the file's revision, if it exists."""
@@ -79,5 +76,5 @@ class PositionFile:
             )  # fmt: skip
         except errors.Forbidden:
             # A position that another endpoint begins after this refusal is not before the revision of ``open``.
-            self._refused_at = position.revision if lease is None else await self.present_revision()
+            self._refused_at = position.revision if lease is None else await self._store.revision()
             raise

@@ -1,0 +1,182 @@
+"""The replicator from a cluster to a bucket. Its lease is at the source, as a bucket has none."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Iterable, Sequence
+from contextlib import aclosing, suppress
+from typing import Final
+
+from blake3 import blake3
+
+from raftfs import limits, paths
+from raftfs.backup.pin import pinned_revision
+from raftfs.client import AsyncClient
+from raftfs.client.leases import HeldLease
+from raftfs.client.storesync import find_cluster_id
+from raftfs.errors import Conflict, Forbidden, InvalidRequest, Pruned
+from raftfs.follow import feed
+from raftfs.follow.batch import OF_ONE_ENTRY, choose_tops, followed_changes, is_followed, is_worth_moving, make_batches
+from raftfs.follow.bucket.marker import NAME, Record, StoredRecord, load
+from raftfs.follow.bucket.mirror import Mirror
+from raftfs.follow.bucket.objects import Objects, key_of
+from raftfs.follow.bucket.requests import Bucket
+from raftfs.follow.comparing import Side
+from raftfs.follow.contents import Link
+from raftfs.follow.lag import has_reached, report_lag, reporting
+from raftfs.follow.rate import Pace, Rate
+from raftfs.follow.running import LEASE, end_lease, keep_trying, run_with_lease
+from raftfs.markers import Marker
+from raftfs.models import Change, WatchEvent
+from raftfs.paths import StorePath
+
+log = logging.getLogger(__name__)
+
+_PAUSE_S: Final = 1.0  # between two writes of the marker, as each request costs money
+_IDLE_S: Final = 600.0  # while only other paths change, the marker moves on so often, or it would become too old
+_CHANGES_MAX: Final = 100_000  # with more, a comparison of all is quicker
+_LOOK_S: Final = 60.0  # a replicator with nothing to do looks so often whether the bucket was promoted
+
+
+async def follow_to_bucket(
+    source: AsyncClient, bucket: Bucket, tops: Iterable[StorePath] = ("/",), *, rates: Sequence[Rate] = (),
+    jobs: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT, compare: bool = False, once: bool = False,
+) -> Record:  # fmt: skip
+    """Keep a bucket as the paths ``tops`` of ``source`` are, until it is promoted; then return its record. The other
+    arguments and the errors are those of ``follow``. The client needs ``reader:/`` and ``writer:/.raftfs-follow``."""
+    replicator = _Replicator(Link(source, Pace(rates), jobs), bucket, choose_tops(tops), accepts_loss=compare)
+    name = f"{LEASE}/{blake3(bucket.url.encode()).hexdigest(16)}"
+    until = await keep_trying(source.revision) if once else None
+
+    async def attempt() -> Record | None:
+        if await run_with_lease(source, name, lambda lease: replicator.run(lease, until)):
+            return replicator.record
+        if replicator.accepts_loss:
+            await end_lease(source, name)
+        elif until is not None and (stored := await load(bucket)) is not None:
+            return stored.record if await has_reached(source, stored.record.marker, until) else None
+        return None
+
+    return await keep_trying(attempt)
+
+
+class _Replicator:
+    def __init__(self, link: Link, bucket: Bucket, tops: list[str], *, accepts_loss: bool) -> None:
+        self._link, self._bucket, self._tops, self.accepts_loss = link, bucket, tops, accepts_loss
+        self._stored: StoredRecord
+        self._objects: Objects
+
+    @property
+    def record(self) -> Record:
+        return self._stored.record
+
+    async def run(self, lease: HeldLease, until: int | None) -> None:
+        """Follow until the bucket is promoted, or has the source's revision ``until``."""
+        source, url = self._link.source, self._bucket.url
+        self._stored = await self._check()
+        self._objects = Objects(self._link, self._bucket, self._stored, lease)
+        if self.record.marker.is_promoted:
+            return await report_lag(source, self.record.marker.source, url, None)
+        async with reporting(source, None, url, lambda: self.record.marker):
+            if self.accepts_loss or self.record.marker.revision is None or self.record.marker.goal is not None:
+                await self._skip()
+            while True:
+                try:
+                    return await self._watch(until)
+                except Pruned as error:
+                    log.info("going on at the present, as the source has dropped something on the way: %s", error)
+                    await self._skip()
+
+    async def _check(self) -> StoredRecord:
+        """Return the record, which is made for a new target. Raises Conflict if the bucket must not be changed."""
+        bucket, source_id = self._bucket, await find_cluster_id(self._link.source)
+        if (stored := await load(bucket)) is None:
+            await self._require_empty()
+            stored = StoredRecord(bucket, Record(marker=Marker(source=source_id, paths=self._tops)), None)
+            await stored.save()
+            with suppress(Forbidden, InvalidRequest):
+                if (await bucket.call("get_bucket_versioning")).get("Status") != "Enabled":
+                    log.warning("%s keeps no versions, so a deletion that follows cannot be undone there", bucket.url)
+        marker, own = stored.record.marker, f"/{bucket.name}/{bucket.prefix}{NAME}"
+        if (marker.source, marker.paths) != (source_id, self._tops):
+            raise Conflict(
+                f"{bucket.url} follows {', '.join(marker.paths)} of the cluster {marker.source}, not "
+                f"{', '.join(self._tops)} of {source_id}: name these, or another prefix"
+            )
+        if marker.revision is None and is_followed(own, self._tops) and await self._link.source.isfile(own):
+            raise Conflict(f"the source has {own}, so the bucket is a part of what it would follow")
+        return stored
+
+    async def _require_empty(self) -> None:
+        for top in self._tops:
+            key = key_of(self._bucket, top)
+            found = [key] if top != paths.ROOT and await self._bucket.head(key) is not None else []
+            below = key if top == paths.ROOT else f"{key}/"
+            found += [one for one in await anext(self._bucket.keys(below)) if one != below]
+            if found:
+                raise Conflict(f"the bucket has {found[0]}, which would be lost: name a prefix, as in s3://BUCKET/copy")
+
+    async def _skip(self) -> None:
+        """Make the bucket as the source is now, without the versions between: at the paths that the events name, or
+        else everywhere."""
+        source, marker = self._link.source, self.record.marker
+        if not self.accepts_loss:
+            await feed.require_kept(source, marker.revision or 0, marker.time_ms)
+        begun_ms, changes, is_known = time.time_ns() // 10**6, list[Change](), False
+        async with pinned_revision(source) as goal:
+            await self._stored.save(goal=goal)
+            with suppress(Pruned):
+                if not self.accepts_loss and marker.revision is not None and marker.revision < goal:
+                    async for event in feed.events_until(source, marker, goal):
+                        found = followed_changes(event, self._tops)
+                        changes += found if len(changes) < _CHANGES_MAX else filter(is_worth_moving, found)
+                    is_known = len(changes) < _CHANGES_MAX
+            changes += [] if is_known else [Change(change="reset", path=top) for top in self._tops]
+            await self._mirror(changes, goal)
+            await self._save(goal, await feed.time_of(source, goal) or begun_ms)
+        self.accepts_loss = False
+        log.info("the bucket has revision %d of the source", goal)
+
+    async def _mirror(self, changes: Sequence[Change], revision: int) -> None:
+        source = Side(self._link.source, revision, self.record.marker.revision or 0)
+        await Mirror(source, self._bucket, self._objects, self.record, changes, self._link.jobs).run()
+
+    async def _save(self, revision: int, time_ms: int) -> None:
+        await self._objects.drop_uploads()
+        await self._stored.save(revision=revision, time_ms=time_ms, goal=None)
+
+    async def _watch(self, until: int | None) -> None:
+        """Make the changes after the marker's revision."""
+        marker, saved_s, looked_s = self.record.marker, time.monotonic(), time.monotonic()
+        reached = marker.revision or 0
+        async with aclosing(feed.read_ahead(feed.events_after(self._link.source, reached, marker.time_ms))) as told:
+            async for events in told:
+                if events:
+                    reached = events[-1].revision
+                    if await self._follow_events(events) or time.monotonic() > saved_s + _IDLE_S:
+                        await self._save(reached, events[-1].time_ms)
+                        saved_s = looked_s = time.monotonic()
+                if until is not None and reached >= until:
+                    return
+                if time.monotonic() > looked_s + _LOOK_S:
+                    await self._stored.require_unchanged()
+                    looked_s = time.monotonic()
+                await asyncio.sleep(_PAUSE_S * bool(events))
+
+    async def _follow_events(self, events: Sequence[WatchEvent]) -> bool:
+        """Make their changes, in batches that keep versions apart. Returns False if none is at the followed paths."""
+        saved_s, is_changed = time.monotonic(), False
+        for batch in make_batches(events, self._tops, limits.HISTORY_VERSIONS_DEFAULT, set()):
+            if batch.changes and batch.last is not None:
+                if all(change.change in OF_ONE_ENTRY for change in batch.changes):
+                    await self._stored.require_unchanged()
+                else:  # after these, earlier changes may be impossible, so the next replicator has to skip them
+                    await self._stored.save(goal=batch.last.revision)
+                await self._mirror(batch.changes, batch.last.revision)
+                is_changed = True
+                if batch.last is not events[-1] and time.monotonic() > saved_s + _PAUSE_S:
+                    await self._save(batch.last.revision, batch.last.time_ms)
+                    saved_s = time.monotonic()
+        return is_changed

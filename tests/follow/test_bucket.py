@@ -1,0 +1,149 @@
+"""A bucket as the target. The provider is the S3 endpoint of another cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+from collections.abc import AsyncIterator
+from contextlib import suppress
+
+import pytest
+
+from raftfs import errors, limits
+from raftfs.client import AsyncClient, Slice, Transaction
+from raftfs.follow import Rate
+from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
+from raftfs.testing.inprocess import InProcessCluster
+from tests.follow.sites import REFUSALS, add_any, tree
+from tests.s3.conftest import bucket, endpoint, s3  # noqa: F401
+
+CHUNK = limits.CHUNK_BYTES
+STUCK = [Rate(10)]  # one chunk goes at once, and a second one would have to wait for days
+
+
+@pytest.fixture
+async def source(tmp_path) -> AsyncIterator[AsyncClient]:
+    async with InProcessCluster(tmp_path, nodes=1) as cluster, AsyncClient(cluster.urls[0]) as client:
+        yield client
+
+
+def connect(endpoint, url: str) -> Bucket:  # noqa: F811
+    keys = {"aws_access_key_id": endpoint.key, "aws_secret_access_key": endpoint.secret}
+    return Bucket(url, endpoint_url=endpoint.url, region_name="us-east-1", **keys)
+
+
+@pytest.fixture
+def target(endpoint, bucket):  # noqa: F811
+    with connect(endpoint, f"s3://{bucket}/copy") as made:
+        yield made
+
+
+async def catch_up(source, target, tops=("/",), **options):
+    async with asyncio.timeout(120):
+        return await follow_to_bucket(source, target, tops, once=True, **options)
+
+
+async def objects(target: Bucket) -> dict:
+    """Return the objects as files and empty directories."""
+    found, keys = {}, [key async for page in target.keys(target.prefix) for key in page]
+    for key in keys:
+        path = "/" + key.removeprefix(target.prefix).rstrip("/")
+        if not key.endswith("/") and path != "/.raftfs-follow.json":
+            answer = await target.call("get_object", Key=key)
+            labels = {name: text for name, text in answer["Metadata"].items() if name not in ("mtime", "raftfs-digest")}
+            found[path] = ("file", answer["ContentType"], labels, answer["Body"])
+        elif key.endswith("/") and not any(other != key and other.startswith(key) for other in keys):
+            found[path] = None
+    return found
+
+
+async def files(source, tops=("/",)) -> dict:
+    found = await tree(source, tops)
+    return {
+        path: entry if entry[0] == "file" else None
+        for path, entry in found.items()
+        if path != "/" and not any(other.startswith(f"{path}/") for other in found)
+    }
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(1, 30))])
+async def test_random_changes_while_replicators_are_cut_off(source, target, seed):
+    draw, tops = random.Random(seed), ("/b",) if seed % 3 == 2 else ("/",)
+    for _ in range(4):
+        for _ in range(25):
+            asked = Transaction()
+            for _ in range(draw.choice([1, 1, 2, 4])):
+                add_any(asked, draw)
+            with suppress(*REFUSALS):
+                await source.commit(asked)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(follow_to_bucket(source, target, tops), draw.uniform(0.05, 0.3))
+        await asyncio.sleep(0.2)  # the requests that its threads have begun
+        for lease in await source.lease_list():
+            await source.lease_release(lease.name)
+        await catch_up(source, target, tops)
+        assert await objects(target) == await files(source, tops)
+
+
+async def test_the_provider_copies_what_it_has(source, target):
+    data = random.Random(1).randbytes(4 * CHUNK + 5)
+    await source.write("/d/big", data, parents=True)
+    await source.write("/d/medium", data[: CHUNK + 1])
+    await catch_up(source, target)
+    await source.rename("/d", "/e")
+    await source.copy("/e/medium", "/copy")
+    await catch_up(source, target, rates=STUCK)
+    await source.set_metadata("/e/big", {"label": "new"})
+    await catch_up(source, target, rates=STUCK)
+    await source.compose("/e/big", [Slice("/e/big", 0, 4 * CHUNK), b"other end"])
+    await catch_up(source, target, rates=STUCK)
+    assert await objects(target) == await files(source)
+
+
+async def test_the_next_replicator_goes_on_with_a_large_file(source, target):
+    await source.write("/big", random.Random(2).randbytes(3 * CHUNK))
+    async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
+        first = tasks.create_task(follow_to_bucket(source, target, jobs=1, rates=[Rate(2 * CHUNK)]))
+        parts = []
+        while not parts:
+            for upload in (await target.call("list_multipart_uploads")).get("Uploads", ()):
+                place = {"Key": upload["Key"], "UploadId": upload["UploadId"]}
+                parts = (await target.call("list_parts", **place)).get("Parts")
+        first.cancel()
+    await catch_up(source, target, rates=STUCK)
+    assert await objects(target) == await files(source)
+
+
+async def test_odd_names_and_metadata_arrive_or_are_named(source, target):
+    odd = {"Plain": "ü  x", "s3:tags": "a=b", "ok": "as it is", "empty": ""}
+    await source.write("/a b+c%20/ü?#&.txt", b"x", metadata=odd, content_type="text/plain", parents=True)
+    await source.write(long := "/" + "/".join(["n" * 250] * 5), b"x", parents=True)
+    await source.write("/labelled", b"x", metadata={"label": "x" * 3000})
+    assert (await catch_up(source, target)).left_out.keys() == {long, "/labelled"}
+    _, kind, metadata, data = (await objects(target))["/a b+c%20/ü?#&.txt"]
+    assert (kind, data, json.loads(metadata.pop("raftfs-metadata")) | metadata) == ("text/plain", b"x", odd)
+    await source.set_metadata("/labelled", {"label": None})
+    await source.remove("/" + "n" * 250, recursive=True)
+    assert (await catch_up(source, target)).left_out == {}
+    assert (await objects(target)).keys() == {"/a b+c%20/ü?#&.txt", "/labelled"}
+
+
+async def test_a_bucket_is_not_overwritten_by_mistake_or_after_its_promotion(source, target, endpoint):  # noqa: F811
+    await target.call("put_object", Key="copy/own", Body=b"only copy")
+    with pytest.raises(errors.Conflict, match="copy/own, which would be lost"):
+        await catch_up(source, target)
+    await source.write("/team/f", b"before", parents=True)
+    revision = (await catch_up(source, target, ["/team"])).marker.revision
+    await promote_bucket(target)
+    await source.remove("/team", recursive=True)
+    assert await catch_up(source, target, ["/team"]) == await read_record(target)
+    assert ((await read_record(target)).marker.revision, (await objects(target)).keys()) == (
+        revision,
+        {"/own", "/team/f"},
+    )
+    with connect(endpoint, "s3://no-such-bucket") as missing, pytest.raises(errors.ConfigError, match="create the"):
+        await catch_up(source, missing)
+    async with AsyncClient.from_options(endpoint.fs.options) as provider:
+        with connect(endpoint, f"s3://{target.name}/loop") as own, pytest.raises(errors.Conflict, match="a part of"):
+            await catch_up(provider, own)
