@@ -10,7 +10,8 @@ bin=$PWD/.venv/bin
 
 searches() {  # all tests marked `deep` that need neither network namespaces nor FUSE
     RAFTFS_TEST_DAMAGE=360 RAFTFS_TEST_SEED=0 "$bin/python" -m pytest -m deep --hypothesis-profile search \
-        --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/nemesis --ignore tests/power
+        --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/nemesis --ignore tests/power \
+        --ignore tests/follow/test_nemesis.py
 }
 
 general() { RAFTFS_LANE=off "$bin/python" -m pytest tests/api tests/frontend tests/fuzz tests/s3 tests/security; } # no lane
@@ -26,6 +27,10 @@ nemesis() {
     "$bin/raftfs-nemesis" --nodes 3 --duration 180 --seed 1 &&
         "$bin/raftfs-nemesis" --nodes 5 --duration 60 --seed 1 &&
         "$bin/raftfs-nemesis" --nodes 3 --duration 180 # with a new random seed
+}
+
+sites() { # two sites under the nemesis, and replicators that are broken on purpose
+    "$bin/python" -m tests.follow.nemesis && "$bin/python" -m pytest -m deep tests/follow/test_nemesis.py
 }
 
 mounts() {
@@ -57,7 +62,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches general nemesis planted power mounts machines packages data versions pythons}"; do
+for part in "${@:-searches general nemesis planted sites power mounts machines packages data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")

@@ -1,0 +1,20 @@
+"""The nemesis of two sites catches replicators that are broken on purpose. It needs root: ``scripts/deep.sh sites``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.follow.nemesis import run
+
+pytestmark = pytest.mark.deep
+
+
+@pytest.mark.parametrize(
+    ("name", "complaint"),
+    [("shows_parts", "the target differs from revision"), ("merges_nothing", "acknowledged writes are lost")],
+)
+def test_a_broken_replicator_is_caught(name, complaint, tmp_path):
+    with pytest.raises(AssertionError, match=complaint):
+        run(1, 20, tmp_path, Path(__file__).parent / "broken" / f"{name}.py")
