@@ -200,6 +200,26 @@ groups:
           summary: Some members of {{ $labels.cluster }} still run an older release
           description: Install the same release on every member; a member that is down holds the switch up, too.
 
+      # The nodes of both sites have these series, so each Prometheus tells, also if the other site is lost.
+      - alert: RaftfsTargetLags
+        expr: max by (cluster, source, target) (raftfs_follow_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Target {{ $labels.target }} is {{ $value | humanizeDuration }} behind its source {{ $labels.source }}
+          description: So much is missing if the source is lost now. See the replicator's rate, its log, and the line between the sites.
+
+      # The youngest report counts: a node that is cut off has an old one.
+      - alert: RaftfsReplicatorSilent
+        expr: min by (cluster, source, target) (raftfs_follow_report_age_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: No replicator from {{ $labels.source }} to {{ $labels.target }} has reported for {{ $value | humanizeDuration }}
+          description: >-
+            The lag is not known, and may grow. See whether a replicator runs and reaches both sites
+            (`journalctl -u raftfs-replicator`, doctor.yml).
+
       # These two ask the node_exporter of the host of backups, started with --collector.systemd, for raftfs-backup.service
       # and its timer. Without one they never fire.
       - alert: RaftfsBackupFailed

@@ -19,8 +19,11 @@ from typing import Any
 
 import yaml
 
+from raftfs import AsyncClient
 from raftfs.config import ClientTLS, MemberConfig, NodeConfig, PeerTLS
+from raftfs.follow.lag import report_lag
 from raftfs.limits import DOCTOR_LAG_ENTRIES_MAX
+from raftfs.markers import Lag
 from raftfs.net.certificates import issue, make_ca
 from raftfs.server.node import Node
 from tests.consensus.ports import free_address
@@ -56,7 +59,8 @@ async def test_every_metric_that_rules_and_dashboard_name_is_one_of_a_node(tmp_p
     named = {name for expression in expressions for name in re.findall(r"(?:raftfs|process)_\w+", expression)}
     assert len(named) > 15
     config = node_with_tls(tmp_path)
-    async with Node(config), asyncio.timeout(60):
+    async with Node(config), AsyncClient(config.me.url, ca=tmp_path / "ca.crt") as client, asyncio.timeout(60):
+        await report_lag(client, "c", "d", Lag(seconds=1, revisions=1, bytes=1))
         while missing := named - await asyncio.to_thread(samples, config.me.url, tmp_path / "ca.crt"):
             print(f"not there yet: {missing}")  # some are known only when the node has looked, or was asked
             await asyncio.sleep(0.1)
@@ -137,6 +141,9 @@ HEALTHY = {
     'raftfs_http_request_seconds_count{instance="1",status="503"}': "0+5x150",
     'raftfs_member_format_version_max{instance="1",member="n2"}': "1",
     'raftfs_format_version{instance="1"}': "1",
+    'raftfs_follow_lag_seconds{instance="1",source="c",target="d"}': "300",
+    'raftfs_follow_report_age_seconds{instance="1",source="c",target="d"}': "4",
+    'raftfs_follow_report_age_seconds{instance="2",source="c",target="d"}': "900",  # one node alone has an old report
     'node_systemd_unit_state{instance="b",name="raftfs-backup.service",state="failed"}': "0",
     'node_systemd_unit_state{instance="b",name="other.service",state="failed"}': "1",
     'node_systemd_timer_last_trigger_seconds{instance="b",name="raftfs-backup.timer"}': "0",
@@ -173,6 +180,8 @@ WRONG = {
     },
     "RaftfsCertificateRefused": {'raftfs_certificate_reload_failures_total{instance="1",listener="client"}': "0+1x150"},
     "RaftfsServerErrors": {'raftfs_http_request_seconds_count{instance="1",status="500"}': "0+1x150"},
+    "RaftfsTargetLags": {'raftfs_follow_lag_seconds{instance="1",source="c",target="d"}': "301"},
+    "RaftfsReplicatorSilent": {'raftfs_follow_report_age_seconds{instance="1",source="c",target="d"}': "61"},
     "RaftfsBackupFailed": {'node_systemd_unit_state{instance="b",name="raftfs-backup.service",state="failed"}': "1"},
     "RaftfsBackupOld": {
         'node_systemd_timer_last_trigger_seconds{instance="b",name="raftfs-backup.timer"}': str(-31 * 3600)
