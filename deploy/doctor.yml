@@ -1,7 +1,7 @@
 ---
 # Check a cluster without changing anything: the state of the services on each machine, `raftfs doctor` on one of the nodes,
-# and the backups. Machines that cannot be reached do not stop the other checks. If there are problems, the playbook fails at
-# its end and lists all of them.
+# the backups, and the two sites if there are replicators. Machines that cannot be reached do not stop the other checks. If
+# there are problems, the playbook fails at its end and lists all of them.
 #
 #   ansible-playbook -i inventories/example-3 doctor.yml
 
@@ -11,7 +11,7 @@
     raftfs_alone: false
 
 - name: Look at the machines
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups
+  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -44,8 +44,19 @@
         name: raftfs
         tasks_from: backup_age
 
+- name: Look at both sites
+  hosts: raftfs_replicators:!raftfs_now_silent
+  gather_facts: false
+  become: true
+  any_errors_fatal: false
+  tasks:
+    - name: See whether one follows the other
+      ansible.builtin.import_role:
+        name: raftfs
+        tasks_from: sites_doctor
+
 - name: Say what is wrong
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups
+  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
   gather_facts: false
   any_errors_fatal: false
   tasks:
@@ -55,4 +66,5 @@
         fail_msg: "{{ raftfs_wrong | join('\n') }}"
         quiet: true
       vars:
-        raftfs_wrong: "{{ raftfs_wrong_here | default([]) + raftfs_wrong_in_cluster | default([]) + raftfs_wrong_backups | default([]) }}"
+        raftfs_wrong: "{{ raftfs_wrong_here | default([]) + raftfs_wrong_in_cluster | default([]) + raftfs_wrong_backups | default([])
+          + raftfs_wrong_sites | default([]) }}"

@@ -8,15 +8,22 @@ from __future__ import annotations
 import difflib
 import ipaddress
 import json
+import math
 import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+FOLLOW_OPTIONS = ("--rate", "--jobs", "--with", "--timeout", "--no-direct")
+NOT_FOUND = 3
+"""The exit code of ``raftfs follow --status`` for a cluster that has never followed another one."""
+_STATES = {"writable": "takes writes", "read-only": "refuses writes", "silent": "cannot be asked"}
 
 
 def members(hosts: Iterable[str], hostvars: Mapping[str, Any], defaults: Mapping[str, Any]) -> list[dict[str, Any]]:
@@ -256,6 +263,92 @@ def mount_unit(path: str) -> str:
     return (escaped.decode().replace("/", "-") or "-") + ".mount"
 
 
+def site_words(site: Mapping[str, Any], option: str, folder: str = "") -> list[str]:
+    """Return the options that name a site as ``from``, ``to`` or ``endpoint``, with its ``urls`` and its ``files``.
+    ``folder``: where these are."""
+    words = [f"--{option}={','.join(site['urls'])}"]
+    for kind, name in site["files"].items():
+        words.append(f"--{'to-' if option == 'to' else ''}{kind}={'@' if kind == 'token' else ''}{Path(folder, name)}")
+    return words
+
+
+def replicator_problems(
+    urls: Sequence[str], own: Sequence[str], files: Mapping[str, str], paths: Sequence[str], options: Sequence[str]
+) -> list[str]:
+    """Return the mistakes in the settings of a replicator, in words. ``urls`` and ``files`` are those for the other
+    site, ``own`` the URLs of this one."""
+    problems = [] if urls else ["raftfs_other_urls is empty: a replicator needs the URLs of the other site"]
+    for url in urls:
+        if not re.fullmatch(r"https?://[^\s,]+", url):
+            problems.append(f"raftfs_other_urls has {url!r}, which is no URL such as https://192.0.2.11:7401")
+        elif url.rstrip("/") in own:
+            problems.append(f"raftfs_other_urls has {url}, which is a member of this site")
+    if "ca" not in files and any(url.startswith("https:") for url in urls):
+        problems.append("raftfs_other_ca is empty: it has to be the file with the CA of the other site")
+    for kind, file in files.items():
+        if not Path(file).is_absolute() or not Path(file).is_file():  # not named: it may be a token instead of its file
+            problems.append(f"raftfs_other_{kind} has to be the absolute path of a file on this computer")
+    if not paths or not all(path.startswith("/") for path in paths):
+        problems.append("raftfs_follow_paths has to list paths of the store, which begin with /")
+    if any(re.search(r"\$[\w{]", path) for path in paths):
+        problems.append("raftfs_follow_paths has a $ before a name, which Ansible expands: follow the directory above")
+    for name in (option.partition("=")[0] for option in options):
+        if not name.startswith("--"):
+            problems.append("raftfs_follow_options takes each option with its value in one word, as --jobs=4")
+        elif name not in FOLLOW_OPTIONS:
+            problems.append(f"raftfs_follow_options has {name}: a service takes only {', '.join(FOLLOW_OPTIONS)}")
+    return problems
+
+
+def pair(asked: Sequence[Mapping[str, Any]], cluster: str) -> dict[str, Any]:
+    """Return how two sites stand. ``asked``: the results of ``raftfs follow --status --json`` for this site, whose id
+    is ``cluster``, and for the other one.
+
+    ``here`` and ``there``: the ``id`` of each, its ``status`` ({} if it has none), and its ``state``: ``silent``,
+    ``writable`` or ``read-only``. ``source`` and ``target``: "here" or "there" if one follows the other, else empty.
+    ``says``: all that in words, with what to run if none follows."""
+    here, there = (_site(result) for result in asked)
+    here["id"], there["id"] = cluster, here["status"].get("source", "the other site")
+    sites = {"here": here, "there": there}
+    says = [f"{site['id']} {_STATES[site['state']]}{site['error']}." for site in (here, there)]
+    writable = [side for side, site in sites.items() if site["state"] == "writable"]
+    waiting = [side for side, site in sites.items() if site["state"] == "read-only"]
+    change = "change_sites.yml -e raftfs_change_to="
+    source = target = ""
+    if writable and waiting and not sites[waiting[0]]["status"]["is_returning"]:
+        (source,), (target,) = writable, waiting
+        says.append(f"{sites[target]['id']} follows {sites[source]['id']}.")
+    elif writable and waiting:
+        says.append(f"A change of sites is not finished: run {change}{sites[writable[0]]['id']}")
+    elif len(waiting) == 2:
+        goal = there if here["status"]["is_returning"] else here
+        says.append(f"A change of sites is not finished: run {change}{goal['id']}")
+    elif len(writable) == 2 and here["status"]:
+        goal = max(here, there, key=lambda site: site["status"].get("turn", -1))  # the one that was promoted last
+        says.append(f"Neither follows the other: run {change}{goal['id']}")
+    elif len(writable) == 2:
+        says.append(f"{cluster} has not begun to follow: `journalctl -u raftfs-replicator` says why.")
+    elif waiting:
+        says.append(f"If the other one is lost, run promote.yml with the inventory of {sites[waiting[0]]['id']}.")
+    return {**sites, "source": source, "target": target, "says": " ".join(says)}
+
+
+def _site(result: Mapping[str, Any]) -> dict[str, Any]:
+    if result["rc"] not in (0, NOT_FOUND):
+        error = result.get("stderr") or result["msg"]
+        with suppress(ValueError, KeyError):
+            error = json.loads(error)["detail"]
+        return {"state": "silent", "status": {}, "error": f" ({error})"}
+    status = {} if result["rc"] else json.loads(result["stdout"])
+    return {"state": "read-only" if status and not status["is_promoted"] else "writable", "status": status, "error": ""}
+
+
+def seconds(commands: Sequence[Mapping[str, str]]) -> float:
+    """Return the time from the ``start`` of the first command to the ``end`` of the last one, rounded up."""
+    taken = datetime.fromisoformat(commands[-1]["end"]) - datetime.fromisoformat(commands[0]["start"])
+    return math.ceil(10 * taken.total_seconds()) / 10
+
+
 def toml(value: object) -> str:
     """Return a string, number, boolean or list of them as TOML. A JSON string is a TOML string, too, except for DEL."""
     if isinstance(value, Mapping):
@@ -283,6 +376,10 @@ class FilterModule:
             "raftfs_moved": moved,
             "raftfs_mount_serves": mount_serves,
             "raftfs_mount_unit": mount_unit,
+            "raftfs_pair": pair,
+            "raftfs_replicator_problems": replicator_problems,
+            "raftfs_seconds": seconds,
+            "raftfs_site_words": site_words,
             "raftfs_toml": toml,
             "raftfs_unknown_variables": unknown_variables,
         }

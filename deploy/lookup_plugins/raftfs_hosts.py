@@ -53,6 +53,7 @@ GROUPS = (
     "raftfs_webdav",
     "raftfs_clients",
     "raftfs_backups",
+    "raftfs_replicators",
     "raftfs_prometheus",
 )
 ALIKE = 0.8

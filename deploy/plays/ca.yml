@@ -14,7 +14,7 @@
       when: raftfs_tls_new_ca | default(false) | bool
 
 - name: On the machines
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups
+  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
   gather_facts: false
   become: true
   any_errors_fatal: true

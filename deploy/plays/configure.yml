@@ -1,7 +1,7 @@
 ---
 # Installs and configures everything, but starts and restarts no server.
 - name: Certificates
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:!raftfs_now_leaving
+  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -12,7 +12,7 @@
       when: not raftfs_insecure | default(false) | bool
 
 - name: The program, on all at once
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:!raftfs_now_leaving
+  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -87,6 +87,17 @@
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: backup
+
+- name: Replicators
+  hosts: raftfs_replicators:!raftfs_now_leaving
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - name: Write the unit, and what it needs for the other site
+      ansible.builtin.import_role:
+        name: raftfs
+        tasks_from: replicator
 
 - name: Prometheus
   ansible.builtin.import_playbook: prometheus.yml

@@ -2,7 +2,7 @@
 # Checks the inventory and the machines before anything is changed. raftfs_expects: the purpose of the playbook (site,
 # upgrade, add, replace, remove or move), which decides what state of the machines is allowed.
 - name: Look through the inventory
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:!raftfs_now_leaving
+  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -105,3 +105,13 @@
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: backup_time
+
+- name: Look at the replicators
+  hosts: raftfs_replicators:!raftfs_now_leaving
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Look at their settings, and at the other site
+      ansible.builtin.import_role:
+        name: raftfs
+        tasks_from: replicator_ready

@@ -1,7 +1,7 @@
 ---
 # Restarts the servers that run with outdated settings, certificates or another release: one member at a time, the leader
-# last, then the frontends and the endpoints for other protocols. raftfs_round: a different number for each use of this play
-# in one run, as Ansible never removes hosts from the groups that it makes here.
+# last, then the frontends, the endpoints for other protocols and the replicators. raftfs_round: a different number for each
+# use of this play in one run, as Ansible never removes hosts from the groups that it makes here.
 - name: Find the servers to restart
   hosts: raftfs_nodes:!raftfs_now_leaving
   gather_facts: false
@@ -69,7 +69,7 @@
         name: raftfs_frontend
         tasks_from: roll
 
-- name: Rights to the secrets of S3 keys, and to all locks
+- name: Rights of endpoints and replicators
   hosts: raftfs_nodes:!raftfs_now_leaving
   gather_facts: false
   become: true
@@ -80,7 +80,7 @@
         name: raftfs
         tasks_from: let_in
       when:
-        - groups['raftfs_s3'] | default([]) + groups['raftfs_webdav'] | default([]) != []
+        - groups['raftfs_s3'] | default([]) + groups['raftfs_webdav'] | default([]) + groups['raftfs_replicators'] | default([]) != []
         - not raftfs_insecure | default(false) | bool
 
 - name: S3 endpoints, one at a time
@@ -115,6 +115,21 @@
         raftfs_service_url: "{{ raftfs_webdav_url }}"
         raftfs_service_ready: /?readyz
         raftfs_taken_in_files: ["{{ raftfs_tls_on_machine }}/webdav.token"]
+
+- name: Replicators, one at a time
+  hosts: raftfs_replicators:!raftfs_now_leaving
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  serial: 1
+  tasks:
+    - name: Restart if need be
+      ansible.builtin.import_role:
+        name: raftfs
+        tasks_from: replicator_roll
+      vars:
+        raftfs_service: replicator
+        raftfs_taken_in_files: "{{ raftfs_sites.there.files.values() | map('regex_replace', '^', raftfs_tls_on_machine ~ '/') | list }}"
 
 - name: Hosts of backups
   hosts: raftfs_backups:!raftfs_now_leaving

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
@@ -46,3 +47,14 @@ def test_every_variable_that_one_may_set_is_explained() -> None:
     named = {name for text in texts for name in re.findall(r"-e (raftfs_\w+)=", text)}
     assert len(named) > 5
     assert named | {name for file in defaults for name in file} <= explained
+
+
+def test_the_second_site_names_the_first_one() -> None:
+    def read(name: str, file: str) -> Any:
+        return yaml.safe_load((DEPLOY / "inventories" / name / file).read_text())
+
+    first, second = (read(name, "group_vars/all.yml") for name in ("example-3", "example-second-site"))
+    members = read("example-3", "hosts.yml")["all"]["children"]["raftfs_nodes"]["hosts"].values()
+    assert second["raftfs_other_urls"] == [f"https://{member['ansible_host']}:7401" for member in members]
+    assert second["raftfs_cluster_id"] != first["raftfs_cluster_id"]
+    assert second["raftfs_wheel"] == first["raftfs_wheel"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+import json
 import time
 from pathlib import Path
 from types import ModuleType
@@ -184,3 +185,76 @@ def test_a_mount_stays_while_it_shows_what_it_should(changed: dict[int, str], se
 )
 def test_the_unit_of_a_mount_is_named_as_systemd_names_it(path: str, unit: str) -> None:
     assert filters.mount_unit(path) == unit
+
+
+def test_a_target_has_options_of_its_own_and_a_token_stays_in_its_file() -> None:
+    site = {"urls": ["https://a:1", "https://b:1"], "files": {"ca": "other.ca", "token": "other.token"}}
+    urls = "https://a:1,https://b:1"
+    assert filters.site_words(site, "from", "/x") == [f"--from={urls}", "--ca=/x/other.ca", "--token=@/x/other.token"]
+    assert filters.site_words(site, "to", "/x") == [f"--to={urls}", "--to-ca=/x/other.ca", "--to-token=@/x/other.token"]
+
+
+REPLICATOR = {
+    "urls": ["https://192.0.2.11:7401"], "own": ["https://192.0.2.31:7401"], "files": {"ca": __file__},
+    "paths": ["/"], "options": ["--rate=08:00-18:00=5M", "--with=tokens"],
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("changed", "reason"),
+    [
+        ({"urls": []}, "raftfs_other_urls is empty"),
+        ({"urls": ["192.0.2.11:7401"]}, "is no URL"),
+        ({"urls": ["https://192.0.2.31:7401/"]}, "a member of this site"),
+        ({"files": {}}, "raftfs_other_ca is empty"),
+        ({"files": {"ca": __file__, "token": "raftfs_secret"}}, "raftfs_other_token has to be the absolute path"),
+        ({"paths": []}, "begin with /"),
+        ({"paths": ["team"]}, "begin with /"),
+        ({"paths": ["/a/$HOME"]}, "which Ansible expands"),
+        ({"options": ["--jobs", "4"]}, "in one word"),
+        ({"options": ["--back"]}, "has --back"),
+        ({"options": ["--to-token=raftfs_secret"]}, "has --to-token"),
+    ],
+)
+def test_a_mistake_of_a_replicator_is_named_and_no_secret(changed: dict[str, Any], reason: str) -> None:
+    assert filters.replicator_problems(**REPLICATOR) == []
+    (problem,) = filters.replicator_problems(**REPLICATOR | changed)
+    assert reason in problem
+    assert "secret" not in problem
+
+
+def _marker(source: str, **changed: object) -> dict[str, Any]:
+    status = {"source": source, "is_promoted": False, "is_returning": False, "turn": 1} | changed
+    return {"rc": 0, "stdout": json.dumps(status)}
+
+
+NEVER, SILENT = {"rc": 3}, {"rc": 5, "stderr": '{"status": 503, "detail": "no quorum"}'}
+
+
+@pytest.mark.parametrize(
+    ("here", "there", "source", "says"),
+    [
+        (_marker("a"), NEVER, "there", "b refuses writes. a takes writes. b follows a."),
+        (_marker("a"), _marker("b", is_promoted=True), "there", "b follows a."),
+        (_marker("a", is_promoted=True), _marker("b"), "here", "b takes writes. a refuses writes. a follows b."),
+        (_marker("a", is_promoted=True), NEVER, "", "raftfs_change_to=b"),
+        (_marker("a", is_promoted=True), _marker("b", is_returning=True), "", "raftfs_change_to=b"),
+        (_marker("a"), _marker("b", is_returning=True), "", "raftfs_change_to=b"),
+        (_marker("a", is_returning=True), _marker("b"), "", "raftfs_change_to=a"),
+        (_marker("a", is_promoted=True), _marker("b", is_promoted=True, turn=2), "", "raftfs_change_to=a"),
+        (_marker("a", is_promoted=True, turn=3), _marker("b", is_promoted=True, turn=2), "", "raftfs_change_to=b"),
+        (_marker("a"), SILENT, "", "(no quorum). If the other one is lost, run promote.yml with the inventory of b."),
+        (_marker("a", is_promoted=True), SILENT, "", "b takes writes. a cannot be asked (no quorum)."),
+        (NEVER, NEVER, "", "`journalctl -u raftfs-replicator` says why."),
+    ],
+)
+def test_two_sites_are_told_with_what_to_run(here: object, there: object, source: str, says: str) -> None:
+    found = filters.pair([here, there], "b")
+    assert (found["source"], found["target"]) == (source, {"here": "there", "there": "here", "": ""}[source])
+    assert found["says"].endswith(says)
+
+
+def test_the_time_of_commands_is_never_told_too_short() -> None:
+    first = {"start": "2026-12-31 23:59:59.000000", "end": "2027-01-01 00:00:00.010000"}
+    last = {"start": "2027-01-01 00:00:05.000000", "end": "2027-01-01 00:00:06.500000"}
+    assert (filters.seconds([first]), filters.seconds([first, last])) == (1.1, 7.5)

@@ -68,6 +68,13 @@ def test_what_is_about_the_whole_cluster_takes_no_limit(tmp_path: Path) -> None:
 
 
 @pytest.mark.cluster
+@pytest.mark.parametrize("playbook", ["change_sites.yml", "rehearse_change.yml"])
+def test_sites_do_not_change_with_an_inventory_without_replicators(tmp_path: Path, playbook: str) -> None:
+    (tmp_path / "hosts.yml").write_text(GOOD)
+    assert "There is no host of raftfs_replicators" in refused(tmp_path, playbook)
+
+
+@pytest.mark.cluster
 def test_a_second_run_waits_and_says_so(tmp_path: Path) -> None:
     inventory = tmp_path / "hosts.yml"
     inventory.write_text(GOOD)

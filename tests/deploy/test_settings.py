@@ -72,6 +72,7 @@ TEMPLATES = [
     "raftfs/templates/raftfs-s3.service.j2",
     "raftfs/templates/raftfs-webdav.service.j2",
     "raftfs/templates/raftfs-mount.service.j2",
+    "raftfs/templates/raftfs-replicator.service.j2",
 ]
 
 
@@ -116,6 +117,8 @@ BEHIND = {
     for name, value in (("public_url", "https://files.example.org/store"), ("trusted_proxies", ["127.0.0.1", "::1"]))
 }
 
+OTHER = {"raftfs_other_urls": ["https://192.0.2.9:7401"], "raftfs_other_ca": "/a.crt", "raftfs_other_cert": "/a.pem"}
+
 
 @pytest.fixture(scope="module")
 def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str]]:
@@ -123,7 +126,7 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str]]:
     folder = tmp_path_factory.mktemp("play")
     words = {f"word-{word}": word for word in OFF + ON} | {"off": False, "on": True}
     hosts = {
-        name: {**dict.fromkeys(SWITCHES, word), **BEHIND, "raftfs_id": "n1", "raftfs_requests_per_s": "0"}
+        name: {**dict.fromkeys(SWITCHES, word), **BEHIND, **OTHER, "raftfs_id": "n1", "raftfs_requests_per_s": "0"}
         for name, word in words.items()
     }
     texts = ", ".join(
@@ -166,6 +169,22 @@ def test_a_mount_has_a_certificate_or_none(made: dict[str, dict[str, str]]) -> N
         assert re.fullmatch(f"mount --foreground -o {options}", " ".join(words))
         assert source.endswith("://192.0.2.1:7401:/")
         assert folder == "/mnt/raftfs"
+
+
+@pytest.mark.cluster
+def test_a_replicator_shows_each_site_its_own_files(made: dict[str, dict[str, str]]) -> None:
+    for word, own in (("off", ["ca=ca.crt", "cert=replicator.crt", "key=replicator.key"]), ("on", [])):
+        unit = made[word]["raftfs-replicator.service.j2"].replace("/run/credentials/raftfs-replicator.service/", "")
+        (line,) = re.findall(r"^ExecStart=/bin/sh -c (.+)$", unit, re.MULTILINE)
+        other = ["ca=other.ca", "cert=other.cert"]
+        for command, source, target in zip(
+            json.loads(line).split(" && exec "), (other, own), (own, other), strict=True
+        ):
+            _, *words = shlex.split(command)
+            assert run([*words, "--help"]) == 0, "the command has no such option"
+            files = [each for each in words[1:-1] if not each.startswith(("--from=", "--to="))]
+            assert files == [f"--{each}" for each in source] + [f"--to-{each}" for each in target]
+        assert re.findall(r"^LoadCredential=(.+):", unit, re.MULTILINE) == [each.split("=")[1] for each in own + other]
 
 
 @pytest.mark.cluster

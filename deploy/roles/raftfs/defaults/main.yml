@@ -75,3 +75,15 @@ raftfs_recover_lost: ""
 raftfs_prometheus_dir: /etc/prometheus
 raftfs_prometheus_tls: {}
 raftfs_prometheus_group: prometheus
+
+raftfs_other_urls: []
+raftfs_other_ca: ""
+raftfs_other_token: ""
+raftfs_other_cert: ""
+raftfs_follow_paths: [/]
+raftfs_follow_options: []
+raftfs_follow_lag_s_max: 300
+raftfs_promote: ""
+raftfs_promote_anyway: false
+raftfs_change_to: ""
+raftfs_rehearsal_file: "{{ raftfs_follow_paths[0].rstrip('/') }}/.raftfs-rehearsal"

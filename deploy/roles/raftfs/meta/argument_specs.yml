@@ -332,3 +332,66 @@ argument_specs:
         type: str
         default: prometheus
         description: The group that may read the token with which Prometheus asks the nodes.
+  replicator:
+    short_description: A replicator between this site and another one
+    description:
+      - For the hosts of the group raftfs_replicators, which only the inventory of the second site has. They let this site follow the
+        other one, and after a change of sites the other one follow this one.
+    options:
+      raftfs_other_urls:
+        type: list
+        elements: str
+        default: []
+        description: URLs of the other site's members or frontends.
+      raftfs_other_ca:
+        type: str
+        default: ""
+        description: File on the controller with the CA of the other site. Empty = it has no TLS.
+      raftfs_other_token:
+        type: str
+        default: ""
+        description: File on the controller with a token of the other site that has admin:/. Empty = it needs none.
+      raftfs_other_cert:
+        type: str
+        default: ""
+        description: File on the controller with a certificate and its key, if the other site requires one of its clients.
+      raftfs_follow_paths:
+        type: list
+        elements: str
+        default: [/]
+        description: What is followed.
+      raftfs_follow_options:
+        type: list
+        elements: str
+        default: []
+        description: More options of `raftfs follow` (docs/follow.md), as --rate=08:00-18:00=5M, --jobs=4 or --with=quotas.
+      raftfs_follow_lag_s_max:
+        type: int
+        default: 300
+        description: doctor.yml complains if the target is more than so many seconds behind.
+  promote:
+    short_description: A target takes writes, as its source is lost
+    description:
+      - Run on one member of the target.
+    options:
+      raftfs_promote:
+        type: str
+        default: ""
+        description: The name of the cluster, if it shall be promoted. Empty = only look.
+      raftfs_promote_anyway:
+        type: bool
+        default: false
+        description: Promote although the other site serves. Both take writes then.
+  change_sites:
+    short_description: One site takes writes, and the other one follows it
+    description:
+      - Run on one host of raftfs_replicators. Both sites have to serve.
+    options:
+      raftfs_change_to:
+        type: str
+        default: ""
+        description: "For change_sites.yml, which needs it: the name of the cluster that shall take writes."
+      raftfs_rehearsal_file:
+        type: str
+        default: .raftfs-rehearsal in the first of raftfs_follow_paths
+        description: The file that rehearse_change.yml writes and removes. It has to be at a path that is followed.

@@ -1,7 +1,7 @@
 ---
 # Creates the tokens and certificate entries of clients that belong to the deployment: hosts of backups read all files,
-# Prometheus reads metrics, S3 endpoints read the secrets of S3 keys, and WebDAV servers read all locks. remount.yml does the
-# same for mounts.
+# Prometheus reads metrics, S3 endpoints read the secrets of S3 keys, and WebDAV servers read all locks. Replicators make
+# their site a target, which takes all rights. remount.yml does the same for mounts.
 - name: List the tokens
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", token, list, --json]
@@ -12,13 +12,16 @@
   check_mode: false
   run_once: true
 
-- name: Let the certificates of backups in
+- name: Let the certificates of backups and replicators in
   ansible.builtin.command:
-    argv: ["{{ raftfs_command }}", token, create, "{{ item }}", reader:/, --certificate]
+    argv: ["{{ raftfs_command }}", token, create, "{{ item[0] }}", "{{ item[1] }}", --certificate]
   environment: "{{ raftfs_environment }}"
   changed_when: true
   run_once: true
-  loop: "{{ groups['raftfs_backups'] | default([]) | map('regex_replace', '^', 'backup-') | difference(raftfs_names_known) }}"
+  loop: "{{ groups['raftfs_backups'] | default([]) | map('regex_replace', '^', 'backup-') | difference(raftfs_names_known)
+    | product(['reader:/'])
+    + groups['raftfs_replicators'] | default([]) | map('regex_replace', '^', 'replicator-') | difference(raftfs_names_known)
+    | product(['admin:/']) }}"
 
 - name: Let the token of Prometheus in
   ansible.builtin.command:

@@ -1,8 +1,8 @@
 ---
-# Finds out if a server has to be started or restarted. raftfs_service: node, frontend, s3 or webdav. Its inputs are its
-# release, unit and certificates, and also the values raftfs_taken_in and the files raftfs_taken_in_files. Sets
-# raftfs_wanted, a digest of all inputs; raftfs_is_running; and raftfs_has_to_start, true if the server does not run or was
-# started with other inputs.
+# Finds out if a server has to be started or restarted. raftfs_service: node, frontend, s3, webdav or replicator. Its
+# inputs are its release, unit and certificates, and also the values raftfs_taken_in and the files raftfs_taken_in_files.
+# Sets raftfs_wanted, a digest of all inputs; raftfs_is_running; and raftfs_has_to_start, true if the server does not run or
+# was started with other inputs.
 - name: Look at the process, and at what a start takes in
   ansible.builtin.shell:
     cmd: "sha256sum {{ raftfs_inputs | join(' ') }} {{ raftfs_applied_file }}; systemctl is-active raftfs-{{ raftfs_service }}"

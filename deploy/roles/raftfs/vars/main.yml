@@ -24,6 +24,7 @@ raftfs_tls_mine: "{{ 'node' if inventory_hostname in groups['raftfs_nodes'] | de
   else 'backup' if inventory_hostname in groups['raftfs_backups'] | default([])
   else 's3' if inventory_hostname in groups['raftfs_s3'] | default([])
   else 'webdav' if inventory_hostname in groups['raftfs_webdav'] | default([])
+  else 'replicator' if inventory_hostname in groups['raftfs_replicators'] | default([])
   else 'mount' if inventory_hostname in groups['raftfs_clients'] | default([]) else 'frontend' }}"
 
 # The environment variables with which the command on a machine finds the cluster.
@@ -95,4 +96,25 @@ raftfs_services: >-
   + (['raftfs-frontend'] if inventory_hostname in groups['raftfs_frontends'] | default([]) else [])
   + (['raftfs-s3'] if inventory_hostname in groups['raftfs_s3'] | default([]) else [])
   + (['raftfs-webdav'] if inventory_hostname in groups['raftfs_webdav'] | default([]) else [])
+  + (['raftfs-replicator'] if inventory_hostname in groups['raftfs_replicators'] | default([]) else [])
   + (['raftfs-mount'] if inventory_hostname in groups['raftfs_clients'] | default([]) else []) }}
+
+# The files for the other site, on the controller, by the option that takes them.
+raftfs_other_files: "{{ {'ca': raftfs_other_ca, 'token': raftfs_other_token, 'cert': raftfs_other_cert}
+  | dict2items | selectattr('value') | items2dict }}"
+
+# How a replicator reaches its own site and the other one. The files are in raftfs_tls_on_machine.
+raftfs_sites:
+  here:
+    urls: "{{ raftfs_urls }}"
+    files: "{{ {} if raftfs_insecure | bool else {'ca': 'ca.crt', 'cert': 'replicator.crt', 'key': 'replicator.key'} }}"
+  there:
+    urls: "{{ raftfs_other_urls }}"
+    files: "{{ dict(raftfs_other_files | zip(raftfs_other_files | map('regex_replace', '^', 'other.'))) }}"
+
+# What sites.yml has found; see the filter.
+raftfs_pair: "{{ raftfs_sites_asked.results | raftfs_pair(raftfs_cluster_id) }}"
+
+# The options with which a member names its own cluster as a target.
+raftfs_as_target: "{{ {'urls': raftfs_urls, 'files': {} if raftfs_insecure | bool else {'ca': 'ca.crt', 'cert': 'node.crt', 'key': 'node.key'}}
+  | raftfs_site_words('to', raftfs_tls_on_machine) }}"

@@ -11,8 +11,9 @@ argument_specs:
         default: "{{ inventory_dir }}/pki"
         description: >-
           Folder on the controller with ca.crt and, for each member, ID.crt and ID.key, for each frontend
-          frontend-HOST.crt and frontend-HOST.key; in the same way s3-HOST, webdav-HOST, backup-HOST and mount-HOST for the
-          hosts of raftfs_s3, raftfs_webdav, raftfs_backups and raftfs_clients. Keep it safe, and out of version control.
+          frontend-HOST.crt and frontend-HOST.key; in the same way s3-HOST, webdav-HOST, backup-HOST, replicator-HOST and
+          mount-HOST for the hosts of raftfs_s3, raftfs_webdav, raftfs_backups, raftfs_replicators and raftfs_clients.
+          Keep it safe, and out of version control.
       raftfs_tls_make:
         type: bool
         default: true

@@ -1,0 +1,25 @@
+---
+- name: Make the folder, which a cluster without TLS lacks
+  ansible.builtin.file:
+    path: "{{ raftfs_tls_on_machine }}"
+    state: directory
+    owner: root
+    group: root
+    mode: "0755"
+  when: raftfs_insecure | bool
+
+- name: Install the files for the other site
+  ansible.builtin.copy:
+    src: "{{ raftfs_other_files[item] }}"
+    dest: "{{ raftfs_tls_on_machine }}/{{ raftfs_sites.there.files[item] }}"
+    owner: root
+    group: root
+    mode: "0600"
+  loop: "{{ raftfs_other_files | list }}"
+  no_log: true
+  diff: false
+
+- name: Write the unit
+  ansible.builtin.import_tasks: unit.yml
+  vars:
+    raftfs_unit: raftfs-replicator

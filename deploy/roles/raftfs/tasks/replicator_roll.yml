@@ -1,0 +1,53 @@
+---
+# Restarts a replicator if necessary. The play has `serial: 1`, so that another one goes on.
+- name: See whether it has to start again
+  ansible.builtin.import_tasks: wanted.yml
+
+- name: Start it again
+  when: raftfs_has_to_start | bool and not ansible_check_mode
+  block:
+    - name: Switch to the release
+      ansible.builtin.import_tasks: switch.yml
+
+    - name: Restart the replicator
+      ansible.builtin.systemd_service:
+        name: raftfs-replicator.service
+        state: restarted
+        daemon_reload: true
+
+    - name: Wait until this site has begun to follow, now or earlier
+      ansible.builtin.command:
+        argv: "{{ [raftfs_command, 'follow', '--status'] + raftfs_sites.here | raftfs_site_words('to', raftfs_tls_on_machine) }}"
+      register: raftfs_begun
+      until: raftfs_begun.rc == 0
+      retries: 20
+      delay: 1
+      changed_when: false
+      ignore_errors: true
+
+    - name: Look at both sites
+      ansible.builtin.import_tasks: sites.yml
+
+    - name: See whether it has ended since, and what it said
+      ansible.builtin.shell:  # noqa: command-instead-of-module
+        cmd: >-
+          systemctl show --property=NRestarts --property=SubState raftfs-replicator;
+          journalctl --quiet --no-pager --output=cat --lines=3 --identifier=raftfs-replicator
+      register: raftfs_replicator_said
+      changed_when: false
+
+    # While neither site follows the other, a replicator has nothing to do, and ends again and again.
+    - name: Stop at a replicator that does not work
+      ansible.builtin.assert:
+        that:
+          - raftfs_begun.rc == 0
+          - raftfs_pair.target == '' or raftfs_replicator_said.stdout_lines[:2] | sort == ['NRestarts=0', 'SubState=running']
+        fail_msg: "The replicator on {{ inventory_hostname }} does not work: {{ raftfs_replicator_said.stdout_lines[2:] | join('\n') }}"
+        quiet: true
+
+    - name: Say how the sites stand
+      ansible.builtin.debug:
+        msg: "{{ raftfs_pair.says }}"
+
+    - name: Keep what this start took in
+      ansible.builtin.import_tasks: applied.yml
