@@ -36,7 +36,8 @@ PROGRAMS: Final = {
     "systemd-nspawn": "systemd-container",
 }
 ADDRESSES: Final = {"n1": 11, "n2": 12, "n3": 13, "f1": 21, "n4": 14, "n5": 15, "n6": 16, "r1": 31, "r2": 32, "r3": 33,
-                    "l1": 41, "l2": 42, "l3": 43, "l4": 44, "l5": 45, "l6": 46}  # fmt: skip
+                    "l1": 41, "l2": 42, "l3": 43, "l4": 44, "l5": 45, "l6": 46,
+                    "s1": 51, "s2": 52, "s3": 53}  # fmt: skip
 """The last numbers of their addresses. The first four are those of ``deploy/inventories/example-3``."""
 _SUBNET: Final = "192.0.2"
 DATA: Final = "/var/lib/raftfs"

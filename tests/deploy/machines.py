@@ -28,7 +28,7 @@ from .fleet import TOOL, Fleet, remove_leftovers
 
 NODES: Final = ("n1", "n2", "n3")
 FRONTENDS: Final = ("f1",)
-SPARES: Final = ("n4", "n5", "n6", "r1", "r2", "r3", "l1", "l2", "l3", "l4", "l5", "l6")
+SPARES: Final = ("n4", "n5", "n6", "r1", "r2", "r3", "l1", "l2", "l3", "l4", "l5", "l6", "s1", "s2", "s3")
 ALL: Final = (*NODES, *FRONTENDS, *SPARES)
 _DEFAULT: Final = " ".join([*NODES, *FRONTENDS])
 _UP_S_MAX: Final = 1200.0

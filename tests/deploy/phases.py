@@ -15,7 +15,7 @@ from botocore.config import Config
 from raftfs.client.doctor import diagnose
 from raftfs.versions import FORMAT_VERSION
 
-from . import copies, life, members, releases
+from . import copies, life, members, releases, sites
 from .controller import Recap
 from .site import PROMETHEUS
 from .trial import Step, Trial, Wrong, say
@@ -266,6 +266,7 @@ STEPS: Final = (
     Step("move", "a member at another address, and back", members.move),
     Step("grow", "from three members to five, and back", members.grow_and_shrink),
     Step("life", "another cluster, large files on three machines", life.live, apart=True),
+    Step("sites", "two other clusters: one follows, takes over, and gives back", sites.follow, apart=True),
     Step("rotate", "rotation of all certificates, with a new CA", rotate),
     Step("doctor", "doctor", doctor, ("backup",)),
 )

@@ -33,9 +33,11 @@ class Site:
     def __init__(
         self, fleet: Fleet, wheels: Wheels, folder: Path, cluster_id: str, *,
         members: Iterable[str], frontends: Iterable[str] = (), backups: Iterable[str] = (), pki: Path | None = None,
+        replicators: Iterable[str] = (),
     ) -> None:  # fmt: skip
         self.fleet, self.cluster_id = fleet, cluster_id
         self.members, self.frontends, self.backups = list(members), list(frontends), list(backups)
+        self.replicators = list(replicators)
         self.trust = Trust(pki or folder / "pki", folder / "trusted.crt")
         self.variables: dict[str, Any] = {
             "raftfs_cluster_id": cluster_id,
@@ -55,7 +57,7 @@ class Site:
             "raftfs_prometheus_dir": PROMETHEUS,
             "raftfs_prometheus_group": "root",
         }
-        self.places: dict[str, str] = {}
+        self.places = {name: name for name in self.replicators}
         self.cluster = Cluster({}, self.members, self.frontends, self.trust.context)
         self._controller = Controller(fleet, folder / "playbooks")
         for name in (*self.members, *self.frontends):
@@ -93,6 +95,7 @@ class Site:
             "webdav": self.frontends,
             "clients": self.frontends,
             "backups": self.backups,
+            "replicators": self.replicators,
             "prometheus": self.frontends,
         }
         inventory = {
