@@ -99,6 +99,6 @@ async def _expect_files(client: AsyncClient) -> None:
 
 
 def expect_said(recap: Recap, text: str) -> None:
-    """Raises Wrong if a playbook did not say it."""
-    if text not in recap.said:
+    """Raises Wrong if a playbook did not say it, wherever Ansible has broken the lines."""
+    if text not in " ".join(recap.said.split()):
         raise Wrong(f"the playbook did not say {text!r}:\n{recap.said[-2000:]}")
