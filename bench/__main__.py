@@ -32,6 +32,7 @@ from bench import (
     recovery,
     report,
     s3,
+    sites,
     sizes,
     starts,
     targets,
@@ -47,9 +48,10 @@ _SETS: Final[dict[str, Callable[[argparse.Namespace, Path], Iterator[Figure | Pl
     "sizes": sizes.sizes, "members": members.members, "engine": engine.engine, "gluster": gluster.gluster,
     "library": library.library, "recovery": recovery.recovery, "growth": growth.growth,
     "starts": starts.starts, "s3": s3.s3, "mount": mount.mount, "elsewhere": elsewhere.elsewhere,
+    "sites": sites.sites, "large-site": sites.large_site,
 }  # fmt: skip
-_OWN: Final = {"kills": "failover", "missed": "recovery", "files": "growth"}
-"""Options that mean something to one set alone."""
+_OWN: Final = {"kills": ["failover"], "missed": ["recovery"], "files": ["growth", "large-site"], "gb": ["large-site"]}
+"""Options that mean something only to some sets."""
 
 
 def main() -> None:
@@ -107,6 +109,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--missed", type=int, default=20_000, help="number of files put while a node was away (default 20000)"
     )
+    parser.add_argument("--gb", type=int, default=4, help="size of the file that a large site has, in GB (default 4)")
     parser.add_argument("--dir", type=Path, help="a directory on the disk to use")
     parser.add_argument("--save", type=Path, help="directory for the figures, such as docs/performance")
     parser.add_argument(
@@ -131,7 +134,7 @@ def _command(parser: argparse.ArgumentParser, options: argparse.Namespace, name:
     words = ["python", "-m", "bench", name]
     for option in ("rounds", "seconds", "clients", "mib", *_OWN):
         value = getattr(options, option)
-        if _OWN.get(option, name) == name and value != parser.get_default(option):
+        if name in _OWN.get(option, [name]) and value != parser.get_default(option):
             words += [f"--{option}", str(value)]
     return shlex.join(words)
 

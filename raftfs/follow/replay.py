@@ -71,7 +71,7 @@ async def compare(link: Link, target: Target, goal: int | None) -> None:
     async with pinned_revision(link.source, goal) as goal, pinned_revision(target.client, target.status.newest):
         marker, step = target.marker, Step(link, target, goal)
         for top in marker.paths:
-            await step.add_tree(Side(link.source, goal, marker.revision), top)
+            await step.add_tree(Side(link.source, goal, marker.revision or 0), top)
         time_ms = await feed.time_of(link.source, goal)
         if time_ms is None:  # then the source had the revision at this time or later
             await step.save()

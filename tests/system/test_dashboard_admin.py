@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from base64 import b64encode
 from urllib.parse import urlsplit
 
@@ -12,6 +13,7 @@ from raftfs.client import Client, connect
 from raftfs.errors import Unauthorized
 from raftfs.net.tokens import s3_token
 from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command, raftfs_environment
 
 from .browser import Browser
 from .clusters import CALM
@@ -216,3 +218,22 @@ def test_quotas_that_bind_who_looks(browser: Browser, cluster: LocalCluster, cli
 
 def test_nothing_complained(browser: Browser) -> None:
     assert browser.complaints() == []
+
+
+def test_both_sites_show_the_lag(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/followed/large", bytes(9 * 1024**2), parents=True)
+    with LocalCluster(1) as target, target.client() as other:
+        names = f"{client.cluster_status().cluster_id} → {other.cluster_status().cluster_id}"
+        words = ["follow", "--from", cluster.url, "--token", f"@{cluster.token}", "--to", target.url, "--rate", "1"]
+        with subprocess.Popen([*raftfs_command(), *words, "/followed"], env=raftfs_environment()) as replicator:
+            try:
+                browser.open(f"{target.url}/#cluster")
+                browser.one("#following", "Read-only: follows")
+                browser.one("#marker", "the copy is not complete")
+                assert names in browser.one("#sites li", "9 MiB").text
+                assert violations(browser) == []
+                log_in(browser, cluster, "cluster")
+                assert names in browser.one("#sites li", "9 MiB").text
+                assert not browser.all("#following:not([hidden])")
+            finally:
+                replicator.terminate()  # so it gives up its hold on the revision

@@ -25,6 +25,7 @@ import {quantile, Rates} from "./rates.js";
 import {home, mayAnywhere} from "./rights.js";
 import {openShared, sharedView} from "./shared.js";
 import {addSharing} from "./sharing.js";
+import {showSites} from "./sites.js";
 import {openSnapshots, snapshotsView} from "./snapshots.js";
 import {openTokens, tokensView} from "./tokens.js";
 import {offerUploads, startUploads} from "./uploads.js";
@@ -38,6 +39,7 @@ const reading = new Chart(charts, "Time to read", ["median", "99 %"], duration);
 const writing = new Chart(charts, "Time to write", ["median", "99 %"], duration);
 
 onStatus(showMembers);
+onStatus(showSites);
 onStatus(status => {
   const now = rates.since(status.members, performance.now());
   if (!now) return;

@@ -1,0 +1,47 @@
+// The second site: whether this cluster follows another one, and how far each target is behind.
+
+import {Problem, read} from "./api.js";
+import {at, make} from "./dom.js";
+import {bytes, count, moment, timeLeft} from "./format.js";
+
+const PERIOD_MS = 3000;
+const SILENT_S = 30; // replicators report every five seconds
+const BEHIND_S = 60;
+
+let askedAt = -Infinity;
+
+/** Return the health of a target: [look, words]. */
+function health({lag, age_s: age}) {
+  if (age > SILENT_S) return ["bad", `no replicator has reported for ${timeLeft(age)}`];
+  if (!lag.revisions) return ["good", "has everything"];
+  const lacked = `${count(lag.revisions)} ${lag.revisions === 1 ? "revision" : "revisions"}, ${bytes(lag.bytes)}`;
+  return [lag.seconds > BEHIND_S ? "warn" : "good", `${timeLeft(lag.seconds)} behind: ${lacked}`];
+}
+
+function line(report) {
+  const [look, words] = health(report);
+  return make("li", {}, make("b", {}, `${report.source} → ${report.target}`), make("span", {class: `health ${look}`}, words));
+}
+
+function markerText(marker) {
+  if (!marker) return "";
+  const role = marker.is_promoted ? `Promoted; it has followed ${marker.source}` : `Follows ${marker.paths.join(", ")} of ${marker.source}`;
+  if (marker.revision !== null) return `${role}, up to revision ${marker.revision}${marker.time_ms ? ` of ${moment(marker.time_ms)}` : ""}`;
+  return `${role}; ${marker.is_returning ? "its own last changes are still to be merged" : "the copy is not complete"}`;
+}
+
+/** Ask for the state of following, if the last answer is old, and show it. */
+export async function showSites() {
+  if (performance.now() < askedAt + PERIOD_MS) return;
+  askedAt = performance.now();
+  try {
+    const {marker, lags, is_read_only: isReadOnly} = await read("v1/follow", {patience: 0});
+    at("sites-panel").hidden = !marker && !lags.length;
+    at("marker").textContent = markerText(marker);
+    at("sites").replaceChildren(...lags.map(line));
+    at("following").hidden = !isReadOnly;
+    at("following").textContent = isReadOnly ? `Read-only: follows ${marker.source}` : "";
+  } catch (error) {
+    if (!(error instanceof Problem)) throw error; // the header says if the cluster does not serve
+  }
+}
