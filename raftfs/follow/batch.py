@@ -150,6 +150,8 @@ class Batch:
             if ends and not may_lose and (self._touched.reaches_into(path) or self._moved.covers(path)):
                 return False
             self._append(change, _named(change))
+            if (change.change, change.type) == ("copied", "directory"):  # a transaction may copy only so many entries
+                self._bytes = _BYTES_MAX
             return True
         kind = change.change if change.change in OF_ONE_ENTRY else "tree"
         dirty = Dirty(kind, revision, change)

@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 LEASE: Final = "/.raftfs-follow"
-_PAUSE_S: Final = 0.5  # after an error that may pass, and between two looks at the lease
+_PAUSE_S: Final = 1.0  # after an error that may pass, and between two looks at the lease
 _QUIET_S: Final = 60.0  # an error that stays is logged again after so long
 
 

@@ -127,7 +127,7 @@ class Step:
             ))  # fmt: skip
         else:
             named = sum(len(path.encode()) * isinstance(part, Slice) + _OPERATION_BYTES // 3 for part in content)
-            await self._make_room(1, size + named)
+            await self._make_room(1, size + named + new.size * (new.size <= limits.INLINE_BYTES_MAX))  # in the log
             self._asked.compose(path, content, content_type=kind, metadata=metadata, parents=True)
             self._composed += 1
         self._file_bytes += new.size

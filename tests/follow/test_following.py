@@ -220,3 +220,18 @@ def test_a_rate_holds_at_its_times():
     )
     hours = [[hour for hour in range(24) if rate.holds_at(datetime.time(hour))] for rate in (day, night, always)]
     assert hours == [[*range(8, 18)], [*range(6), 22, 23], [*range(24)]]
+
+
+@pytest.mark.deep
+async def test_copies_of_large_directories_do_not_share_a_transaction(sites):
+    source, target = sites
+    async with source.transaction() as asked:
+        for number in range(1000):
+            asked.write(f"/d/0/{number}", b"", parents=True)
+    for number in range(1, limits.COPY_ENTRIES_MAX // 2000 + 1):
+        await source.copy("/d/0", f"/d/{number}")
+    await catch_up(sites)
+    for name in ("/e", "/f"):
+        await source.copy("/d", name)
+    await catch_up(sites)
+    assert (await target.quota()).files == (await source.quota()).files > limits.COPY_ENTRIES_MAX

@@ -57,6 +57,9 @@ async def stuck_in_a_large_change(sites, tasks: asyncio.TaskGroup) -> asyncio.Ta
     source, target = sites
     await source.write("/team/a", b"kept", parents=True)
     await source.write("/team/b", bytes(100_000))
+    async with source.transaction() as asked:  # more bytes than one entry of the log takes, if they are brought back
+        for number in range(40):
+            asked.write(f"/team/c/{number}", bytes(limits.INLINE_BYTES_MAX), parents=True)
     await catch_up(sites, ["/team"])
     for first in (0, 700):
         async with source.transaction() as asked:
@@ -77,7 +80,7 @@ async def test_a_change_of_several_transactions_is_seen_whole_or_not_at_all(site
     before = await tree(source, ["/team"], status.marker.revision)
     assert "/team/f0" in await tree(target, ["/team"], status.newest)
     assert await tree(target, ["/team"]) == before
-    assert [entry.name async for entry in target.list("/team")] == ["a", "b"]
+    assert [entry.name async for entry in target.list("/team")] == ["a", "b", "c"]
     assert (await target.read("/team/a"), await target.exists("/team/f0")) == (b"kept", False)
     assert await target.revision() == (await target.snapshot_create("now")).revision == status.shown
     with pytest.raises((errors.Unavailable, errors.DeadlineExceeded), match="making a large change"):
