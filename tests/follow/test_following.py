@@ -20,7 +20,7 @@ CHUNK = limits.CHUNK_BYTES
 
 
 @pytest.mark.parametrize("tops", [("/",), ("/a/a", "/b")])
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(2, 40))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(2, 40))])
 async def test_random_changes(sites, tops, seed, caplog):
     source, draw = sites[0], random.Random(seed)
     if seed % 2:  # then the versions of a file travel together

@@ -46,6 +46,7 @@ from raftfs.server.state.commands import (
     LeaseRenew,
     LockSet,
     MakeDirectory,
+    NoteLag,
     OwnLock,
     Patch,
     PatchFile,
@@ -76,6 +77,7 @@ from raftfs.server.state.commands import (
     encode,
 )
 from raftfs.server.state.listing import Query, encode_cursor
+from raftfs.server.state.markers import Copied, Dated, Lag, Marker, MarkerChange
 from raftfs.versions import FORMAT_VERSION
 from tests.security.test_routes import REQUESTS
 
@@ -129,6 +131,12 @@ COMMANDS: list[Command] = [
     Delegate("/d/f", Claim("jobs/nightly", 1), 1),
     GiveBack("/d/f", Claim("jobs/nightly", 1), 1, [OwnLock(7, True, 0, 10)]),
     LeaseRelease("jobs/nightly", 1),
+    NoteLag("a", "b", Lag(1500, 2, 3)),
+    Transaction(
+        [],
+        [CommitFile("/followed/f", 1, data=b"f", parents=True)],
+        MarkerChange(0, Marker("a", ["/followed"], 1, 5, is_promoted=True), False, Copied(), [Dated(0, 1, 2)]),
+    ),
     Prune(),
     SnapshotDelete("monday"),
     UploadExpire(),
