@@ -118,23 +118,29 @@ async def report_lag(site: AsyncClient, source: str, target: str, lag: Lag | Non
 async def reporting(
     source: AsyncClient, target: AsyncClient | None, name: str, marker: Callable[[], Marker]
 ) -> AsyncIterator[None]:
-    """Report the lag to both sites as long as the ``with`` block lasts. ``target``: None if it is a bucket; ``name``:
-    its cluster id or URL."""
+    """Report the lag to both sites while the ``with`` block lasts, and at its end. ``target``: None if it is a bucket;
+    ``name``: its cluster id or URL."""
+
+    meter = Meter(source)
 
     async def report() -> None:
-        meter = Meter(source)
+        try:
+            lag = await meter.measure(marker(), target)
+            for site in filter(None, (target, source)):
+                await report_lag(site, marker().source, name, lag)
+        except RaftfsError as error:
+            log.debug("the lag is not reported: %s", error)  # the age of the last report shows it
+
+    async def report_always() -> None:
         while True:
-            try:
-                lag = await meter.measure(marker(), target)
-                for site in filter(None, (target, source)):
-                    await report_lag(site, marker().source, name, lag)
-            except RaftfsError as error:
-                log.debug("the lag is not reported: %s", error)  # the age of the last report shows it
+            await report()
             await asyncio.sleep(limits.LAG_REPORT_S)
 
-    task = asyncio.create_task(report())
+    task = asyncio.create_task(report_always())
     try:
         yield
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+    with suppress(TimeoutError):
+        await asyncio.wait_for(report(), limits.LAG_REPORT_S)

@@ -189,6 +189,8 @@ async def test_both_sites_have_the_lag_as_metrics(sites):
             assert float(found['raftfs_follow_lag_revisions{source="a",target="b"}']) == 1
             assert float(found["raftfs_follow_read_only"]) == is_read_only
         stuck.cancel()
+    await catch_up(sites)
+    assert [report.lag.bytes for site in sites for report in (await read_status(site)).lags] == [0, 0]
     await promote(target)
     await forget_target(source, "b")
     assert [(await read_status(site)).lags for site in sites] == [[], []]

@@ -1,0 +1,25 @@
+"""``raftfs follow`` refuses options that do not go together, before it asks any server. The manual runs the others."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+
+from raftfs.testing.processes import raftfs_command, raftfs_environment
+
+NOBODY = "http://127.0.0.1:1"
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (["--promote"], "name the target with --to"),
+        (["--to", NOBODY, "--back", "/team"], "--back does not go with PATH"),
+        (["--to", "s3://copy", "--with", "tokens"], "a bucket does not go with --with"),
+    ],
+)
+def test_refusals(words, reason):
+    command = [*raftfs_command(), "follow", "--from", NOBODY, *words]
+    done = subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False)
+    assert (done.returncode, reason in done.stderr) == (2, True), done.stderr
