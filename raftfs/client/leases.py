@@ -8,6 +8,7 @@ import math
 import os
 import socket
 import time
+from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Self
 from urllib.parse import quote
@@ -178,3 +179,18 @@ class AsyncLease(HeldLease):
             pass  # the lease expires without it
         if lost and kind is None:
             raise LeaseLost(f"the lease {self.name} was lost before its end: others may have worked at the same time")
+
+
+async def while_held(lease: AsyncLease, work: Coroutine[None, None, None]) -> bool:
+    """Do the work, and cancel it if the lease is lost. Returns True if it has come to its end; raises its errors."""
+    tasks = working, _ = asyncio.create_task(work), asyncio.create_task(lease.wait_lost())
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    if working.cancelled():
+        return False
+    working.result()
+    return True

@@ -19,7 +19,7 @@ from raftfs.paths import StorePath
 
 _ITEMS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory with metadata takes two operations
 _BYTES_MAX: Final = 256 * 1024**2  # so that the marker moves on while large files travel
-SENT_AGAIN_BYTES_MAX: Final = 1024 * 1024
+_SENT_AGAIN_BYTES_MAX: Final = 1024 * 1024
 """A file of this size is sent again, if its rename or copy would take a transaction of its own."""
 _MOVES: Final = frozenset({"renamed", "copied", "removed"})
 OF_ONE_ENTRY: Final = frozenset({"created", "modified", "metadata"})
@@ -65,7 +65,7 @@ def changed_paths(change: Change) -> list[str]:
 
 def is_worth_moving(change: Change) -> bool:
     """Return True for a rename or copy of a directory or a large file."""
-    return change.source is not None and (change.type == "directory" or (change.size or 0) > SENT_AGAIN_BYTES_MAX)
+    return change.source is not None and (change.type == "directory" or (change.size or 0) > _SENT_AGAIN_BYTES_MAX)
 
 
 def _named(change: Change) -> list[str]:

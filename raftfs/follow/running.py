@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.leases import HeldLease
+from raftfs.client.leases import HeldLease, while_held
 from raftfs.errors import (
     ConfigError,
     LeaseHeld,
@@ -57,18 +57,9 @@ async def run_with_lease(
     is_done = False
     with suppress(LeaseHeld, LeaseLost):
         async with site.lease(name, ttl_s=limits.REPLICATOR_LEASE_S, timeout=0) as lease:
-            tasks = working, _ = asyncio.create_task(work(lease)), asyncio.create_task(lease.wait_lost())
-            try:
-                await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                for task in tasks:
-                    task.cancel()
-                await asyncio.gather(*tasks, return_exceptions=True)
-            if working.cancelled():
+            is_done = await while_held(lease, work(lease))
+            if not is_done:
                 log.warning("the lease could not be renewed, or another replicator has taken it")
-            else:
-                working.result()
-                is_done = True
     return is_done
 
 

@@ -47,11 +47,15 @@ class BucketSettings(NamedTuple):
         """Return True if versioning had never been enabled or suspended at this revision."""
         return bisect_left(self.switches, revision) == 0
 
+    def id_of_object(self, entry: Entry) -> str:
+        """Return the id of the version that a file or directory is."""
+        return NULL if entry.type == "directory" else self.id_of(entry.contents_revision)
+
     def version_header(self, entry: Entry) -> dict[str, str]:
         """Return the header with the version id of an object; empty if the bucket never had versioning."""
         if not self.versioning:
             return {}
-        return {"x-amz-version-id": NULL if entry.type == "directory" else self.id_of(entry.contents_revision)}
+        return {"x-amz-version-id": self.id_of_object(entry)}
 
 
 def settings_of(metadata: dict[str, str]) -> BucketSettings:

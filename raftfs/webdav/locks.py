@@ -12,7 +12,7 @@ import asyncio
 import re
 import uuid
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from itertools import groupby
 from typing import Final, NamedTuple
@@ -179,7 +179,7 @@ class Locks:
             kind = lock._replace(
                 root="", caller="", owner="", id="", fencing=0, expires_ms=0
             )  # all that matters here, so that there are few different ones
-            way = [lock.root, *_above(lock.root)]
+            way = [lock.root, *paths.above(lock.root)]
             earlier = {one for path in way for one in at[path] if one.deep or path == lock.root}
             if lock.deep:
                 earlier |= below[lock.root]
@@ -189,13 +189,6 @@ class Locks:
             for path in way[1:]:
                 below[path].add(kind)
         return force
-
-
-def _above(path: str) -> Iterator[str]:
-    """Yield all directories above a path."""
-    while path != paths.ROOT:
-        path = paths.split(path)[0]
-        yield path
 
 
 def locked(condition: str, roots: Iterable[str]) -> DavError:

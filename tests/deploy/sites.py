@@ -17,7 +17,7 @@ from .trial import Trial, Wrong, say
 
 _FIRST, _SECOND, _APART = _MACHINES = ("s1", "s2", "s3")
 _TOP: Final = "/tëam's 100% $$"
-"""What is followed. A shell and systemd would each take some of its characters for their own."""
+"""The directory that the second site follows. A shell and systemd would each interpret some characters of its name."""
 _LARGE: Final = bytes(range(256)) * 30_000
 
 
@@ -32,7 +32,7 @@ async def follow(trial: Trial) -> None:
     await _rehearse(trial, first, second)
     await _lose_the_source(first, second)
     await _go_back(trial, first, second)
-    for name in _MACHINES:  # nobody needs them any more, and the processors are few
+    for name in _MACHINES:  # no later phase uses these machines, and the processors are few
         await asyncio.to_thread(trial.fleet.machines[name].cut)
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from raftfs import errors, limits, paths
 from raftfs.client import AsyncClient
-from raftfs.client.leases import AsyncLease
+from raftfs.client.leases import AsyncLease, while_held
 from raftfs.errors import RaftfsError
 from raftfs.models import WatchEvent
 from raftfs.outgoing.webhook import Webhook
@@ -36,7 +36,7 @@ class Notifier:
             while True:
                 try:
                     async with self.store.lease(f"{FOLDER}/{self.name}") as lease:
-                        await self._hold(lease)
+                        await while_held(lease, self._post_when_writable(lease))
                 except RaftfsError as error:
                     if error.detail != said:
                         log.warning("notifications for %s wait: %s", self.name, error.detail)
@@ -45,17 +45,6 @@ class Notifier:
                     log.exception("bug while notifying %s", self.name)
                     await asyncio.sleep(limits.WEBHOOK_PAUSE_S_MAX)
                 await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
-
-    async def _hold(self, lease: AsyncLease) -> None:
-        """Post until the lease is lost, which also ends the repetitions of a message."""
-        tasks = asyncio.create_task(self._post_when_writable(lease)), asyncio.create_task(lease.wait_lost())
-        try:
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            done.pop().result()
-        finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _post_when_writable(self, lease: AsyncLease) -> None:
         is_waiting = False
@@ -117,7 +106,7 @@ class _Delivery:
             self._position = replace(self._position, after=path)
             self._save_within(limits.S3_NOTIFY_SAVE_S)
         self._position = Position(self._position.cluster, event.revision)
-        # Changes that nobody wants move the position, too, or it would become too old to go on from.
+        # The position also passes changes that no bucket's rule asks for, or it would become too old to go on from.
         if not all(paths.is_inside(change.path, FOLDER) for change in event.changes):
             self._save_within(limits.S3_NOTIFY_UNTOLD_SAVE_S)
 

@@ -14,7 +14,7 @@ from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.models import WatchEvent
 from raftfs.s3 import attributes, buckets, xml
-from raftfs.s3.buckets import NULL, BucketSettings
+from raftfs.s3.buckets import BucketSettings
 from raftfs.s3.call import OWNER, is_bucket
 from raftfs.s3.notify import rules
 from raftfs.s3.notify.changes import ObjectChange, Place, changes_at, order, places_of
@@ -154,5 +154,5 @@ def _made(change: ObjectChange, settings: BucketSettings) -> dict[str, str | int
     if (entry := change.entry) is not None:
         found["eTag"] = attributes.sums(entry).etag
         if settings.versioning:
-            found["versionId"] = NULL if entry.type == "directory" else settings.id_of(entry.contents_revision)
+            found["versionId"] = settings.id_of_object(entry)
     return found

@@ -6,7 +6,7 @@ import msgspec
 
 
 class _Data(msgspec.Struct, frozen=True, array_like=True):
-    """Base of these data."""
+    """Base of all encoded data that are not commands."""
 
 
 class Marker(_Data, frozen=True):

@@ -8,7 +8,6 @@ Expired shares are deleted when the next one is created.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
 from typing import Final
 
 from raftfs import paths
@@ -35,7 +34,7 @@ def find_share(db: sqlite3.Connection, *, digest: bytes | None = None, name: str
 def find_open_share(db: sqlite3.Connection, path: str, now_ms: int) -> Share | None:
     """Return a share that lets everybody read the normal path without a link, because of the path itself or of a
     directory above it; None if there is none."""
-    for above in _upwards(path):
+    for above in (path, *paths.above(path)):
         row = db.execute(f"SELECT {_COLUMNS} FROM share WHERE digest IS NULL AND path = ?", (above,)).fetchone()
         if row is not None and holds(db, found := Share(*row), now_ms):
             return found
@@ -53,14 +52,6 @@ def holds(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
     if share.expires_at_ms is not None and share.expires_at_ms <= now_ms:
         return False
     return share.revision is None or _contents_revision(db, share.path) == share.revision
-
-
-def _upwards(path: str) -> Iterator[str]:
-    """Yield a normal path and all directories above it, up to the root."""
-    while path != paths.ROOT:
-        yield path
-        path = paths.split(path)[0]
-    yield paths.ROOT
 
 
 def _contents_revision(db: sqlite3.Connection, path: str) -> int | None:
