@@ -125,6 +125,7 @@ def schema_text(schema: dict[str, Any]) -> str:
     if "pattern" in schema:
         return f"text like `{schema['pattern']}`"
     low, above, high = (schema.get(name) for name in ("minimum", "exclusiveMinimum", "maximum"))
-    limits = [f"from {low:,}"] if isinstance(low, int) else [f"above {above:g}"] if above is not None else []
+    is_whole = low is not None and low == int(low)  # older releases of pydantic write 0.0
+    limits = [f"from {int(low):,}"] if is_whole else [f"above {above:g}"] if above is not None else []
     limits += [f"to {int(high) if high == int(high) else high:,}"] if high is not None and high < 2**63 - 1 else []
     return " ".join([{"string": "text", "object": "object"}.get(kind, kind), *limits])

@@ -20,6 +20,7 @@ import pytest
 from botocore.exceptions import ClientError
 from minio import Minio
 from minio.notificationconfig import NotificationConfig, PrefixFilterRule, QueueConfig, SuffixFilterRule
+from minio.xml import marshal
 
 from raftfs.client.loopthread import LoopThread
 from raftfs.client.options import Options
@@ -146,13 +147,13 @@ def test_rules_are_kept_or_refused_by_name(endpoint: Endpoint, bucket: str, secr
         assert FOLDER[1:] not in [each["Name"] for each in s3.list_buckets()["Buckets"]]
 
         minio = Minio(other.url.removeprefix("http://"), access_key=other.key, secret_key=other.secret, secure=False)
-        config = NotificationConfig(queue_config_list=[
-            QueueConfig(ALL, "c", PrefixFilterRule("a"), SuffixFilterRule("z"), "arn:minio:sqs:us-east-1:kept:webhook")
-        ])  # fmt: skip
+        filters = {"prefix_filter_rule": PrefixFilterRule("a"), "suffix_filter_rule": SuffixFilterRule("z")}
+        arn = "arn:minio:sqs:us-east-1:kept:webhook"
+        config = NotificationConfig(queue_config_list=[QueueConfig(events=ALL, config_id="c", queue=arn, **filters)])
         minio.set_bucket_notification(bucket, config)
-        assert minio.get_bucket_notification(bucket) == config
+        assert marshal(minio.get_bucket_notification(bucket)) == marshal(config)  # older ones have no ==
         minio.delete_bucket_notification(bucket)
-        assert minio.get_bucket_notification(bucket) == NotificationConfig()
+        assert marshal(minio.get_bucket_notification(bucket)) == marshal(NotificationConfig())
 
 
 def test_every_object_is_told_through_every_door(
