@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from raftfs.client.body import Source as Source
     from raftfs.client.calls import Ack as Ack
     from raftfs.config import NodeConfig as NodeConfig
+    from raftfs.models import Bookmark as Bookmark
     from raftfs.models import CertificateReport as CertificateReport
     from raftfs.models import Change as Change
     from raftfs.models import Check as Check
@@ -89,7 +90,7 @@ _NAMES = {
     "raftfs.client.calls": "Ack",
     "raftfs.config": "NodeConfig",
     "raftfs.models": """
-        CertificateReport Change Check ClusterStatus Consistency Damage Entry EntryList EntryType
+        Bookmark CertificateReport Change Check ClusterStatus Consistency Damage Entry EntryList EntryType
         ExportEntry ExportPage Forgotten FormatRange Grant LeaderRef LeaseEntry Member MemberPlacement NodeReport
         PlacementPlan PlacementReport Quota Removal ScrubReport Settings ShareEntry SnapshotEntry TokenEntry
         TrafficReport Version VersionList WatchEvent Whoami

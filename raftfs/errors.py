@@ -137,6 +137,21 @@ class LeaseHeld(Conflict, code="lease_held"):
     title = "Another client has this lease"
 
 
+class Diverged(Conflict, code="diverged"):
+    """A bookmark is not part of this store's history: the store was recovered or restored to an earlier state, or it is
+    a different store."""
+
+    title = "The store's history differs from the remembered one"
+
+    @classmethod
+    def at(cls, remembered: int, present: int) -> Diverged:
+        """Return the error for a bookmark of revision ``remembered`` in a store that is at revision ``present``."""
+        return cls(
+            f"the remembered revision {remembered} is not part of the history of this store, which is at revision "
+            f"{present}: it was recovered or restored to an earlier state, or it is a different store"
+        )
+
+
 class UpgradeUnfinished(RaftfsError, code="upgrade_unfinished", status=409):
     """Some members run an older release that does not support this request."""
 

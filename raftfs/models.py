@@ -657,13 +657,27 @@ class Change(_Answer):
     revision: int | None = None
 
 
+class Bookmark(_Answer):
+    """A position in the history of a store. A recovered or restored store assigns revision numbers again; ``timeline``
+    identifies the history to which ``revision`` belongs. It is null until the cluster uses data format 5."""
+
+    revision: int
+    timeline: str | None = None
+
+
 class WatchEvent(_Answer):
-    """All changes of one command, which become visible together. ``revision`` is the revision of the tree after
-    them."""
+    """All changes of one command, which become visible together. ``revision`` is the revision of the tree after them,
+    and forms a bookmark together with ``timeline``."""
 
     revision: int
     time_ms: int
     changes: list[Change]
+    timeline: str | None = None
+
+    @property
+    def bookmark(self) -> Bookmark:
+        """The position after this event, from which ``watch`` can resume."""
+        return Bookmark(revision=self.revision, timeline=self.timeline)
 
 
 class UndeleteRequest(_Request):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-FORMAT_VERSION: Final = 4
+FORMAT_VERSION: Final = 5
 """The newest format of the replicated data (commands, results and tables) that this release supports."""
 
 FORMAT_VERSION_MIN: Final = 1

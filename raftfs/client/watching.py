@@ -10,73 +10,115 @@ import aiohttp
 
 from raftfs import limits, paths
 from raftfs.client import answers, encoding
-from raftfs.client.base import Calls
 from raftfs.client.derived import one_by_one
+from raftfs.client.listing import ListingCalls
 from raftfs.client.request import Request
-from raftfs.errors import BadAnswer
-from raftfs.models import WatchEvent
+from raftfs.errors import BadAnswer, Diverged, NoSuchRoute, UpgradeUnfinished
+from raftfs.models import Bookmark, WatchEvent
 from raftfs.outgoing.sessions import Answer
 from raftfs.paths import StorePath
 
 _BROKEN = (aiohttp.ClientError, OSError, TimeoutError)
 
 
-class WatchCalls(Calls):
-    """The part of ``AsyncClient`` with ``watch``."""
+class WatchCalls(ListingCalls):
+    """The part of ``AsyncClient`` with ``watch`` and ``bookmark``."""
+
+    async def bookmark(self, after: Bookmark | None = None, *, timeout: float | None = None) -> Bookmark:
+        """Return the current position in the store's history.
+
+        A program that remembers what it saw in the store should keep a bookmark with that state, and pass it as
+        ``after`` before it deletes or overwrites anything. Raises Diverged if that position is not part of the store's
+        history: the store was recovered or restored to an earlier state, or it is a different store. A bookmark without
+        a ``timeline`` detects this only while the store's revision is lower.
+        """
+        try:
+            return await self._json(Request("GET", "/v1/bookmark", query=_resuming(after), timeout_s=timeout), Bookmark)
+        except NoSuchRoute:
+            if after is not None and after.timeline is not None:
+                raise UpgradeUnfinished(
+                    "this server runs an older release, which cannot verify a bookmark; upgrade all nodes and frontends"
+                ) from None
+        revision = await self.revision(timeout=timeout)
+        if after is not None and after.revision > revision:
+            raise Diverged.at(after.revision, revision)
+        return Bookmark(revision=revision)
 
     @one_by_one
-    async def watch(self, path: StorePath = "/", *, since: int | None = None) -> AsyncIterator[list[WatchEvent]]:
+    async def watch(
+        self, path: StorePath = "/", *, since: int | Bookmark | None = None
+    ) -> AsyncIterator[list[WatchEvent]]:
         """Iterate over all changes of a path and everything below it, once and in order, as they happen. The iterator
         has no end.
 
         Each event has the ``changes`` of one command and their ``revision``. ``since``: begin after this revision, for
-        instance that of a list, or of the last event that your program has handled; None: begin with the first step of
-        the iteration. If a server fails, the client continues with another one and misses or repeats nothing.
+        instance that of a list, or after the ``bookmark`` of the last event that your program has handled; None: begin
+        with the first step of the iteration. If a server fails, the client continues with another one and misses or
+        repeats nothing.
 
-        Raises Pruned if the changes after ``since`` are not kept any more: list the directory again and go on from the
-        revision of that list. Raises Forbidden, and Unavailable if no server can be reached within the client's
-        deadline.
+        Raises Pruned if the changes after ``since`` are not kept any more, and Diverged if the store no longer has the
+        history up to that bookmark or up to an event that was yielded. In both cases, list the directory again and
+        resume from the revision of that list. Raises Forbidden, and Unavailable if no server can be reached within the
+        client's deadline.
         """
-        async with aclosing(self._watch_revisions(path, since)) as told:
-            async for _, events in told:
+        async with aclosing(self._watch_positions(path, since)) as steps:
+            async for _, events in steps:
                 if events:
                     yield events
+
+    async def _watch_positions(
+        self, path: StorePath, since: int | Bookmark | None = None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
+        """Iterate over (position, events): ``events`` are all changes since the step before, up to that position.
+
+        The server reports a position every few seconds also if nothing has changed below the path, and with
+        ``progress`` as soon as anything has changed in the store. ``events`` is empty then.
+        """
+        while True:
+            if isinstance(since, Bookmark) and since.timeline is None:
+                await self.bookmark(since)  # the watch itself verifies only a bookmark with a timeline
+            async with aclosing(self._watch_once(path, since, progress=progress)) as steps:
+                async for since, events in steps:
+                    yield since, events
+            await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
 
     async def _watch_revisions(
         self, path: StorePath, since: int | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[int, list[WatchEvent]], None]:
-        """Iterate over (revision, events): ``events`` are all changes since the step before, up to that revision.
-
-        The server reports a revision every few seconds also if nothing has changed below the path, and with
-        ``progress`` as soon as anything has changed in the store. ``events`` is empty then.
-        """
-        while True:
-            async with aclosing(self._watch_once(path, since, progress=progress)) as told:
-                async for since, events in told:
-                    yield since, events
-            await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
+        """Iterate as ``_watch_positions`` does, for callers that keep no position beyond the iteration."""
+        async with aclosing(self._watch_positions(path, since, progress=progress)) as steps:
+            async for position, events in steps:
+                yield position.revision, events
 
     async def _watch_once(
-        self, path: StorePath, since: int | None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[int, list[WatchEvent]], None]:
-        """Iterate as ``_watch_revisions`` does, until the connection ends."""
-        query = {"prefix": paths.normalize(path), **encoding.flags(progress=progress)}
-        query |= {} if since is None else {"since": str(since)}
+        self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
+        """Iterate as ``_watch_positions`` does, until the connection ends."""
+        query = {"prefix": paths.normalize(path), **encoding.flags(progress=progress), **_resuming(since)}
         response = await self._transport.send(Request("GET", "/v1/watch", query=query), _opened)
+        url = str(response.url)
         try:
             async with aclosing(_blocks(response)) as groups:
                 async for blocks in groups:
-                    events = []
+                    events, position = [], None
                     for fields in blocks:
-                        since = answers.number_of(fields, "id", str(response.url))
+                        position = answers.number_of(fields, "id", url), fields.get("timeline")
                         if "data" in fields and "event" not in fields:
-                            events.append(answers.parse(WatchEvent, fields["data"].encode(), str(response.url)))
-                    if since is not None and blocks:
-                        yield since, events
+                            events.append(answers.parse(WatchEvent, fields["data"].encode(), url))
+                            position = position[0], events[-1].timeline
+                    if position is not None:
+                        yield Bookmark(revision=position[0], timeline=position[1]), events
         except _BROKEN:
             pass
         finally:
             response.close()
+
+
+def _resuming(since: int | Bookmark | None) -> dict[str, str]:
+    """Return the query parameters that name an earlier position."""
+    if not isinstance(since, Bookmark):
+        return {} if since is None else {"since": str(since)}
+    return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})
 
 
 async def _opened(response: Answer) -> Answer:

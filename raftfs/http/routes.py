@@ -65,6 +65,7 @@ ROUTES: Final = {
     "transactions": Route("/v1/transactions", _CHANGE),
     "history": Route("/v1/history/{path}", _READ),
     "watch": Route("/v1/watch", {"GET": Need.PATHS}, endless=True),
+    "bookmark": Route("/v1/bookmark", {"GET": Need.RIGHTS}),
     "quotas/all": Route("/v1/quotas", _SHARED),
     "quotas": Route("/v1/quotas/{path}", {**_READ, "PUT": Need.PATHS}),
     "snapshots": Route("/v1/snapshots", {**_SHARED, "POST": Need.PATHS}),

@@ -44,6 +44,7 @@ REQUESTS: dict[tuple[str, str], tuple[str, bytes | dict[str, Any] | None]] = {
     ("transactions", "POST"): ("/v1/transactions", {"do": [{"op": "mkdir", "path": "/theirs/d"}]}),
     ("history", "GET"): ("/v1/history/theirs/f", None),
     ("watch", "GET"): ("/v1/watch?prefix=/theirs", None),
+    ("bookmark", "GET"): ("/v1/bookmark", None),
     ("export/written", "GET"): ("/v1/export/written?path=/theirs", None),
     ("follow", "GET"): ("/v1/follow", None),
     ("follow/lag", "POST"): ("/v1/follow/lag", {"source": "a", "target": "b"}),

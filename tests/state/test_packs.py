@@ -233,11 +233,11 @@ def test_a_full_disk_undoes_the_entry(driver: Driver) -> None:
 
 
 def test_rows_of_an_older_format_stay_until_the_switch(tmp_path: Path) -> None:
-    opened: Callable[[Path], StateMachine] = partial(StateMachine, version=FORMAT_VERSION - 1, packs=SMALL)
+    opened: Callable[[Path], StateMachine] = partial(StateMachine, version=3, packs=SMALL)
     with Driver(tmp_path / "state.db", opened) as driver:
         driver.put("/old", b"o" * 3_000)
         assert not packs(driver.path)
-        driver.do(SwitchVersion(FORMAT_VERSION - 1, FORMAT_VERSION))
+        driver.do(SwitchVersion(3, FORMAT_VERSION))
         driver.put("/new", b"n" * 3_000)
         assert len(places(driver.path)) == 2
         assert (driver.read("/old"), driver.read("/new")) == (b"o" * 3_000, b"n" * 3_000)

@@ -51,6 +51,7 @@ FORMAT_1 = Rules(
     events_min=0,
     event_age_ms_max=604_800_000,
     events_pruned_max=1024,
+    timelines_max=0,
     quotas_max=10_000,
     quota_bytes_max=9_007_199_254_740_992,
     leases_max=10_000,
@@ -75,10 +76,11 @@ FORMAT_1 = Rules(
     member_id=re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"),
 )
 FORMAT_4 = msgspec.structs.replace(FORMAT_1, metadata_leave_contents=True, events_min=100_000)
+FORMAT_5 = msgspec.structs.replace(FORMAT_4, timelines_max=10_000)
 
 
 def test_the_rules_of_a_format_are_what_they_were() -> None:
-    assert RULES == {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4}
+    assert RULES == {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5}
 
 
 def test_every_format_that_the_code_understands_has_rules() -> None:

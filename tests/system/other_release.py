@@ -61,9 +61,9 @@ NEXT: Sequence[Edit] = (
     ),
     (
         "server/state/rules.py",
-        f", {FORMAT_VERSION}: FORMAT_4}}",
-        f", {FORMAT_VERSION}: FORMAT_4,"
-        f" {NEXT_FORMAT}: msgspec.structs.replace(FORMAT_4, copy_entries_max={COPIED_MAX})}}",
+        f", {FORMAT_VERSION}: FORMAT_{FORMAT_VERSION}\n",
+        f", {FORMAT_VERSION}: FORMAT_{FORMAT_VERSION},"
+        f" {NEXT_FORMAT}: msgspec.structs.replace(FORMAT_{FORMAT_VERSION}, copy_entries_max={COPIED_MAX})\n",
     ),
     (
         "server/state/versions.py",

@@ -1,21 +1,22 @@
-"""``/v1/watch``: changes as server-sent events. The id of each event is a revision."""
+"""``/v1/watch``: changes as server-sent events, whose ids are revisions. ``/v1/bookmark``: positions in the history."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, aclosing
 from typing import Any, Final
 
 import msgspec
 
 from raftfs import paths
-from raftfs.errors import Overloaded, Pruned
-from raftfs.http import Request, Response, names
+from raftfs.errors import Diverged, InvalidRequest, Overloaded, Pruned
+from raftfs.http import Request, Response, json_response, names
 from raftfs.limits import REVISIONS_MAX
 from raftfs.server.api.operations import Answer, Parameter, Routes, operation
 from raftfs.server.api.parameters import FLAG, REVISION, whole
+from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.watches import Watch
-from raftfs.server.state import Change, Event
+from raftfs.server.state import Change, Event, Reader
 
 _RETRY_MS: Final = 500  # after which a browser connects again
 _HEADERS: Final = {
@@ -24,56 +25,91 @@ _HEADERS: Final = {
     "X-Accel-Buffering": "no",  # nginx would otherwise collect events before it passes them on
 }
 _encode: Final = msgspec.json.Encoder().encode
+_TIMELINE: Final = Parameter(
+    "timeline", "The timeline that came with `since`. The request is rejected if the store has a different history.",
+    {"type": "string", "pattern": "^[0-9a-f]{32}$"},
+)  # fmt: skip
 
 
 class WatchRoute(Routes):
+    @operation(
+        "GET /v1/bookmark", "Get the current position in the store's history, and verify an earlier one.",
+        text="A client that remembers state calls this before it deletes or overwrites anything based on that state.",
+        query=(Parameter("since", "The revision of an earlier bookmark.", whole()), _TIMELINE),
+        answers={200: Answer("The current position.", "Bookmark")}, refuses=(Diverged,),
+    )  # fmt: skip
+    async def bookmark(self, request: Request) -> Response:
+        since, timeline = request.query.get("since"), _timeline_of(request)
+        await self.service.freshness.authorize_and_sync(None, ReadOptions(timeout_s=request.remaining_s()))
+        reader = self.service.reader
+        with reader.snapshot():
+            if since is not None:
+                reader.check_bookmark(since, timeline)
+            revision = reader.revision()
+            return json_response({"revision": revision, "timeline": reader.timeline(revision)})
+
     @operation(
         "GET /v1/watch", "Watch every change below a path, once and in order, as it happens.",
         text="Server-sent events without end. The `id` of each is a revision; its data is a `WatchEvent`.",
         query=(
             Parameter("prefix", "Watch this path and all below it.", {"type": "string", "default": "/"}),
             Parameter("since", "Begin after this revision; by default, with the next change.", whole()),
+            _TIMELINE,
             Parameter("progress", "Also tell at once of revisions in which nothing below the path has changed.", FLAG),
         ),
         headers=(
             Parameter(names.LAST_EVENT_ID, "Overrides `since`.", {"type": "string", "pattern": "^[0-9]{1,18}$"}),
         ),
-        answers={200: Answer("The stream.", _HEADERS["Content-Type"], (REVISION,))}, refuses=(Pruned, Overloaded),
+        answers={200: Answer("The stream.", _HEADERS["Content-Type"], (REVISION,))},
+        refuses=(Pruned, Diverged, Overloaded),
     )  # fmt: skip
     async def watch(self, request: Request) -> Response:
         # When a browser connects again, it repeats the old query, and says in a header which event it got last.
         is_told = bool(request.headers.get(names.LAST_EVENT_ID))
         since = request.number(names.LAST_EVENT_ID, REVISIONS_MAX) if is_told else request.query.get("since")
         prefix, progress = request.query.get("prefix") or paths.ROOT, request.query.get("progress")
-        watching = self.service.watches.watch(prefix, since, request.remaining_s(), progress=progress)
+        timeline = None if is_told else _timeline_of(request)
+        watching = self.service.watches.watch(prefix, since, request.remaining_s(), timeline, progress=progress)
         async with AsyncExitStack() as stack:
             watch = await stack.enter_async_context(watching)
-            return Response(_stream(watch, stack.pop_all()), headers={**_HEADERS, names.REVISION: str(watch.revision)})
+            stream = _stream(watch, self.service.reader, stack.pop_all())
+            return Response(stream, headers={**_HEADERS, names.REVISION: str(watch.revision)})
 
 
-async def _stream(watch: Watch, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
+def _timeline_of(request: Request) -> str | None:
+    timeline: str | None = request.query.get("timeline")
+    if timeline is not None and "since" not in request.query:
+        raise InvalidRequest("timeline needs since, the revision that came with it")
+    return timeline
+
+
+async def _stream(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
     """Yield the stream of events. Closing it closes ``stack``, which ends the watch."""
     async with stack, aclosing(watch.events()) as found:
-        begin = _encode({"revision": watch.revision})
-        yield b"retry: %d\nevent: begin\nid: %d\ndata: %s\n\n" % (_RETRY_MS, watch.revision, begin)
+        timeline = reader.timeline(watch.revision)
+        begin = _encode({"revision": watch.revision, "timeline": timeline})
+        yield b"retry: %d\nevent: begin\n%sdata: %s\n\n" % (_RETRY_MS, _position(watch.revision, timeline), begin)
         async for events in found:
-            yield _encode_events(events, watch.revision)
+            before, timeline = timeline, reader.timeline(watch.revision)
+            blocks = [
+                _event(event, timeline if timeline == before else reader.timeline(event.revision)) for event in events
+            ]
+            if not events or events[-1].revision != watch.revision:
+                # A browser does not report an id without data as an event, but remembers it.
+                blocks.append(b":\n%s\n" % _position(watch.revision, timeline))
+            yield b"".join(blocks)
 
 
-def _encode_events(events: Sequence[Event], revision: int) -> bytes:
-    """Return events as text, and behind them the revision that the watch has reached, if it is newer than theirs. A
-    browser takes an id without data for no event, but remembers it."""
-    blocks = [b"id: %d\ndata: %s\n\n" % (event.revision, _encode(_event(event))) for event in events]
-    if not events or events[-1].revision != revision:
-        blocks.append(b":\nid: %d\n\n" % revision)
-    return b"".join(blocks)
+def _position(revision: int, timeline: str | None) -> bytes:
+    """Return the fields of a block that say how far the watch has come. Browsers ignore ``timeline``."""
+    return b"id: %d\n" % revision + (b"" if timeline is None else b"timeline: %s\n" % timeline.encode())
 
 
-def _event(event: Event) -> dict[str, Any]:
-    """Return the JSON fields of ``raftfs.models.WatchEvent``."""
-    return {
-        "revision": event.revision, "time_ms": event.time_ms, "changes": [_change(change) for change in event.changes]
-    }  # fmt: skip
+def _event(event: Event, timeline: str | None) -> bytes:
+    """Return the block of an event. Its data has the fields of ``raftfs.models.WatchEvent``."""
+    changes = [_change(change) for change in event.changes]
+    data = _encode({"revision": event.revision, "time_ms": event.time_ms, "changes": changes, "timeline": timeline})
+    return b"id: %d\ndata: %s\n\n" % (event.revision, data)
 
 
 def _change(change: Change) -> dict[str, Any]:

@@ -43,13 +43,13 @@ class Watches:
 
     @asynccontextmanager
     async def watch(
-        self, prefix: str, since: int | None, timeout_s: float, *, progress: bool = False
+        self, prefix: str, since: int | None, timeout_s: float, timeline: str | None = None, *, progress: bool = False
     ) -> AsyncIterator[Watch]:
         """Open a watch that begins after revision ``since``, or (None) with the next change, if the caller may read
         there. ``progress``: the client also wants to know at once of revisions without changes that it sees.
 
-        Raises Overloaded, Forbidden, Pruned, InvalidRequest (``since`` does not exist yet), Unavailable,
-        DeadlineExceeded.
+        Raises Overloaded, Forbidden, Pruned, Diverged (``since`` is not on ``timeline``), InvalidRequest (``since``
+        does not exist yet), Unavailable, DeadlineExceeded.
         """
         prefix = normalize(prefix)
         watch = Watch(self, tops_below(prefix) or [prefix], current_caller(), progress=progress)
@@ -66,6 +66,8 @@ class Watches:
             await self._notice_revision()
             self.confirm(watch.caller)
             if since is not None:
+                if timeline is not None:
+                    self._reader.check_bookmark(since, timeline)
                 await self._read(since)
             watch.revision = self._revision if since is None else since
             yield watch

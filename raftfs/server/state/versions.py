@@ -118,6 +118,10 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
             source TEXT, target TEXT, ms INTEGER NOT NULL, revisions INTEGER NOT NULL, size INTEGER NOT NULL,
             time_ms INTEGER NOT NULL, PRIMARY KEY (source, target))""",
     ),
+    5: (
+        # Which history each revision belongs to, see ``timelines``.
+        "CREATE TABLE timeline (first_revision INTEGER PRIMARY KEY, term INTEGER NOT NULL, id BLOB NOT NULL)",
+    ),
 }
 """Format → the SQL statements that change the tables of the format before it into its own. Every node runs them in one
 transaction when the cluster switches to the format."""
