@@ -111,12 +111,12 @@ def _run_editor(copy: Path) -> None:
 
 
 async def _save(client: AsyncClient, path: str, data: bytes, before: Entry | None) -> Entry:
-    from raftfs.client.checksums import without_sums
     from raftfs.client.encoding import guess_type
+    from raftfs.disk.fileattributes import for_new_contents
 
     condition: dict[str, Any] = {"if_absent": True, "parents": True, "content_type": guess_type(path)}
     if before is not None:
-        metadata = without_sums(before.metadata)
+        metadata = for_new_contents(before.metadata)
         condition = {"if_match": before.revision, "content_type": before.content_type, "metadata": metadata}
     return await client.write(path, data, **condition)
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 import typer
 
 from raftfs import paths
+from raftfs.disk.fileattributes import modification_ms
 from raftfs.errors import InvalidRequest, NotADirectory
 from raftfs_cli import connection, output, storepaths
 from raftfs_cli.amounts import read_bytes, read_seconds
@@ -140,12 +141,16 @@ async def _emit_json(pages: AsyncIterator[EntryList]) -> None:
     shown.end(next=None, revision=revision)
 
 
+def _modified_ms(entry: Entry) -> int:
+    return modification_ms(entry.metadata, entry.modified_ms)
+
+
 def _emit_entries(entries: list[Entry], top: str, shown: _Shown) -> None:
     """Print entries relative to ``top``, the normal path that is listed; with their whole paths if it is empty."""
     if not entries:
         return
     if shown.by_time:
-        entries = sorted(entries, key=lambda entry: entry.modified_ms, reverse=True)
+        entries = sorted(entries, key=_modified_ms, reverse=True)
     names = [shown_name(entry, top) if top else entry.path for entry in entries]
     if shown.null:
         output.emit_names(names)
@@ -158,7 +163,7 @@ def _emit_entries(entries: list[Entry], top: str, shown: _Shown) -> None:
             "d" if entry.type == "directory" else "-",
             output.human_bytes(entry.size) if shown.human else entry.size,
             f"r{entry.revision}",
-            output.local_time(entry.modified_ms),
+            output.local_time(_modified_ms(entry)),
             name,
         )
         for entry, name in zip(entries, names, strict=True)
@@ -325,7 +330,7 @@ def find(
         return (
             (kind is None or entry.type[0] == kind)
             and (sizes is None or (entry.type == "file" and entry.size in sizes))
-            and (ages is None or max(int(now_ms - entry.modified_ms) // 1000, 0) in ages)
+            and (ages is None or max(int(now_ms - _modified_ms(entry)) // 1000, 0) in ages)
         )
 
     async def show(client: AsyncClient) -> None:

@@ -1,14 +1,17 @@
 """Conversion between the attributes of a local file (mode, owner, times) and the metadata of a file in the store.
 
 Names and formats are those of s3fs and rclone, so that a file which is stored as an executable through the mount, S3 or
-the command line is an executable for all of them.
+the command line is an executable for all of them. The state machine uses this module (``server.state.attributes``), so
+a change in how modes and owners are parsed, or in what ``for_new_contents`` removes, needs a new data format.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import stat
 from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
 MODE: Final = "mode"
@@ -23,6 +26,23 @@ SYMLINK_TYPE: Final = "inode/symlink"
 """The content type of a file whose content is the target of a symbolic link."""
 
 TIMES: Final = frozenset({MTIME, ATIME, CTIME})
+OWNERSHIP: Final = (MODE, UID, GID)
+"""The attributes that stay with a file when it is overwritten."""
+
+EXECUTABLE_MODE: Final = stat.S_IFREG | 0o755
+EXECUTABLE: Final = "00100755"
+"""As the mode of a write: "make the file executable, but keep its other permissions". With its second leading zero, it
+differs from every mode that a client stores, and a cluster before format 5 still reads it as ``EXECUTABLE_MODE``."""
+
+S3_SUMS: Final = ("s3:sums", "s3:parts", "s3:partsums", "s3:upload")
+"""What the S3 gateway computes from a file's bytes."""
+_OF_CONTENTS: Final = frozenset({MTIME, CTIME, *S3_SUMS, "md5chksum", "mm-source-mtime"})  # the last two: rclone, mc
+_PACKED: Final = ("mc-attrs", "s3cmd-attrs")  # all attributes in one value, such as "gid:0/mode:33188/mtime:1700000000"
+_PACKED_OF_CONTENTS: Final = ("mtime:", "ctime:", "md5:")
+_SET_ID: Final = stat.S_ISUID | stat.S_ISGID
+_RFC_3339: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)", re.ASCII)
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_SHOWN_MS: Final = range(-30_610_137_600_000, 253_402_214_400_000)  # the years 1000 to 9999, in every time zone
 
 _KINDS: Final = frozenset({
     stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK, stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR, stat.S_IFBLK,
@@ -50,16 +70,66 @@ def read_attributes(metadata: Mapping[str, str]) -> FileAttributes:
         parse_mode(metadata.get(MODE, "")),
         _parse_number(metadata.get(UID, "")),
         _parse_number(metadata.get(GID, "")),
-        _parse_time(metadata.get(MTIME, "")),
+        _read_mtime(metadata),
         _parse_time(metadata.get(ATIME, "")),
         _parse_time(metadata.get(CTIME, "")),
         _parse_number(metadata.get(DEVICE, "")),
     )
 
 
+def modification_ms(metadata: Mapping[str, str], stored_ms: int) -> int:
+    """Return the modification time to show for a file: its preserved mtime, or ``stored_ms`` if it has none that is a
+    valid date."""
+    time_ns = _read_mtime(metadata) if metadata else None
+    return time_ns // 10**6 if time_ns is not None and time_ns // 10**6 in _SHOWN_MS else stored_ms
+
+
+def for_new_contents(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Return the metadata that a file keeps when its bytes are changed in place: all but times, checksums and the
+    set-user-ID and set-group-ID bits."""
+    kept = {name: value for name, value in metadata.items() if name not in _OF_CONTENTS}
+    for name in _PACKED:
+        if name in kept:
+            kept[name] = "/".join(one for one in kept[name].split("/") if not one.startswith(_PACKED_OF_CONTENTS))
+    return without_privileges(kept)
+
+
+def without_privileges(metadata: dict[str, str]) -> dict[str, str]:
+    """Return the metadata without the set-user-ID and set-group-ID bits."""
+    mode = parse_mode(metadata.get(MODE, "")) or 0
+    return metadata | {MODE: mode_text(mode & ~_SET_ID)} if mode & _SET_ID else metadata
+
+
+def executable_mode(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Return the mode with which a file is executable by its owner, and by the others who can read it. A file that is
+    executable already keeps its mode."""
+    mode = parse_mode(metadata.get(MODE, ""))
+    if mode is None:
+        return {MODE: mode_text(EXECUTABLE_MODE)}
+    return {MODE: metadata[MODE] if mode & stat.S_IXUSR else mode_text(mode | stat.S_IXUSR | (mode & 0o044) >> 2)}
+
+
+def execution_changes(metadata: Mapping[str, str], *, executable: bool) -> dict[str, str | None]:
+    """Return the change of metadata for ``chmod +x`` or ``chmod -x``; empty if there is nothing to change."""
+    if executable == is_executable(metadata):
+        return {}
+    if executable:
+        return {**executable_mode(metadata)}
+    mode = parse_mode(metadata[MODE]) or 0
+    return {MODE: None if mode == EXECUTABLE_MODE and UID not in metadata else mode_text(mode & ~0o111)}
+
+
+def exact_changes(wanted: Mapping[str, str], present: Mapping[str, str]) -> dict[str, str | None]:
+    """Return the change of metadata that undoes what a file inherits when it is written with the metadata ``wanted``.
+    ``present``: its metadata before or after that write. Empty if it inherits nothing."""
+    if wanted.get(MODE) != EXECUTABLE and not any(name in present and name not in wanted for name in OWNERSHIP):
+        return {}
+    return {name: wanted.get(name) for name in (*OWNERSHIP, CTIME)}  # any change removes a ctime that it does not set
+
+
 def kept_of(mode: int) -> dict[str, str]:
     """Return the metadata for the mode of a local file that is copied to the store: only executable files get any."""
-    return {MODE: mode_text(mode)} if mode & stat.S_IXUSR else {}
+    return {MODE: EXECUTABLE} if mode & stat.S_IXUSR else {}
 
 
 def kept_of_file(found: os.stat_result) -> dict[str, str]:
@@ -105,8 +175,33 @@ def _parse_number(text: str) -> int | None:
     return number if number < _NOBODY else None
 
 
+def _read_mtime(metadata: Mapping[str, str]) -> int | None:
+    """Return the mtime as raftfs, rclone and s3fs store it, or else as mc and s3cmd do."""
+    if (found := _parse_time(metadata.get(MTIME, ""))) is not None:
+        return found
+    for name in _PACKED:
+        for field in metadata.get(name, "").split("/"):
+            if field.startswith("mtime:"):
+                seconds, _, nanoseconds = field.removeprefix("mtime:").partition("#")
+                return _parse_time(f"{seconds}.{nanoseconds.rjust(9, '0')}" if nanoseconds else seconds)
+    return None
+
+
+def _parse_date(text: str) -> int | None:
+    """Parse a time of RFC 3339 into nanoseconds since 1970."""
+    if (match := _RFC_3339.fullmatch(text)) is None:
+        return None
+    try:
+        seconds = (datetime.fromisoformat(match[1] + match[3]) - _EPOCH) // timedelta(seconds=1)
+    except ValueError:
+        return None
+    return seconds * _SECOND_NS + int((match[2] or "")[:9].ljust(9, "0"))
+
+
 def _parse_time(text: str) -> int | None:
-    """Parse decimal seconds since 1970 into nanoseconds."""
+    """Parse decimal seconds since 1970, or a time of RFC 3339, into nanoseconds."""
+    if "T" in text:
+        return _parse_date(text)
     seconds, _, fraction = text.partition(".")
     whole = seconds.removeprefix("-")
     if not (whole.isascii() and whole.isdecimal() and len(whole) <= 12):

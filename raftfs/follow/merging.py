@@ -12,10 +12,11 @@ from typing import Final
 from blake3 import blake3
 
 from raftfs import paths
-from raftfs.client import AsyncClient
+from raftfs.client import AsyncClient, Transaction
 from raftfs.client.chunks import locate_chunks
 from raftfs.client.transfer import each
 from raftfs.client.tree import TreeEntry
+from raftfs.disk.fileattributes import exact_changes
 from raftfs.errors import AlreadyExists, DirectoryNotEmpty, IsADirectory, NotADirectory, NotFound, PreconditionFailed
 from raftfs.follow.comparing import Difference, Side, differences, is_same
 from raftfs.follow.contents import Link, fetch
@@ -114,11 +115,14 @@ class Merge:
                 break
         reused = theirs if path == new.path else None
         (content,) = await fetch(self._link, now, [Difference(new, reused, self._old.revision)])
-        write = self._site.write if isinstance(content, bytes) else self._site.compose
-        await write(
+        asked = Transaction()
+        (asked.write if isinstance(content, bytes) else asked.compose)(
             path, content, content_type=new.content_type, metadata=new.metadata, parents=True,  # type: ignore[arg-type]
             if_absent=theirs is None, if_match=None if theirs is None else theirs.revision,
         )  # fmt: skip
+        if changes := exact_changes(new.metadata, {} if theirs is None else theirs.metadata):
+            asked.set_metadata(path, changes)
+        await self._site.commit(asked)
         if path == new.path:
             log.info("%s has written %s: the other site has it now", self._name, path)
         else:

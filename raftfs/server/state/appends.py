@@ -7,8 +7,8 @@ from blake3 import blake3
 
 from raftfs import paths
 from raftfs.server.state import namespace
+from raftfs.server.state.attributes import after_append
 from raftfs.server.state.commands import Append, Code, CompactAppends, Result
-from raftfs.server.state.filetimes import OF_BYTES, without
 from raftfs.server.state.namespace import Version
 from raftfs.server.state.patches import find_patched
 from raftfs.server.state.pieces import append_inline, content_size, read_pieces
@@ -45,7 +45,7 @@ class Appends:
             new = old._replace(
                 rev_from=revision, size=old.size + command.size, modified_ms=now, content=self._grow(old, command),
                 metadata=namespace.encode_metadata(
-                    without(namespace.decode_metadata(old.metadata)[0], OF_BYTES, self._meta.version)
+                    after_append(namespace.decode_metadata(old.metadata)[0], self._meta.version)
                 ),
             )  # fmt: skip
         self._tree.put_version(resolved, new, revision)

@@ -93,6 +93,8 @@ def describe(command: Command, result: Result) -> list[Change]:
             kind = "removed"
         case Rename():
             kind, source = "renamed", command.source
+        case Copy() if done is Code.OK:  # the file kept its own mode or owner, so a replica cannot repeat the copy
+            kind = "modified"
         case Copy():
             kind, source = "copied", command.source
         case Undelete():

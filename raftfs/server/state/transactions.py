@@ -47,11 +47,11 @@ class Transactions:
         self._following.check_marker(change, len(command.operations))
         before = self._meta.revision
         first = self._meta.revision = max(before, change.marker.revision or 0, change.marker.goal or 0)
-        self._tree.quotas.are_waived = True
+        self._tree.quotas.are_waived = self._tree.is_replicating = True
         try:
             result = self._carry_out_all(command)
         finally:
-            self._tree.quotas.are_waived = False
+            self._tree.quotas.are_waived = self._tree.is_replicating = False
         if self._meta.revision == first:  # nothing has changed
             self._meta.revision = before
         if result.code is Code.OK:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from raftfs import paths
 from raftfs.disk.fileattributes import CTIME
 from raftfs.server.state import namespace
+from raftfs.server.state.attributes import OWNERSHIP_SINCE, after_metadata_change, after_write
 from raftfs.server.state.commands import (
     Append,
     Code,
@@ -23,7 +24,6 @@ from raftfs.server.state.commands import (
     Stat,
 )
 from raftfs.server.state.contents import Contents
-from raftfs.server.state.filetimes import without
 from raftfs.server.state.namespace import Version
 from raftfs.server.state.newrows import NewRows
 from raftfs.server.state.packs import Database
@@ -69,6 +69,7 @@ class Tree:
         self.quotas = quotas
         self._uploads = uploads
         self.copied = 0  # how many files, directories and pieces of files the present command has copied
+        self.is_replicating = False  # during a replicator's transaction, whose files are exact copies
         self._directories: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it; a cache
 
     def clear_cache(self) -> None:
@@ -115,6 +116,7 @@ class Tree:
         if command.if_absent and old is not None:
             raise Refused(Code.PRECONDITION_FAILED, f"{command.path} exists already")
         self.check_room(command.path, resolved, Amount(1, command.size))
+        self.metadata_after(command.metadata, command.content_type, old)
         for source in command.sources:
             self._check_source(source)
         if command.upload is not None:
@@ -124,6 +126,7 @@ class Tree:
     def commit(self, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
         """Make a new version that was checked, with this content."""
         old, revision = resolved.present, self.meta.next_revision()
+        metadata = self.metadata_after(command.metadata, command.content_type, old)
         new = Version(
             inode=old.inode if old else self.meta.next_inode(),
             rev_from=revision,
@@ -132,10 +135,30 @@ class Tree:
             modified_ms=self.meta.clock_ms,
             content=content,
             content_type=command.content_type,
-            metadata=namespace.encode_metadata(command.metadata),
+            metadata=namespace.encode_metadata(metadata),
         )
         self.put_version(resolved, new, revision)
         return Result(resolved.done, revision, namespace.to_stat(command.path, new))
+
+    def metadata_after(self, given: dict[str, str], content_type: str | None, old: Version | None) -> dict[str, str]:
+        """Return the metadata of a file that is written over ``old``. Refuses if what it inherits does not fit."""
+        if self.meta.version < OWNERSHIP_SINCE or self.is_replicating:
+            return given
+        metadata = after_write(given, content_type, old)
+        if metadata is not given:
+            try:
+                check_metadata(metadata, self.meta.rules)
+            except Refused as refused:
+                raise Refused(refused.code, f"with the file's mode, owner and group, {refused.detail}") from None
+        return metadata
+
+    def copied_over(self, original: Version, old: Version | None) -> Version:
+        """Return ``original`` with what its copy inherits from the file ``old``; the same object if that is nothing."""
+        if old is None or old.is_directory:
+            return original
+        given = namespace.decode_metadata(original.metadata)[0]
+        metadata = self.metadata_after(given, original.content_type, old)
+        return original if metadata == given else original._replace(metadata=namespace.encode_metadata(metadata))
 
     def _needs_no_check(self, command: CommitFile) -> bool:
         """Return True if a new file with right content can be made in any case."""
@@ -146,12 +169,13 @@ class Tree:
         much more slowly."""
         meta, now, size = self.meta, self.meta.clock_ms, command.size
         revision, inode, content_type = meta.next_revision(), meta.next_inode(), command.content_type
-        content, metadata = self.take_content(command), namespace.encode_metadata(command.metadata)
+        kept = command.metadata and self.metadata_after(command.metadata, content_type, None)
+        content, metadata = self.take_content(command), namespace.encode_metadata(kept)
         self._rows.add("version", (inode, revision, size, now, now, content, content_type, metadata))
         self._rows.add("dirent", (chain[-1], name, inode, revision))
         self._rows.names.add((chain[-1], name))
         self.quotas.add(chain, Amount(1, size))
-        stat = Stat(command.path, False, inode, size, revision, now, now, content_type, command.metadata)
+        stat = Stat(command.path, False, inode, size, revision, now, now, content_type, kept)
         return Result(Code.CREATED, revision, stat)
 
     def _check_source(self, source: Source) -> None:
@@ -230,7 +254,7 @@ class Tree:
         if (content_type, metadata) == (present.content_type, old):
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
         if CTIME not in command.metadata:
-            metadata = without(metadata, [CTIME], self.meta.version)
+            metadata = after_metadata_change(metadata, self.meta.version)
         new = present._replace(rev_from=self.meta.next_revision(), content_type=content_type)
         if present.is_directory or not self.meta.rules.metadata_leave_contents:
             new = new._replace(modified_ms=self.meta.clock_ms, metadata=namespace.encode_metadata(metadata))
