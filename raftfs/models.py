@@ -408,7 +408,11 @@ class LockRequest(_Request):
     """The body of ``POST /v1/locks``: lock bytes of the file at ``path`` from ``start`` up to, not including, ``stop``.
     "write" is an exclusive lock, "read" one that is shared with other readers, and "none" unlocks. ``lease`` and
     ``token`` are those of a lease that the client holds; the lock ends with the lease. ``owner`` is a number by which
-    the client tells its own processes apart."""
+    the client tells its own processes apart.
+
+    With ``inode``, the lock is on that file, and follows it when it is renamed or deleted; without, it is on the path.
+    A caller whose permissions are limited to some directories must name a ``path`` at which the file is now, or was at
+    ``revision``."""
 
     path: str
     type: Literal["read", "write", "none"]
@@ -417,6 +421,8 @@ class LockRequest(_Request):
     owner: _Place = 0
     start: _Place = 0
     stop: _Place = 2**63 - 1
+    inode: _Place | None = None
+    revision: _Place | None = None
 
 
 class LockEntry(_Answer):
@@ -437,12 +443,15 @@ class LockList(_Answer):
 
 class DelegationRequest(_Request):
     """The body of ``POST /v1/delegations``: the holder of the ``lease`` with this ``token`` wants to decide all locks
-    of the file at ``path`` by itself. ``number`` is one that it has not used for a delegation under this lease."""
+    of the file at ``path`` by itself. ``number`` is one that it has not used for a delegation under this lease.
+    ``inode`` and ``revision`` are as in ``POST /v1/locks``."""
 
     path: str
     lease: str
     token: _Place
     number: _Place
+    inode: _Place | None = None
+    revision: _Place | None = None
 
 
 class DelegatedLock(_Request):
@@ -462,11 +471,13 @@ class DelegationReturn(DelegationRequest):
 
 
 class DelegationEntry(_Answer):
-    """A delegation of a lease. ``recalled``: another client waits for it to be given back."""
+    """A delegation of a lease. ``recalled``: another client waits for it to be given back. A delegation that was
+    requested with an ``inode`` has an empty ``path``."""
 
     path: str
     number: int
     recalled: bool
+    inode: int | None = None
 
 
 class DelegationList(_Answer):

@@ -58,6 +58,9 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     CompactAppends: {"held_by": 4},
     TokenCreate: {"s3_secret": 2},
     Transaction: {"marker": 4},
+    LockSet: {"inode": 5},
+    Delegate: {"inode": 5},
+    GiveBack: {"inode": 5},
 }
 """Command → its later fields → the format that added each."""
 
