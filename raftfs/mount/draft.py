@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from raftfs.client import Held, Slice
+from raftfs.mount.spill import SpillFile
 
 PIECE_BYTES_MAX: Final = 32 * 1024 * 1024
 """The greatest length of one piece. A long file that is written in order fills one piece after the other, and full ones
@@ -53,7 +54,20 @@ class Sent:
     part: Held | Slice
 
 
-New: TypeAlias = Zeros | Written | Sent
+@dataclass(slots=True, eq=False)
+class Spilled:
+    """New bytes in a local temporary file, at the same offset."""
+
+    start: int
+    stop: int
+    file: SpillFile
+
+    @property
+    def data(self) -> bytes:
+        return self.file.read(self.start, self.stop)
+
+
+New: TypeAlias = Zeros | Written | Sent | Spilled
 Piece: TypeAlias = Stored | New
 
 
@@ -167,6 +181,25 @@ class Draft:
             self.written_bytes -= len(piece.data)
             self._pieces[self._pieces.index(piece)] = Sent(piece.start, piece.stop, upload)
 
+    def spill(self, file: SpillFile) -> None:
+        """Move the new bytes from memory to a temporary file. After an OSError, they are still in memory."""
+        for piece in self._pieces:
+            if isinstance(piece, Written):
+                file.write(piece.start, piece.data)
+        pieces: list[New] = []
+        for piece in self._pieces:
+            before = pieces[-1] if pieces else None
+            if not isinstance(piece, Written | Spilled):
+                pieces.append(piece)
+            elif (
+                isinstance(before, Spilled) and before.stop == piece.start
+                and piece.stop - before.start <= PIECE_BYTES_MAX
+            ):  # fmt: skip
+                before.stop = piece.stop
+            else:
+                pieces.append(Spilled(piece.start, piece.stop, file))
+        self._pieces, self.written_bytes = pieces, 0
+
     def forget_sent(self) -> None:
         """Drop all sent pieces, as the version has their bytes now."""
         for piece in self._pieces:
@@ -218,4 +251,6 @@ def _slice(piece: New, start: int, stop: int) -> New:
         return Zeros(start, stop)
     if isinstance(piece, Written):
         return Written(start, piece.data[start - piece.start : stop - piece.start])
+    if isinstance(piece, Spilled):
+        return Spilled(start, stop, piece.file)
     raise ValueError("what was sent is used as a whole")
