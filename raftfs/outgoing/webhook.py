@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import binascii
 import hmac
+import logging
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -18,6 +18,9 @@ from raftfs import limits
 from raftfs.disk import textfiles
 from raftfs.errors import ConfigError
 
+log = logging.getLogger(__name__)
+
+_SECRET_HINT: Final = 'create a secret with `echo "whsec_$(openssl rand -base64 32)" > FILE`'
 _ENCODED: Final = "whsec_"
 _SECRET_BYTES_MIN: Final = limits.WEBHOOK_SECRET_BYTES_MIN
 _ANSWER_S_MAX: Final = limits.WEBHOOK_ANSWER_S_MAX
@@ -70,14 +73,31 @@ class Webhook:
 
 
 def _read_key(path: Path) -> bytes:
-    """Return the key in a file: its text, or the bytes in base64 behind ``whsec_``."""
+    """Return the key in a file: the bytes in base64 after ``whsec_``, or else its text.
+
+    The Standard Webhooks libraries decode a secret without the prefix, too. A second signature for them would break
+    the existing receivers of such a secret that compare the whole header, so there is a warning instead."""
     try:
         text = textfiles.read(path).strip()
-        key = (
-            base64.b64decode(text.removeprefix(_ENCODED), validate=True) if text.startswith(_ENCODED) else text.encode()
-        )
-    except (OSError, textfiles.NotText, binascii.Error) as error:
+    except (OSError, textfiles.NotText) as error:
         raise ConfigError(f"no secret can be read from {path}: {error}") from None
+    key = _decode(text.removeprefix(_ENCODED)) if text.startswith(_ENCODED) else text.encode()
+    if key is None:
+        raise ConfigError(f"no secret can be read from {path}: the text after {_ENCODED} is not base64; {_SECRET_HINT}")
     if len(key) < _SECRET_BYTES_MIN:
-        raise ConfigError(f"the secret in {path} has under {_SECRET_BYTES_MIN} bytes: `openssl rand -hex 32` makes one")
+        raise ConfigError(f"the secret in {path} has under {_SECRET_BYTES_MIN} bytes; {_SECRET_HINT}")
+    if not text.startswith(_ENCODED):
+        log.warning(
+            "the secret in %s does not start with %s, so its text is the key. For a Standard Webhooks library, encode "
+            "that text in base64, or %s", path, _ENCODED, _SECRET_HINT,
+        )  # fmt: skip
     return key
+
+
+def _decode(text: str) -> bytes | None:
+    """Decode base64 that may be wrapped or lack its padding. Returns None for any other text."""
+    joined = "".join(text.splitlines()).rstrip("=")
+    try:
+        return base64.b64decode(joined + "=" * (-len(joined) % 4), validate=True)
+    except ValueError:
+        return None

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from PIL import Image
+from PIL import Image, features
 
 from raftfs.limits import THUMBNAIL_PICTURE_BYTES_MAX, THUMBNAIL_SIDE_PIXELS, THUMBNAILS_WAITING_MAX
 from raftfs.server.service import drawthumbnail
@@ -168,6 +168,24 @@ async def test_many_at_once(api: Api) -> None:
         task.cancel()
     await asyncio.gather(*left, return_exceptions=True)
     assert (await ask(api, "p")).status == 200
+
+
+@pytest.mark.parametrize("kind", ["AVIF", "BMP", "GIF", "ICO", "JPEG", "PNG", "PPM", "TIFF", "WEBP"])
+def test_every_documented_format_as_an_unprivileged_user(kind: str) -> None:
+    """The limit on processes and threads does not apply to root."""
+    if kind == "AVIF" and "avif" not in features.get_supported_modules():
+        pytest.skip("this Pillow has no AVIF support")
+    code = (
+        f"import sys; sys.path.insert(0, {str(Path(drawthumbnail.__file__).parent)!r}); import os, drawthumbnail\n"
+        "if os.geteuid() == 0: os.setgid(65534); os.setuid(65534)\n"
+        "drawthumbnail.main(100, 10**8, 2**30, 20)\n"
+    )
+    picture = drawn(kind, **({"compression": "tiff_lzw"} if kind == "TIFF" else {}))
+    done = subprocess.run([sys.executable, "-I", "-c", code], input=picture, capture_output=True, check=False)
+    assert done.returncode == 0, done.stderr
+    image = Image.open(io.BytesIO(done.stdout))
+    assert near(image, (10, 20), RED)
+    assert near(image, (90, 20), BLUE)
 
 
 def test_the_process_can_open_nothing_while_it_decodes() -> None:

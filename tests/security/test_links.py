@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import html
 import io
 import re
@@ -197,6 +198,22 @@ async def test_wrong_passwords_are_limited_for_each_link(cluster: InProcessClust
     assert ({answer.status for answer in wrong}, refused.status) == ({401}, 429)
     assert 0 < int(refused.headers["Retry-After"]) <= 6
     assert (await ask(url, "POST", other, None, b"password=open")).status == 303
+
+
+async def test_parallel_requests_with_the_right_password_are_not_guesses(cluster: InProcessCluster) -> None:
+    url = cluster.urls[0]
+    target = await share(url, "/top/site", password="open")
+
+    async def statuses(*passwords: str) -> list[int]:
+        sent = [f"Basic {base64.b64encode(f':{password}'.encode()).decode()}" for password in passwords]
+        answers = await asyncio.gather(*(ask(url, "GET", f"{target}/g.bin", Authorization=one) for one in sent))
+        return [answer.status for answer in answers]
+
+    assert await statuses("typo", *40 * ["open"]) == [401, *40 * [200]]
+    assert await statuses(*8 * ["guess"], *40 * ["open"]) == [*8 * [401], *40 * [200]]
+    guessed = await statuses(*(f"guess {number}" for number in range(40)))
+    assert guessed.count(429) >= 35, "right passwords do not earn more guesses"
+    assert await statuses("open") == [429], "or the status would reveal the right one"
 
 
 async def test_the_audit_log_names_the_share_and_no_secret(

@@ -7,14 +7,17 @@ runs no code, whatever is in a page. Colours are those of the dashboard.
 from __future__ import annotations
 
 import base64
+import codecs
 import hashlib
 import re
+from contextlib import suppress
 from datetime import UTC, datetime
 from html import escape
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from raftfs import errors, paths
+from raftfs.disk.fileattributes import modification_ms
 from raftfs.limits import SHARE_TEXT_BYTES_MAX
 from raftfs.server.state import Page, Stat
 
@@ -83,6 +86,8 @@ _FILE: Final = _ICON.format("M4 1.75h5L12.5 5.2v9.05h-8.5z M9 1.75v3.5h3.5")
 _DIRECTORY: Final = _ICON.format("M1.75 3.25h4.5l1.5 1.75h6.5v8.25h-12.5z")
 _TEXTS: Final = re.compile(r"text/.*|application/(json|xml|yaml|toml|javascript|x-sh|.*\+(json|xml))")
 _CHARSET: Final = re.compile(r""";\s*charset="?([\w.:-]+)""", re.IGNORECASE)
+_NOT_CHARSETS: Final = frozenset({"idna", "punycode", "raw-unicode-escape", "undefined", "unicode-escape"})
+"""Codecs of Python that are no character sets. Some fail on any input, and some take quadratic time."""
 
 
 class Place(NamedTuple):
@@ -105,7 +110,7 @@ def directory(place: Place, page: Page) -> bytes:
 
 def file(place: Place, stat: Stat, beginning: bytes) -> bytes:
     """Return the page of a file. ``beginning``: its first bytes, if ``is_text``."""
-    shown = f"<p>{_size(stat.size)}, {_date(stat.modified_ms)}</p>"
+    shown = f"<p>{_size(stat.size)}, {_date(stat)}</p>"
     return _document(place.names[-1], _header(place, "Download"), shown, _preview(stat, beginning))
 
 
@@ -162,7 +167,7 @@ def _row(base: str, stat: Stat) -> str:
     size = "" if stat.is_directory else _size(stat.size)
     return (
         f'<li class="{kind}"><a href="{base}{quote(name, safe="")}{end}">{icon}<bdi>{escape(name)}</bdi>'
-        f"<small>{size}</small>{_date(stat.modified_ms)}</a></li>"
+        f"<small>{size}</small>{_date(stat)}</a></li>"
     )
 
 
@@ -181,10 +186,10 @@ def _preview(stat: Stat, beginning: bytes) -> str:
 def _decode(data: bytes, content_type: str) -> str:
     """Return a text in the encoding that its type names, otherwise in UTF-8."""
     named = _CHARSET.search(content_type)
-    try:
-        return data.decode(named[1] if named else "utf-8", "replace")
-    except LookupError:
-        return data.decode("utf-8", "replace")
+    with suppress(LookupError, ValueError):
+        if named and codecs.lookup(named[1]).name not in _NOT_CHARSETS:
+            return data.decode(named[1], "replace")
+    return data.decode("utf-8", "replace")
 
 
 def _size(count: int) -> str:
@@ -196,6 +201,6 @@ def _size(count: int) -> str:
     return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
 
 
-def _date(ms: int) -> str:
-    moment = datetime.fromtimestamp(ms / 1000, UTC)
+def _date(stat: Stat) -> str:
+    moment = datetime.fromtimestamp(modification_ms(stat.metadata, stat.modified_ms) / 1000, UTC)
     return f'<small><time datetime="{moment:%Y-%m-%dT%H:%M:%SZ}">{moment:%Y-%m-%d}</time></small>'

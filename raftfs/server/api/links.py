@@ -6,7 +6,6 @@ A browser gets pages, and any other program the bytes of a file. A client with t
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import binascii
 import hmac
@@ -25,7 +24,7 @@ from raftfs.server.api import linkpages
 from raftfs.server.api.archive import archive_response
 from raftfs.server.api.fields import disposition
 from raftfs.server.api.operations import Answer, Parameter, Routes, operation
-from raftfs.server.api.passwords import PasswordTries, cookie_value, hash_password
+from raftfs.server.api.passwords import PasswordChecker, cookie_value
 from raftfs.server.api.reading import file_response
 from raftfs.server.service.access import Caller
 from raftfs.server.service.options import ReadOptions
@@ -57,8 +56,7 @@ class Visit(NamedTuple):
 class LinkRoutes(Routes):
     def __init__(self, service: Service) -> None:
         super().__init__(service)
-        self._tries = PasswordTries()
-        self._hashing = asyncio.Semaphore()  # one at a time, as other requests need the threads and the memory, too
+        self._passwords = PasswordChecker()
 
     @operation(
         "GET /s/{secret}", "Show what is shared by a link.",
@@ -149,12 +147,8 @@ class LinkRoutes(Routes):
         assert share.digest is not None
         if not password:
             raise errors.Unauthorized("this link has a password")
-        now_s = asyncio.get_running_loop().time()
-        with self._tries.one(share.id, now_s):
-            async with self._hashing:
-                found = await asyncio.to_thread(hash_password, password, share.digest)
-            if not hmac.compare_digest(found, share.password):
-                raise errors.Unauthorized("this is not the password of the link")
+        if not await self._passwords.is_right(password, share.password, share.digest):
+            raise errors.Unauthorized("this is not the password of the link")
 
     async def _read(self, visit: Visit) -> Response:
         request, path = visit.request, visit.path

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import hmac
+import math
+import secrets
 import unicodedata
-from collections.abc import Iterator
-from contextlib import contextmanager
+from dataclasses import dataclass, field
 from typing import Final
 
 from raftfs import limits
@@ -18,8 +20,7 @@ _COST: Final = {"n": 2**14, "r": 8, "p": 5}  # 16 MiB and a fifth of a second; s
 def hash_password(password: str, digest: bytes) -> bytes:
     """Return the hash (32 bytes) of a password for the link whose secret has this digest. The digest is the salt: no
     two links have the same, and a repeated request gives the same hash. Takes a while: call it in a thread."""
-    text = unicodedata.normalize("NFC", password).encode("utf-8", "surrogatepass")
-    return hashlib.scrypt(text, salt=digest, dklen=32, **_COST)
+    return hashlib.scrypt(_encode(password), salt=digest, dklen=32, **_COST)
 
 
 def cookie_value(password_hash: bytes, digest: bytes) -> str:
@@ -27,23 +28,52 @@ def cookie_value(password_hash: bytes, digest: bytes) -> str:
     return hmac.digest(password_hash, b"raftfs share\0" + digest, "sha256").hex()
 
 
-class PasswordTries:
-    """Limits the wrong passwords for each link, at this node: SHARE_TRIES_MAX, and then one every SHARE_TRY_S."""
+@dataclass
+class _Attempts:
+    """What a node remembers of one link. ``free_s``: the time at which its wrong passwords are forgotten. ``right``: a
+    keyed digest of the password, once a visitor has entered it."""
+
+    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    free_s: float = -math.inf
+    right: bytes | None = None
+
+
+class PasswordChecker:
+    """Checks passwords, and limits the wrong ones for each link at this node: SHARE_TRIES_MAX, and then one every
+    SHARE_TRY_S.
+
+    The attempts for one link take turns, so each is judged with the outcome of all earlier ones: parallel requests with
+    the right password never count as guesses, and parallel guesses cannot get ahead of the limit."""
 
     def __init__(self) -> None:
-        self._free_s: dict[int, float] = {}
-        """Id of a share to the time at which its wrong passwords are forgotten, in the order of the last ones."""
+        self._links: dict[bytes, _Attempts] = {}  # by password hash, the least recently used first
+        self._key = secrets.token_bytes(32)
+        self._hashing = asyncio.Semaphore()  # one at a time, as other requests need the threads and the memory, too
 
-    @contextmanager
-    def one(self, share: int, now_s: float) -> Iterator[None]:
-        """Count what is tried in the ``with`` block, unless it succeeds. Raises TooManyRequests."""
-        free_s = max(self._free_s.pop(share, now_s), now_s)
-        wait_s = free_s + limits.SHARE_TRY_S - now_s - limits.SHARE_TRIES_MAX * limits.SHARE_TRY_S
-        self._free_s[share] = free_s if wait_s > 0 else free_s + limits.SHARE_TRY_S
-        if len(self._free_s) > limits.SHARES_MAX:
-            del self._free_s[next(iter(self._free_s))]
-        if wait_s > 0:
-            raise TooManyRequests("there were too many wrong passwords for this link", retry_after_s=wait_s)
-        yield
-        if share in self._free_s:
-            self._free_s[share] -= limits.SHARE_TRY_S
+    async def is_right(self, password: str, password_hash: bytes, digest: bytes) -> bool:
+        """Return True if this is the password of the link with this digest. Raises TooManyRequests after too many wrong
+        ones, also for the right one: otherwise the responses would still tell a guesser which is which."""
+        link = self._links[password_hash] = self._links.pop(password_hash, None) or _Attempts()
+        if len(self._links) > limits.SHARES_MAX:
+            del self._links[next(iter(self._links))]
+        async with link.turn:
+            now_s = asyncio.get_running_loop().time()
+            free_s = max(link.free_s, now_s) + limits.SHARE_TRY_S
+            wait_s = max(link.free_s - now_s, 0) - (limits.SHARE_TRIES_MAX - 1) * limits.SHARE_TRY_S
+            if wait_s > 0:
+                raise TooManyRequests("there were too many wrong passwords for this link", retry_after_s=wait_s)
+            before_s, link.free_s = link.free_s, free_s  # counts even if the visitor does not wait for the result
+            given = hmac.digest(self._key, _encode(password), "sha256")
+            if link.right is None:
+                async with self._hashing:
+                    found = await asyncio.to_thread(hash_password, password, digest)
+                if hmac.compare_digest(found, password_hash):
+                    link.right = given
+            if link.right is None or not hmac.compare_digest(given, link.right):
+                return False
+            link.free_s = before_s
+            return True
+
+
+def _encode(password: str) -> bytes:
+    return unicodedata.normalize("NFC", password).encode("utf-8", "surrogatepass")

@@ -41,7 +41,9 @@ try:
 except ImportError:
     sys.exit(NO_PILLOW)
 with suppress(ImportError):  # since Pillow 11.3
-    from PIL import AvifImagePlugin  # noqa: F401
+    from PIL import AvifImagePlugin
+
+    AvifImagePlugin.DEFAULT_MAX_THREADS = 1  # RLIMIT_NPROC forbids threads, too, unless the process runs as root
 
 _FORMATS: Final = tuple(
     plugin.format
