@@ -9,7 +9,7 @@ from typing import TypeAlias
 import msgspec
 
 from raftfs.http.framed import FramedAnswer
-from raftfs.outgoing.links import Link, WholeAnswer
+from raftfs.outgoing.links import Deadline, Link, WholeAnswer
 
 Tell: TypeAlias = Callable[[FramedAnswer | Exception], None]
 
@@ -36,12 +36,12 @@ class BegunRead:
         self._found = found
         self._tell(found)
 
-    async def answer(self, ends_s: float) -> WholeAnswer | None:
+    async def answer(self, deadline: Deadline) -> WholeAnswer | None:
         """Go on with it as with ``Link.ask``, and return or raise the same."""
         self.is_used = True
         found = self._found
         if found is None:
-            found = await self._link.wait(self._number, self.sent_s, ends_s)
+            found = await self._link.wait(self._number, self.sent_s, deadline)
         if isinstance(found, Exception):
             raise found
         return WholeAnswer.read(self._link.node, "GET", self._target, found)

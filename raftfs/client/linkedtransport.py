@@ -26,7 +26,8 @@ from raftfs.client.transport import Transport, judge_answer, judge_loss
 from raftfs.errors import RaftfsError
 from raftfs.http.framed import encode_headers
 from raftfs.net.sockets import end_when_unacked
-from raftfs.outgoing.links import Links
+from raftfs.outgoing.links import Deadline, Links
+from raftfs.outgoing.liveness import PROBE_TARGET
 from raftfs.outgoing.sessions import Answer
 
 T = TypeVar("T")
@@ -53,7 +54,7 @@ class LinkedTransport(Transport):
         if self._usual is None or (token is not None and token.startswith("@")):  # the file may have another one now
             deadline_s, now_s = self.options.deadline_s, asyncio.get_running_loop().time()
             left = Budget(total_s=deadline_s, idle_s=deadline_s, now_s=now_s)
-            headers = {**self._headers(Request("GET", "")), "Raftfs-Timeout": self._server_time(left)}
+            headers = {**self._headers(Request("GET", "")), "Raftfs-Timeout": self._server_time(left, mutation=False)}
             self._usual = encode_headers(list(headers.items()))
         return self._usual
 
@@ -72,13 +73,17 @@ class LinkedTransport(Transport):
         await slots.acquire(budget)
         sent = headers
         if not request.transfer or request.timeout_s is not None:
-            sent = {**headers, "Raftfs-Timeout": self._server_time(budget)}
-        ends_s = min(asyncio.get_running_loop().time() + self._idle_s(request, direct=direct), budget.end_s)
+            sent = {**headers, "Raftfs-Timeout": self._server_time(budget, mutation=request.mutation)}
+        idle_s = self._idle_s(request, direct=direct)
+        deadline = Deadline(min(asyncio.get_running_loop().time() + idle_s, budget.end_s), budget.end_s)
         try:
-            if begun is not None:
-                answer = await begun.answer(ends_s)
-            elif link is not None:
-                answer = await link.ask(request.method, request.full_target(direct=direct), sent, data, ends_s=ends_s)
+            with self._heartbeat(request, endpoint, idle_s, deadline.extend):
+                if begun is not None:
+                    answer = await begun.answer(deadline)
+                elif link is not None:
+                    answer = await link.ask(
+                        request.method, request.full_target(direct=direct), sent, data, None, deadline
+                    )
         except (aiohttp.ClientError, OSError) as error:
             raise judge_loss(error, None, endpoint, request.mutation) from error
         finally:
@@ -92,6 +97,11 @@ class LinkedTransport(Transport):
         if request.body is not None:
             request.body.moved(len(data))
         return result
+
+    async def _probe(self, endpoint: str) -> Answer:
+        link = self._links.get(endpoint, self._context(endpoint))
+        answer = None if link is None else await link.ask("GET", PROBE_TARGET, {}, b"")
+        return answer or await super()._probe(endpoint)
 
     async def _exchange(
         self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | Sending | None

@@ -39,6 +39,10 @@ class Watchdog:
         self._budget.moved(now_s)
         self._set(min(now_s + self._idle_s, self._budget.end_s))
 
+    def extend(self, until_s: float) -> None:
+        """The server is alive: wait for its response until then, but not beyond the end of the call."""
+        self._set(min(until_s, self._budget.end_s))
+
     def producer_works(self) -> None:
         """The next bytes have to come from the caller: a slow producer does not mean that the server is dead. A fixed
         deadline still holds."""

@@ -48,6 +48,7 @@ from raftfs.models import LeaderStatus
 from raftfs.net.sockets import end_when_unacked
 from raftfs.net.tls import client_context, explain, name_fault, refused_by_server
 from raftfs.net.tokens import make_key
+from raftfs.outgoing.liveness import PROBE_TARGET, Health, Heartbeat, Liveness
 from raftfs.outgoing.repeating import REPEATED_BY_CLIENTS, REPEATED_FOR_UPLOADS, Next, answered, decide, lost
 from raftfs.outgoing.sessions import CONNECT_ERRORS, Answer, Connector, new_session
 from raftfs.outgoing.uploads import durable_bytes
@@ -190,19 +191,21 @@ class Transport:
         long_body = body is not None
         self.session(long_body=long_body)
         slots = self._turns[long_body]
-        watchdog = Watchdog(self._idle_s(request, direct=direct), budget, slots)
+        idle_s = self._idle_s(request, direct=direct)
+        watchdog = Watchdog(idle_s, budget, slots)
         if body is not None:
             data = sending = Sending(body, watchdog, start)
             if start and body.size is not None:
                 headers = {**headers, "Content-Length": str(body.size - start)}
         await slots.acquire(budget)
         if not request.transfer or request.timeout_s is not None:
-            headers = {**headers, "Raftfs-Timeout": self._server_time(budget)}
+            headers = {**headers, "Raftfs-Timeout": self._server_time(budget, mutation=request.mutation)}
         try:
             async with watchdog:
                 try:
                     url = request.url(endpoint, direct=direct)
-                    response = await self._exchange(endpoint, request.method, url, headers, data)
+                    with self._heartbeat(request, endpoint, idle_s, watchdog.extend):
+                        response = await self._exchange(endpoint, request.method, url, headers, data)
                 except BaseException:
                     slots.release()
                     raise
@@ -234,6 +237,19 @@ class Transport:
             return self.options.attempt_s
         most_s = limits.CLIENT_SHORTCUT_S_MAX if request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
         return min(self.options.attempt_s, most_s)
+
+    def _heartbeat(
+        self, request: Request, endpoint: str, idle_s: float, extend: Callable[[float], None]
+    ) -> contextlib.AbstractContextManager[None]:
+        """Return a context in which a read waits for longer than ``idle_s``, as long as its server is alive."""
+        if request.mutation or request is QUESTION:
+            return contextlib.nullcontext()
+        needed = Health.RUNNING if request.query.get("consistency") in ("stale", "bounded") else Health.READY
+        return Heartbeat(self._liveness, endpoint, idle_s, needed, extend)
+
+    async def _probe(self, endpoint: str) -> Answer:
+        """Send a liveness probe. It takes no connection slot, as waiting reads may hold all of them."""
+        return await self._exchange(endpoint, "GET", URL(endpoint + PROBE_TARGET, encoded=True), {}, None)
 
     @staticmethod
     async def _accept(
@@ -298,10 +314,11 @@ class Transport:
                 raise ConfigError(name_fault(error, cert, key, ca)) from error
         return self._tls
 
-    def _server_time(self, budget: Budget) -> str:
+    def _server_time(self, budget: Budget, *, mutation: bool) -> str:
         """Return the time limit for the server, a little less than this client's, so that its answer is still in
-        time."""
-        left_s = min(budget.left_s(asyncio.get_running_loop().time()), self.options.attempt_s)
+        time. One attempt at a read may take all the time of the call."""
+        most_s = self.options.attempt_s if mutation else limits.REQUEST_DEADLINE_S_MAX
+        left_s = min(budget.left_s(asyncio.get_running_loop().time()), most_s)
         return f"{max(0.05, left_s - min(0.5, left_s / 10)):.3f}"
 
     def session(self, *, long_body: bool = False) -> aiohttp.ClientSession:
@@ -326,6 +343,7 @@ class Transport:
         wait for them."""
         self._turns = {long_body: ConnectionSlots(limits.CLIENT_CONNECTIONS_MAX) for long_body in (False, True)}
         self.downloads = ConnectionSlots(limits.CLIENT_CONNECTIONS_MAX)
+        self._liveness = Liveness(self._probe)
 
     def _new_session(self, long_body: bool) -> aiohttp.ClientSession:
         # Linux also ends a watched connection if the receiver is alive but its buffer stays full, as that of a busy
@@ -345,6 +363,7 @@ class Transport:
         if not self._is_at_home():
             _abandoned.extend(sessions)
             return
+        await self._liveness.close()
         for session in sessions:
             await session.close()
 

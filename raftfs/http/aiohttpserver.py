@@ -25,6 +25,7 @@ from raftfs.errors import HeadersTooLarge, IncompleteBody, InvalidRequest, Raftf
 from raftfs.http.body import Body
 from raftfs.http.dispatcher import slices, too_slow
 from raftfs.http.fastpath import SERVER, Connection
+from raftfs.http.half_closed import READ_METHODS, probing
 from raftfs.http.metrics import HttpMetrics
 from raftfs.http.request import Peer
 from raftfs.http.response import Response, problem_response
@@ -70,6 +71,8 @@ class AiohttpServer(web.Server):
         handler = request.protocol
         assert isinstance(handler, RequestHandler)
         wire = AiohttpResponseWriter(request, handler.peer, is_foreign=handler.is_foreign)
+        handler.cancellable = asyncio.current_task() if request.method in READ_METHODS else None
+        handler.probe_client()
         try:
             await self._answer(wire)
         finally:
@@ -138,7 +141,9 @@ class AiohttpResponseWriter:
 
     async def send(self, response: Response, first: bytes) -> int:
         response.headers["Server"] = SERVER
-        writer = self._request.writer
+        writer, handler = self._request.writer, self._request.protocol
+        assert isinstance(handler, RequestHandler)
+        handler.cancellable = None
         if isinstance(response.body, bytes):
             self.sent = whole = web.Response(body=first or None, status=response.status, headers=response.headers)
             if response.ends:
@@ -173,6 +178,7 @@ class RequestHandler(web.RequestHandler):
         self._refused = False  # the request was refused, and what follows on the connection is ignored
         self._client_done = False  # the client has closed its sending side
         self.current_body: StreamReader | None = None  # of the request that is being answered
+        self.cancellable: asyncio.Task[Any] | None = None  # works on a read whose response has not begun
         self.is_foreign = False
         """True if the present request says that it is not HTTP/1.1."""
 
@@ -183,7 +189,7 @@ class RequestHandler(web.RequestHandler):
 
     def finish_request(self) -> None:
         """Note that the request was answered, and its body will not be read any more."""
-        self.current_body = None
+        self.current_body = self.cancellable = None
         if self._owner is not None:
             self._owner.idle_since_s = time.monotonic()
 
@@ -196,6 +202,8 @@ class RequestHandler(web.RequestHandler):
     def connection_lost(self, exc: BaseException | None) -> None:
         owner, self._owner = self._owner, None
         super().connection_lost(exc)
+        if self.cancellable is not None:
+            self.cancellable.cancel()
         if owner is not None:
             owner.connection_lost(None)
 
@@ -259,7 +267,13 @@ class RequestHandler(web.RequestHandler):
         self._client_done = True
         self._break_off(IncompleteBody("the client closed the connection"))
         self.close()
+        self.probe_client()
         return True
+
+    def probe_client(self) -> None:
+        """Find out whether a client that has stopped sending still waits for the result of its read."""
+        if self._client_done and self.cancellable is not None and self.transport is not None:
+            self.transport = probing(self.transport)
 
     def _bodies(self) -> list[StreamReader]:
         """Return the bodies of the waiting requests and of the present one."""

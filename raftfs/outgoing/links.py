@@ -18,7 +18,7 @@ from multidict import CIMultiDict, istr
 from yarl import URL
 
 from raftfs import limits
-from raftfs.http.framed import PROTOCOLS, TARGET, FramedAnswer, FramedRequest, encode_headers, switched
+from raftfs.http.framed import CANCEL, PROTOCOLS, TARGET, FramedAnswer, FramedRequest, encode_headers, switched
 from raftfs.http.sentheaders import SentHeaders
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection
@@ -32,7 +32,7 @@ Tell: TypeAlias = Callable[[FramedAnswer | Exception], None]
 aiohttp.ClientConnectionError."""
 _decode: Final = msgspec.msgpack.Decoder(FramedAnswer).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
-
+_NO_HEADERS: Final = encode_headers([])
 
 _HEADS_KEPT: Final = 1024
 _PASSING: Final = tuple((istr(name), f"\r\n{name}: ".encode()) for name in ("Raftfs-Revision", "Date"))
@@ -124,6 +124,34 @@ def settle(answer: asyncio.Future[FramedAnswer], found: FramedAnswer | Exception
         answer.exception()  # the request may have been given up
     else:
         answer.set_result(found)
+
+
+class Deadline:
+    """When the wait for a response ends, by the clock of the event loop: at ``ends_s``, which can be extended up to
+    ``latest_s``. It costs a fifth of ``asyncio.timeout``."""
+
+    __slots__ = ("_ends_s", "_latest_s", "_timer")
+
+    def __init__(self, ends_s: float, latest_s: float) -> None:
+        self._ends_s, self._latest_s = ends_s, latest_s
+        self._timer: asyncio.TimerHandle | None = None
+
+    def extend(self, until_s: float) -> None:
+        self._ends_s = min(until_s, self._latest_s)
+
+    def start(self, answer: asyncio.Future[FramedAnswer]) -> None:
+        """Give ``answer`` a TimeoutError at the deadline."""
+        self._timer = answer.get_loop().call_at(self._ends_s, self._expire, answer, self._ends_s)
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _expire(self, answer: asyncio.Future[FramedAnswer], planned_s: float) -> None:
+        if self._ends_s > planned_s:
+            self.start(answer)
+        else:
+            settle(answer, TimeoutError())
 
 
 class Links:
@@ -250,9 +278,9 @@ class Link:
 
     async def ask(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes,
-        on_reached: Callable[[], None] | None = None, ends_s: float | None = None,
+        on_reached: Callable[[], None] | None = None, deadline: Deadline | None = None,
     ) -> WholeAnswer | None:  # fmt: skip
-        """Send a request and return its answer; None if one of them does not fit into a frame. ``ends_s``: as in
+        """Send a request and return its answer; None if one of them does not fit into a frame. ``deadline``: as in
         ``wait``. Raises aiohttp.ClientConnectionError, TimeoutError."""
         try:
             lines, sent_s = encode_headers([(str(name), value) for name, value in headers.items()]), self._clock()
@@ -261,7 +289,7 @@ class Link:
         number = self.begin(method, target, lines, body, lambda _: None, on_reached)
         if number is None:
             return None
-        return WholeAnswer.read(self.node, method, target, await self.wait(number, sent_s, ends_s))
+        return WholeAnswer.read(self.node, method, target, await self.wait(number, sent_s, deadline))
 
     def begin(
         self, method: str, target: str, headers: msgspec.Raw, body: bytes, tell: Tell,
@@ -279,26 +307,26 @@ class Link:
         self.connection.send(request)
         return number
 
-    def wait(self, number: int, sent_s: float, ends_s: float | None = None) -> asyncio.Future[FramedAnswer]:
+    def wait(self, number: int, sent_s: float, deadline: Deadline | None = None) -> asyncio.Future[FramedAnswer]:
         """Return a future for the answer to a request that has none yet. Cancel it to give the request up. ``sent_s``:
-        when the request was sent, by the clock of the event loop. ``ends_s``: when the future gets a TimeoutError."""
+        when the request was sent, by the clock of the event loop. At the ``deadline``, it gets a TimeoutError."""
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[FramedAnswer] = loop.create_future()
         self._waiting[number] = partial(settle, answer)
-        # a timer of its own costs a fifth of asyncio.timeout
-        timer = None if ends_s is None else loop.call_at(ends_s, settle, answer, TimeoutError())
-        answer.add_done_callback(partial(self._end, number, sent_s, timer))
+        if deadline is not None:
+            deadline.start(answer)
+        answer.add_done_callback(partial(self._end, number, sent_s, deadline))
         return answer
 
-    def _end(
-        self, number: int, sent_s: float, timer: asyncio.TimerHandle | None, answer: asyncio.Future[FramedAnswer]
-    ) -> None:
-        if timer is not None:
-            timer.cancel()
+    def _end(self, number: int, sent_s: float, deadline: Deadline | None, answer: asyncio.Future[FramedAnswer]) -> None:
+        if deadline is not None:
+            deadline.stop()
         if self._waiting.pop(number, None) is None and not answer.cancelled():
             return
         if self._heard_s < sent_s < self._clock() - limits.FRAMED_SILENCE_S_MAX:
             self.connection.abort()  # the connection may be dead while the node is well
+        elif not self.connection.closed:
+            self.connection.send(_encode(FramedRequest(number, CANCEL, TARGET, _NO_HEADERS)))
         if self._retired:
             self.retire()
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator
+from functools import partial
 from typing import Final
 
 import aiohttp
@@ -16,6 +17,7 @@ from raftfs import errors, limits
 from raftfs.http import Request, Response, json_response, names
 from raftfs.http.routes import ROUTES
 from raftfs.net.fileparts import SocketPart
+from raftfs.outgoing.liveness import Health, Heartbeat, postpone
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, Answer, next_piece, take_socket
 from raftfs.server.frontend.nodedirectory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream, answer_headers, forward_headers, read_response
@@ -43,7 +45,7 @@ class Forwarder:
         return await Write(self.directory, self.upstream, request, data, local, begun, guarded=self.guarded).run()
 
     async def read(self, request: Request, *, leader_first: bool = False, begun: Begun | None = None) -> Response:
-        """Have a node answer a read. If a node fails, is slow or cannot answer, the next one is asked, until the
+        """Have a node answer a read. If a node fails, is silent or cannot answer, the next one is asked, until the
         deadline. ``leader_first``: ask the leader first if there is one, as it knows most about the cluster.
         ``begun``: the first attempt, if the lane has made it."""
         _check_hops(request)
@@ -51,7 +53,7 @@ class Forwarder:
             return _redirect(request, other)
         if leader_first and self.directory.leader() is None:
             await self.directory.find()
-        current = not (request.has_query("consistency=stale") or request.has_query("consistency=bounded"))
+        current = _is_linearizable(request)
         tried: set[str] = set()
         last: Response | None = None
         reason = "no node is known"
@@ -80,7 +82,10 @@ class Forwarder:
                 self.directory.failed(node)
                 reason = f"{node}: {str(error) or 'no answer in time'}"
                 continue
-            self.directory.worked(node)
+            if answer.status == errors.DeadlineExceeded.status:
+                self.directory.failed(node)  # its disk may hang: the client's retry should go to another node
+            else:
+                self.directory.worked(node)
             if answer.status < 500:
                 return await self._relay(request, answer)
             with contextlib.suppress(*ATTEMPT_ERRORS):
@@ -90,16 +95,19 @@ class Forwarder:
         raise errors.Unavailable(f"no node answered in time; the last try failed with {reason}")
 
     async def _ask(self, request: Request, node: str, try_s: float, left_s: float, begun: Begun | None) -> Answer:
-        """Try a read at one node. Raises ATTEMPT_ERRORS, and Overloaded if too many requests wait for an answer."""
+        """Try a read at one node, until that node has shown no sign of life for ``try_s``. Raises ATTEMPT_ERRORS, and
+        Overloaded if too many requests wait for an answer."""
+        needed = Health.READY if _is_linearizable(request) else Health.RUNNING
         framed = request.route in _FRAMED
         async with self.upstream.turn(left_s) if framed and begun is None else contextlib.nullcontext():
             left_s = request.remaining_s()
             headers = forward_headers(request, timeout_s=left_s, guarded=self.guarded)
-            async with asyncio.timeout(min(try_s, left_s)):
-                if framed:
-                    answer = None if begun is None else begun.answer
-                    return await self.upstream.exchange(node, request.method, request.target, headers, begun=answer)
-                return await self.upstream.send(node, request.method, request.target, headers, None)
+            upstream, answer = self.upstream, None if begun is None else begun.answer
+            async with asyncio.timeout(min(try_s, left_s)) as timeout:
+                with Heartbeat(upstream.liveness, node, try_s, needed, partial(postpone, timeout, request.deadline)):
+                    if framed:
+                        return await upstream.exchange(node, request.method, request.target, headers, begun=answer)
+                    return await upstream.send(node, request.method, request.target, headers, None)
 
     async def _relay(self, request: Request, answer: Answer) -> Response:
         """Pass an answer on while it arrives; a small one when it is complete."""
@@ -113,6 +121,10 @@ class Forwarder:
         return Response(
             _pieces(answer, silence_s, request.peer.takes_sockets), status=answer.status, headers=answer_headers(answer)
         )
+
+
+def _is_linearizable(request: Request) -> bool:
+    return not (request.has_query("consistency=stale") or request.has_query("consistency=bounded"))
 
 
 def _redirect(request: Request, node: str) -> Response:

@@ -24,6 +24,7 @@ from raftfs.http.request import Client
 from raftfs.lateness import Backlog
 from raftfs.net.tls import Contexts, explain
 from raftfs.outgoing.links import Link, Links, Tell
+from raftfs.outgoing.liveness import PROBE_TARGET, Liveness
 from raftfs.outgoing.sessions import Answer, Connector, new_session, read_body
 
 log = logging.getLogger(__name__)
@@ -71,7 +72,7 @@ class Upstream:
     def __init__(self, tls: Contexts | None = None, at_once: int = limits.UPSTREAM_REQUESTS_MAX) -> None:
         self._at_once, self._places, self._backlog = at_once, Places(at_once), Backlog()
         self._session: aiohttp.ClientSession | None = None
-        self._links = Links()
+        self._links, self.liveness = Links(), Liveness(self._probe)
         self._tls = tls
         self._public: ssl.SSLContext | None = None  # with the certificates that this machine trusts
         self._distrusted: dict[str, str] = {}  # node → why its certificate was refused last, as the log has it
@@ -100,6 +101,7 @@ class Upstream:
         return self._session
 
     async def close(self) -> None:
+        await self.liveness.close()
         await self._links.close()
         if self._session is not None:
             await self._session.close()
@@ -189,6 +191,10 @@ class Upstream:
                 log.error("no connection to %s: %s", node, reason)
             raise
         self._distrusted.pop(node, None)
+
+    async def _probe(self, node: str) -> Answer:
+        """Send a liveness probe, on the multiplexed connection if there is one, so that it is tested, too."""
+        return await self.exchange(node, "GET", PROBE_TARGET, CIMultiDict())
 
     async def ask(self, node: str, target: str, *, timeout_s: float) -> bytes:
         """GET a small answer without waiting for a ``turn``, as a silent node may hold all of them. Raises

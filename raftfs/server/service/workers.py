@@ -7,6 +7,7 @@ import asyncio
 import contextvars
 import functools
 import logging
+import threading
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +15,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Any, ParamSpec, TypeVar
 
 from raftfs.server.state import Reader
+from raftfs.server.state.cancellation import CANCELLED
 
 _log = logging.getLogger(__name__)
 P = ParamSpec("P")
@@ -46,9 +48,14 @@ class ReaderThread:
         self._reader: Reader | None = None
 
     async def call(self, function: Callable[[Reader], T]) -> T:
-        """Call ``function`` with the reader, in the caller's context."""
-        context = contextvars.copy_context()
-        return await asyncio.get_running_loop().run_in_executor(self._pool, context.run, self._call, function)
+        """Call ``function`` with the reader, in the caller's context. If the caller is cancelled, a queued call is
+        dropped, and a running one ends at its next ``check_cancelled``."""
+        context, cancelled = contextvars.copy_context(), threading.Event()
+        context.run(CANCELLED.set, cancelled)
+        try:
+            return await asyncio.get_running_loop().run_in_executor(self._pool, context.run, self._call, function)
+        finally:
+            cancelled.set()
 
     def _call(self, function: Callable[[Reader], T]) -> T:
         if self._reader is None:

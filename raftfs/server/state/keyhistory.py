@@ -11,6 +11,7 @@ import msgspec
 
 from raftfs import limits, paths
 from raftfs.server.state import namespace
+from raftfs.server.state.cancellation import check_cancelled
 from raftfs.server.state.listing import KeyWalk
 from raftfs.server.state.namespace import PRUNED_INODE, Version
 from raftfs.server.state.pathhistory import Past, PastVersion, Removal, is_directory, name_bindings
@@ -67,6 +68,7 @@ class _PastNodes:
         """Return up to ``limit`` names, from after ``after``, that a directory ever had in it."""
         found: set[str] = set()
         for stay in self._directories[directory]:
+            check_cancelled()
             wanted = {**stay._asdict(), "after": after, "limit": limit}
             for table, condition in (("dirent", ""), ("dirent_past", " AND rev_to > :since")):
                 rows = self._db.execute(

@@ -25,6 +25,7 @@ from blake3 import blake3
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest
 from raftfs.server.state import namespace
+from raftfs.server.state.cancellation import check_cancelled
 from raftfs.server.state.commands import Page, Stat
 from raftfs.server.state.glob import Glob
 from raftfs.server.state.namespace import Version
@@ -116,6 +117,7 @@ class Tree:
 
     def children(self, inode: int, after: str, limit: int) -> list[tuple[str, Version]]:
         """Return up to ``limit`` entries of a directory, sorted by name, from after the name ``after``."""
+        check_cancelled()
         if self._revision is None:
             return namespace.children(self._db, inode, after, limit)
         return namespace.children_at(self._db, inode, after, limit, self._revision)

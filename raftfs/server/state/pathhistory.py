@@ -15,6 +15,7 @@ import msgspec
 from raftfs import limits, paths
 from raftfs.errors import Pruned
 from raftfs.server.state import namespace
+from raftfs.server.state.cancellation import check_cancelled
 from raftfs.server.state.commands import Stat
 from raftfs.server.state.forgotten import has_forgotten, load_forgotten
 from raftfs.server.state.namespace import PRUNED_INODE, VERSION_COLUMNS, Version
@@ -112,6 +113,7 @@ def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> I
     """Yield what a name meant during a stay of the directory that it is in, the newest first."""
     before = directory.until
     while True:
+        check_cancelled()
         rows = db.execute(
             "SELECT inode, rev_from, :now, NULL FROM dirent"
             " WHERE parent = :parent AND name = :name AND rev_from < :before UNION ALL"
@@ -223,6 +225,7 @@ class Past:
             return
         limit = min(stay.until, limit)
         while True:
+            check_cancelled()
             rows = self._db.execute(
                 f"SELECT {VERSION_COLUMNS}, :now, NULL FROM version WHERE inode = :inode AND rev_from < :limit"
                 f" UNION ALL SELECT {VERSION_COLUMNS}, rev_to, ended_ms FROM version_past"

@@ -1,0 +1,130 @@
+"""Tells a server that is working on a long read from one that is frozen or cut off.
+
+Both send nothing. So while a read waits, its server is probed with ``GET /readyz``, and each response extends the wait.
+Reads that are answered quickly cause no probe, and concurrent reads share one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from enum import IntEnum
+from functools import partial
+from typing import Final, TypeAlias
+
+from raftfs.errors import RaftfsError
+from raftfs.outgoing.sessions import ATTEMPT_ERRORS, Answer, read_body
+
+PROBE_TARGET: Final = "/readyz"
+_PROBES_PER_SILENCE: Final = 4
+_PROBE_BYTES_MAX: Final = 64 * 1024
+
+
+class Health(IntEnum):
+    """The result of a probe."""
+
+    SILENT = 0
+    RUNNING = 1
+    """The server responds, but has no quorum or lags: it can serve only stale reads."""
+    READY = 2
+
+
+Probe: TypeAlias = Callable[[str], Awaitable[Answer]]
+"""Sends ``GET PROBE_TARGET`` to the server with this URL."""
+
+
+async def _health(answer: Answer) -> Health:
+    """Interpret the response to a probe. Anything unexpected, such as a proxy's error page, proves nothing."""
+    try:
+        lines = (await read_body(answer, _PROBE_BYTES_MAX, RaftfsError)).splitlines()
+    finally:
+        answer.close()
+    if lines[-1:] not in ([b"ok"], [b"not ok"]):
+        return Health.SILENT
+    # A node with a full disk is not ready, but still serves reads.
+    return Health.READY if all(line.startswith(b"[-] disk:") for line in lines[:-1]) else Health.RUNNING
+
+
+class Liveness:
+    """The probes of one client or frontend. Belongs to one event loop."""
+
+    def __init__(self, probe: Probe) -> None:
+        self._probe = probe
+        self._running: dict[str, asyncio.Task[Health]] = {}
+        self._last: dict[str, tuple[float, Health]] = {}  # server → time and result of its last probe
+
+    def __repr__(self) -> str:
+        return f"<Liveness, probing {sorted(self._running)}>"
+
+    def check(self, server: str, fresh_s: float, timeout_s: float, report: Callable[[float, Health], None]) -> None:
+        """Call ``report`` with the time and result of a probe that is at most ``fresh_s`` old."""
+        loop = asyncio.get_running_loop()
+        last = self._last.get(server)
+        if last is not None and loop.time() - last[0] < fresh_s:
+            report(*last)
+            return
+        if server not in self._running:
+            self._running[server] = loop.create_task(self._run(server, timeout_s))
+        self._running[server].add_done_callback(partial(_report, report))
+
+    async def _run(self, server: str, timeout_s: float) -> Health:
+        try:
+            async with asyncio.timeout(timeout_s):
+                health = await _health(await self._probe(server))
+        except (*ATTEMPT_ERRORS, RaftfsError):
+            return Health.SILENT
+        finally:
+            del self._running[server]
+        self._last[server] = asyncio.get_running_loop().time(), health
+        return health
+
+    async def close(self) -> None:
+        running = list(self._running.values())
+        for task in running:
+            task.cancel()
+        await asyncio.gather(*running, return_exceptions=True)
+
+
+def _report(report: Callable[[float, Health], None], probe: asyncio.Task[Health]) -> None:
+    if not probe.cancelled():
+        report(probe.get_loop().time(), probe.result())
+
+
+class Heartbeat:
+    """A context for the wait for one response. Whenever a probe finds the server as healthy as ``needed``, it calls
+    ``extend`` with the time until which to wait: ``silence_s`` after that probe, by the clock of the event loop."""
+
+    __slots__ = ("_extend", "_liveness", "_needed", "_server", "_silence_s", "_timer")
+
+    def __init__(
+        self, liveness: Liveness, server: str, silence_s: float, needed: Health, extend: Callable[[float], None]
+    ) -> None:
+        self._liveness, self._server, self._silence_s = liveness, server, silence_s
+        self._needed, self._extend = needed, extend
+        self._timer: asyncio.TimerHandle | None = None  # None outside of the context
+
+    def __enter__(self) -> None:
+        self._schedule()
+
+    def __exit__(self, *_: object) -> None:
+        assert self._timer is not None
+        self._timer.cancel()
+        self._timer = None
+
+    def _schedule(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(self._silence_s / _PROBES_PER_SILENCE, self._check)
+
+    def _check(self) -> None:
+        self._liveness.check(self._server, self._silence_s / _PROBES_PER_SILENCE / 2, self._silence_s, self._note)
+
+    def _note(self, probed_s: float, health: Health) -> None:
+        if self._timer is not None:
+            if health >= self._needed:
+                self._extend(probed_s + self._silence_s)
+            self._schedule()
+
+
+def postpone(timeout: asyncio.Timeout, deadline_s: float, until_s: float) -> None:
+    """Move a timeout to ``until_s``, but not beyond ``deadline_s``: an ``extend`` for ``Heartbeat``."""
+    if not timeout.expired():
+        timeout.reschedule(min(until_s, deadline_s))
