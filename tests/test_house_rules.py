@@ -138,7 +138,7 @@ DECIDES_NOTHING = {
     "newrows": {"_ROWS_AT_ONCE"},
     "namespace": {"PRUNED_INODE"},  # a number that stands in the tables, like ROOT_INODE
     "packing": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX"},  # where the bytes of small files are, results do not tell
-    "packs": {"PACKS_SINCE", "_ALIGNED", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES"},
+    "packs": {"_ALIGNED", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES"},
     "pathhistory": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_AT_ONCE"},
     "pieces": {"CHUNK_BYTES"},
     "removed": {"PAGE_SCAN_ENTRIES_MAX"},
@@ -149,6 +149,7 @@ DECIDES_NOTHING = {
         "STATE_PAGES_MOVED_MAX", "STATE_READER_CACHE_BYTES", "STATE_SPARE_BYTES", "STATE_WAL_BYTES",
         "STATE_WRITER_CACHE_BYTES", "ROOT_INODE", "INTEGER_MAX", "_APPLICATION_ID", "_BUSY_S", "_STATEMENTS_CACHED",
     },
+    "timelines": {"_ID_BYTES", "_ENDED"},  # the layout of its table
     "tree": {"_DIRECTORIES_CACHED_MAX"},
 }  # fmt: skip
 """Of the others, module to the limits and constants that only its reads, its caches and its file need."""
@@ -171,7 +172,8 @@ def the_active_format_says_what_is_judged_by(source: Source) -> Iterator[str]:
             target = statement.targets[0] if isinstance(statement, ast.Assign) else statement.target
             found.append((statement.lineno, ast.unparse(target)))
     for line, name in found:
-        if name not in DECIDES_NOTHING.get(module, ()):
+        is_format = name.endswith("_SINCE")  # the number of the format that added something
+        if not is_format and name not in DECIDES_NOTHING.get(module, ()):
             yield f"{source.name}:{line}: {name} is asked of Meta.rules, or decides nothing and is listed here"
 
 

@@ -162,6 +162,8 @@ class Meta:
     last_outcome: int
     state_hash: bytes
     version: int
+    token: int = 0
+    """id of the token of the command that is being applied (``Envelope.token``); not stored"""
     rules: Rules = field(init=False)
 
     def __post_init__(self) -> None:
