@@ -15,7 +15,7 @@ from typing import Any
 
 from raftfs import limits
 from raftfs.errors import Overloaded, Pruned
-from raftfs.paths import normalize
+from raftfs.paths import ROOT, normalize
 from raftfs.server.service.access import Access, Caller, current_caller, tops_below
 from raftfs.server.service.maintenance import periodically
 from raftfs.server.service.options import ReadOptions
@@ -55,6 +55,13 @@ class Watches:
         watch = Watch(self, tops_below(prefix) or [prefix], current_caller(), progress=progress)
         if len(self.open) >= limits.WATCHERS_MAX:
             raise Overloaded(f"{len(self.open)} watchers are here already", retry_after_s=1.0)
+        if (caller := watch.caller) is not None and not caller.may("admin", ROOT):
+            held = sum(one.caller is not None and one.caller.token == caller.token for one in self.open)
+            if held >= limits.WATCHERS_MAX - len(self.open):
+                raise Overloaded(
+                    f"this token has {held} watches on this node, and the rest is reserved for others",
+                    retry_after_s=1.0,
+                )
         self.open.add(watch)
         if self._polling is None:
             self._polling = self._background.spawn(
