@@ -14,8 +14,9 @@ from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.body import Body
+from raftfs.server.service.compose import Held
 from raftfs.server.service.uploads import Progress
-from raftfs.server.state.commands import Remove, Stat, UploadPlan
+from raftfs.server.state.commands import CommitFile, Remove, Stat, Transaction, UploadPlan
 
 from .trio import LINEAR, Trio, pieces, until
 
@@ -284,4 +285,49 @@ async def test_a_put_whose_leader_lost_its_office_goes_on(three: Trio) -> None:
     held = (await three.leader.uploads.progress(NAME, WRITE)).offset
     assert held == limits.CHUNK_BYTES
     await go_on(three, held, pieces(BIG[held:]))
+    assert await three.read("n2", "/f") == BIG
+
+
+# Uploads that have lost a chunk, as after a recovery
+
+
+async def begin_and_lose_a_chunk(three: Trio, *members: str) -> None:
+    """Begin to replace /f, delete the upload's first chunk on these members, and let another process lead."""
+    await three.put("/f", b"readable")
+    await three.leader.uploads.stage(NAME, "/f", Body(pieces(BIG[:5_000_000]), 5_000_000), WriteOptions(ack="all"))
+    digest = hash_chunk(BIG[: limits.CHUNK_BYTES])
+    await until(lambda: all(digest in three.digests(name) for name in ("n1", "n2", "n3")))
+    for name in members:
+        three.chunk_file(name, digest).unlink()
+    three.log.lead("n2")
+
+
+async def resume(three: Trio, how: str) -> None:
+    leader = three.leader
+    if how == "put":
+        rest = Body(pieces(BIG[5_000_000:]), len(BIG) - 5_000_000, start=5_000_000)
+        await leader.uploads.put(CommitFile("/f", 0), rest, WRITE, name=NAME)
+    elif how == "compose":
+        await leader.composer.compose(CommitFile("/f", 0), [Held(NAME)], WRITE)
+    elif how == "transaction":
+        await leader.transactions.run(Transaction([], [CommitFile("/f", 5_000_000)]), {0: NAME}, WRITE)
+    else:
+        await leader.uploads.progress(NAME, WRITE)
+
+
+@pytest.mark.parametrize("how", ["progress", "put", "compose", "transaction"])
+async def test_an_upload_that_lost_a_chunk_replaces_nothing(three: Trio, how: str) -> None:
+    await begin_and_lose_a_chunk(three, "n1", "n2", "n3")
+    with pytest.raises((errors.UploadNotFound, errors.Conflict)):
+        await resume(three, how)
+    assert three.leader.reader.find_upload(NAME) is None
+    assert await three.read("n2", "/f") == b"readable"
+
+
+async def test_an_upload_waits_for_the_only_member_that_has_one_of_its_chunks(three: Trio) -> None:
+    await begin_and_lose_a_chunk(three, "n1", "n2")
+    async with three.without("n3"):
+        with pytest.raises(errors.Unavailable, match="no reachable member has all chunks"):
+            await resume(three, "put")
+    await resume(three, "put")
     assert await three.read("n2", "/f") == BIG

@@ -89,6 +89,8 @@ class Composer:
             # asked first, as the sources of an earlier try may be gone
             if (done := self._proposer.recall(write, mark)) is not None:
                 return done
+            held = (part.upload for _, parts in asked for part in parts if isinstance(part, Held))
+            await self._uploads.resumed.verify(held, write)
             tries += 1
             try:
                 # Patches only at first: of two files of a transaction, only one could continue those of their source.

@@ -13,6 +13,7 @@ from raftfs.server.service.compose import Composer, Part, Ready
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.resumed_uploads import ResumedUploads
 from raftfs.server.service.uploads import NO_UPLOAD
 from raftfs.server.state import Append, CommitFile, Operation, Result, Transaction
 
@@ -21,10 +22,11 @@ class Transactions:
     """Carries out transactions, on the leader."""
 
     def __init__(
-        self, context: Context, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor, composer: Composer
-    ) -> None:
+        self, context: Context, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor, composer: Composer,
+        resumed: ResumedUploads,
+    ) -> None:  # fmt: skip
         self._reader, self._proposer, self._sender = context.reader, proposer, sender
-        self._compactor, self._composer = compactor, composer
+        self._compactor, self._composer, self._resumed = compactor, composer, resumed
 
     async def run(
         self, command: Transaction, uploads: Mapping[int, str], write: WriteOptions,
@@ -45,6 +47,7 @@ class Transactions:
         mark = hash_chunk(msgspec.msgpack.encode(asked, order="deterministic")) if write.key else b""
         if uploads:
             await self._proposer.make_current(write)
+            await self._resumed.verify(uploads.values(), write)
             with self._reader.snapshot():
                 operations = [self._with_bytes(one, uploads.get(n)) for n, one in enumerate(command.operations)]
             command = msgspec.structs.replace(command, operations=operations)

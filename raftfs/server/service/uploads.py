@@ -26,6 +26,7 @@ from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer, check, fingerprint, under_lease
 from raftfs.server.service.recent import remember
+from raftfs.server.service.resumed_uploads import ResumedUploads
 from raftfs.server.service.workers import WeightedSemaphore
 from raftfs.server.state.commands import (
     Append,
@@ -62,7 +63,15 @@ class Uploads:
     """Receives the data of files, on the leader. Unless the outcome is unknown, nothing is visible after an error.
     Errors are those of ``put``, and UploadNotFound for an upload that was aborted or has expired."""
 
-    def __init__(self, context: Context, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor) -> None:
+    def __init__(
+        self,
+        context: Context,
+        proposer: Proposer,
+        sender: ChunkSender,
+        compactor: AppendCompactor,
+        resumed: ResumedUploads,
+    ) -> None:
+        self.resumed = resumed
         self._proposer, self._sender, self._compactor = proposer, sender, compactor
         self._background, self._reader = context.background, context.reader
         self._expiry_ms = round(context.config.upload_expiry_s * 1000)  # how long an upload waits for its next body
@@ -86,6 +95,8 @@ class Uploads:
             command = UploadBegin(path, self._expiry_ms, name)
             present = (await self._proposer.propose(command, timeout_s=write.timeout_s)).upload
             assert present is not None, "the state machine answers this command with an upload"
+            if name is not None and not present.offset:
+                self.resumed.note_intact(present.id)
         return present.id
 
     async def finish(self, upload: int, command: Commit, write: WriteOptions, sha256: bytes | None = None) -> Result:
@@ -164,6 +175,7 @@ class Uploads:
             await self._proposer.make_current(write)
         if (replayed := self._replay(command, size, sha256, write)) is not None:
             return replayed
+        await self.resumed.verify([] if name is None else [name], write)
         present = None if name is None else self._reader.find_upload(name)
         if present is not None:
             require_upload(present.path)
@@ -271,6 +283,7 @@ class Uploads:
         require("writer", path)
         async with self.turn(name):
             await self._proposer.make_current(write)
+            await self.resumed.verify((part_name(name, number) for number in range(len(contents))), write)
             missing = list[Content]()
             with self._reader.snapshot():
                 for number, data in enumerate(contents):
@@ -386,6 +399,7 @@ class Uploads:
         outcome = self._reader.outcome(_key(name))
         if outcome is not None:
             return _finished(name, check(outcome[1]))
+        await self.resumed.verify([name], write)
         return await self._progress(self._find(name), write)
 
     def _find(self, name: str) -> UploadState:
@@ -404,6 +418,8 @@ class Uploads:
         """Let only one request at a time work on the upload of this name. The one before is told to stop waiting for
         bytes: if its connection still worked, the client would not have sent another request."""
         before, mine = self._requests.get(name), (body, asyncio.Event())
+        if before is not None and (upload := self._reader.find_upload(name)) is not None:
+            require_upload(upload.path)  # before the running request is interrupted
         self._requests[name] = mine
         try:
             if before is not None:

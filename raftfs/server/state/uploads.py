@@ -63,11 +63,14 @@ def _state(row: tuple[int, str, int, int, str | None, bytes | None] | None) -> U
     return None if row is None else UploadState(*row[:-1], None if row[-1] is None else decode_plan(row[-1]))
 
 
-def load_pieces(db: sqlite3.Connection, upload_id: int, offset: int) -> list[tuple[int, ChunkRef]]:
-    """Return the chunks of an upload from ``offset`` on, each with its offset."""
+def load_pieces(
+    db: sqlite3.Connection, upload_id: int, offset: int, stop: int | None = None
+) -> list[tuple[int, ChunkRef]]:
+    """Return the chunks of an upload that begin at ``offset`` or later, and before ``stop``, each with its offset."""
     rows = db.execute(
-        "SELECT offset, digest, length FROM content_chunk WHERE content = ? AND offset >= ? ORDER BY offset",
-        (upload_id, offset),
+        "SELECT offset, digest, length FROM content_chunk WHERE content = ? AND offset >= ? AND offset < ?"
+        " ORDER BY offset",
+        (upload_id, offset, INTEGER_MAX if stop is None else stop),
     )
     return [(at, ChunkRef(digest, length)) for at, digest, length in rows]
 
