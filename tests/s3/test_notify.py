@@ -254,6 +254,21 @@ def test_positions_do_not_feed_each_other(endpoint: Endpoint, bucket: str, secre
     assert endpoint.fs.list_page("/").revision <= revision + 2 * receiver.got.qsize()
 
 
+def test_a_position_from_another_history_is_not_used(
+    endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver
+) -> None:
+    """As after a restore of a backup, which brings the position's file into a store with other revisions."""
+    fs, urls, position = endpoint.fs, {"restored": receiver.url}, f"{FOLDER}/restored.json"
+    with notifying(endpoint, secret, urls) as other:
+        configure(other.client(), bucket, rule("restored"))
+    fs.write(position, json.dumps(json.loads(fs.read(position)) | {"timeline": "f" * 32}).encode())
+    revision = fs.write(f"/{bucket}/restored", b"").revision
+    with notifying(endpoint, secret, urls):
+        wait_for(lambda: fs.stat(position).revision > revision)
+        fs.write(f"/{bucket}/new", b"")
+        assert receiver.told(1) == [(PUT, "new")]
+
+
 @pytest.mark.parametrize("cluster", ["another", "s3-tests"])
 def test_nothing_is_told_while_the_position_cannot_be_saved(
     endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver, caplog: pytest.LogCaptureFixture, cluster: str

@@ -37,6 +37,8 @@ class Notifier:
                 try:
                     async with self.store.lease(f"{FOLDER}/{self.name}") as lease:
                         await while_held(lease, self._post_when_writable(lease))
+                except errors.Diverged as error:
+                    log.error("%s was notified of changes that the store has lost: %s", self.name, error.detail)
                 except RaftfsError as error:
                     if error.detail != said:
                         log.warning("notifications for %s wait: %s", self.name, error.detail)
@@ -87,7 +89,7 @@ class _Delivery:
         notifier = self._notifier
         records = Records(notifier.store, notifier.name, notifier.region)
         # A step without events comes every few seconds, so the last changes get saved, too.
-        async with aclosing(notifier.store._watch_revisions(paths.ROOT, self._position.revision)) as steps:
+        async with aclosing(notifier.store._watch_positions(paths.ROOT, self._position.bookmark)) as steps:
             async for _, events in steps:
                 for event in events:
                     await self._tell(records, event)
@@ -105,19 +107,19 @@ class _Delivery:
                 await hook.post(message.id, message.body, f"r{event.revision} for {name}", log.warning)
             self._position = replace(self._position, after=path)
             self._save_within(limits.S3_NOTIFY_SAVE_S)
-        self._position = Position(self._position.cluster, event.revision)
+        self._position = Position(self._position.cluster, event.revision, timeline=event.timeline)
         # The position also passes changes that no bucket's rule asks for, or it would become too old to go on from.
         if not all(paths.is_inside(change.path, FOLDER) for change in event.changes):
             self._save_within(limits.S3_NOTIFY_UNTOLD_SAVE_S)
 
     async def _skip(self) -> None:
         """Go on at the present, as the next changes are not kept."""
-        old, now = self._position, await self._notifier.store.revision()
-        self._position = Position(old.cluster, now)
+        old, now = self._position, await self._notifier.store.bookmark()
+        self._position = Position(old.cluster, now.revision, timeline=now.timeline)
         await self._save()
         log.error(
             "NOTIFICATIONS ARE LOST: %s is not told the changes from r%d to r%d, as the first of them are no longer "
-            "kept. List the buckets to see what they have now", self._notifier.name, old.revision + 1, now,
+            "kept. List the buckets to see what they have now", self._notifier.name, old.revision + 1, now.revision,
         )  # fmt: skip
 
     def _save_within(self, wait_s: float) -> None:

@@ -12,6 +12,7 @@ from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.leases import HeldLease
 from raftfs.client.storesync import find_cluster_id
+from raftfs.models import Bookmark
 
 log = logging.getLogger(__name__)
 
@@ -21,11 +22,17 @@ FOLDER: Final = "/.raftfs+notify"
 
 class Position(msgspec.Struct, frozen=True, omit_defaults=True):
     """All changes up to ``revision`` are told; of the next event, those of the objects up to the path ``after``.
-    ``cluster``: the id of the cluster whose revision it is, as a second site gets the file, too."""
+    ``cluster``: the id of the cluster whose revision it is, as a standby cluster gets the file, too. ``timeline``:
+    that of the revision, as a restored backup brings the file into a store with other revisions."""
 
     cluster: str
     revision: int
     after: str = ""
+    timeline: str | None = None
+
+    @property
+    def bookmark(self) -> Bookmark:
+        return Bookmark(revision=self.revision, timeline=self.timeline)
 
 
 class PositionFile:
@@ -41,14 +48,20 @@ class PositionFile:
         cluster = await find_cluster_id(self._store)
         while True:
             stored, version = await self._read()
-            now = await self._store.revision()
-            if stored is not None and stored.cluster == cluster and self._refused_at <= stored.revision <= now:
-                return stored
-            position = Position(cluster, now)
+            if stored is not None and stored.cluster == cluster and self._refused_at <= stored.revision:
+                with suppress(errors.Diverged):
+                    await self._store.bookmark(stored.bookmark)
+                    return stored
+            now = await self._store.bookmark()
+            self._refused_at = min(self._refused_at, now.revision)  # it is higher after a rollback
+            position = Position(cluster, now.revision, timeline=now.timeline)
             with suppress(errors.AlreadyExists, errors.PreconditionFailed):  # another endpoint was quicker
                 await self._write(position, version=version)
                 if version is not None:
-                    log.warning("%s had no position that counts here: changes after r%d are told", self._path, now)
+                    log.warning(
+                        "the position in %s is not part of this store's history; notifications resume after r%d",
+                        self._path, now.revision,
+                    )  # fmt: skip
                 return position
 
     async def save(self, position: Position, lease: HeldLease) -> None:
