@@ -28,6 +28,7 @@ RELEASES = {
     1: "a2d680543e5af8de965ee0ca49ddf0979a1dcec1",
     2: "13cfb6822e866f16e4fdac79c44bc8018c1b3cbe",
     3: "2a198ea695885f1d39478e0cccd27ca224adb22b",
+    4: "5e4957e3406281f49005d45f9c5a28b36c7179a9",
 }
 """Data format to a commit that has it, and nothing newer; the first one is the first release."""
 ROOT = Path(__file__).parents[2]
@@ -78,6 +79,8 @@ def test_what_an_older_release_stored_opens_whole(format: int, tmp_path: Path) -
 
             assert {status_of(url)["format"] for url in cluster.node_urls.values()} == {format}
             check()
+            bookmark = fs.bookmark()
+            assert bookmark.timeline is None
             for name in (*cluster.nodes, "frontend"):
                 cluster.stop(name)
                 cluster.start(name)
@@ -89,6 +92,7 @@ def test_what_an_older_release_stored_opens_whole(format: int, tmp_path: Path) -
                 "the switch",
                 lambda: {status_of(url)["format"] for url in cluster.node_urls.values()} == {FORMAT_VERSION},
             )
+            assert fs.bookmark(bookmark).timeline is not None
             assert fs.forget("/small", before).versions == [before]
             assert fs.read("/small") == b"old"
             fs.write("/small", b"new", metadata={"by": "the first release"})
