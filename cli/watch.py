@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-import json
-import os
 import time
-from contextlib import AsyncExitStack, aclosing, suppress
+from contextlib import AsyncExitStack, aclosing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, cast
@@ -14,16 +11,17 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 import typer
 
 from raftfs import paths
-from raftfs.disk import fsync
 from raftfs.disk.remembered import remembering
-from raftfs_cli import connection, output, storepaths
+from raftfs.errors import Diverged, InvalidRequest, Pruned
+from raftfs_cli import amounts, connection, output, storepaths
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 
     from raftfs.client import AsyncClient
-    from raftfs.models import Change, WatchEvent
+    from raftfs.models import Bookmark, Change, WatchEvent
     from raftfs.outgoing.webhook import Webhook
+    from raftfs_cli.watch_position import Position
 
 _SAVE_S: Final = 60.0  # how often the position is written while nothing changes
 
@@ -39,8 +37,16 @@ def watch(
         str | None,
         typer.Option("--exec", metavar="COMMAND", help="Run this in a shell for each change, one after the other."),
     ] = None,
+    settle: Annotated[
+        str | None,
+        typer.Option(
+            metavar="DURATION",
+            help="Run --exec only for non-empty files that were written or moved in, and unchanged for this long.",
+        ),
+    ] = None,
+    retry: Annotated[bool, typer.Option(help="Retry a command of --exec that failed.")] = True,
     post: Annotated[
-        str | None, typer.Option(metavar="URL", help="Send each event there as JSON, signed, until it is taken.")
+        str | None, typer.Option(metavar="URL", help="Send each event there as JSON, signed, until it is accepted.")
     ] = None,
     secret: Annotated[
         Path | None, typer.Option(metavar="FILE", help="The file with the secret by which --post signs.")
@@ -48,35 +54,67 @@ def watch(
 ) -> None:
     """Show every change as it happens, with its revision.
 
-    It continues if a server fails. To continue after you stopped it, pass the last revision to --since. Exits with 3 if
-    the changes since then are no longer kept.
+    The watch continues through failovers. To resume after you stopped it, pass the last revision to --since. Exits with
+    3 if the changes since then are no longer kept, and with 4 if the store was rolled back or replaced.
 
     With --exec, the command finds the change in its environment: RAFTFS_PATH, RAFTFS_CHANGE (created, modified,
-    removed, renamed ...), RAFTFS_TYPE, RAFTFS_FROM and RAFTFS_REVISION. The same `raftfs watch` goes on where the last
-    one ended. If a command fails, a message says so, and the next change is handled. One that was cut off is run again.
+    removed, renamed ...), RAFTFS_TYPE, RAFTFS_FROM and RAFTFS_REVISION. The same `raftfs watch` resumes where the last
+    one ended. A command that failed is retried with backoff while later changes are handled, and one that was
+    interrupted runs again.
 
-    With --post, the next event is sent when the one before got a status of 2xx. That goes on after a restart, too.
+    With --post, each event is sent until it gets a 2xx response, in order. That also resumes after a restart.
     """
     if exec_ is not None and post is not None:
         raise typer.BadParameter("give either --exec or --post")
     if (post is None) != (secret is None):
-        raise typer.BadParameter("--post and --secret go together; `openssl rand -hex 32 > FILE` makes a secret")
+        raise typer.BadParameter(
+            '--post and --secret go together; create a secret with `echo "whsec_$(openssl rand -base64 32)" > FILE`'
+        )
+    if exec_ is None and (settle is not None or not retry):
+        raise typer.BadParameter("--settle and --no-retry need --exec")
+    settle_s = None if settle is None else amounts.read_seconds(settle, "s")
+    if settle is not None and settle_s is None:
+        raise typer.BadParameter(f"--settle takes a duration such as 10s or 2m, not {settle!r}")
 
     async def follow(client: AsyncClient) -> None:
         if (whom := exec_ if post is None else post) is None:
             await _show(client, path, since, count)
-            return
-        from raftfs.client.storesync import find_cluster_id
-        from raftfs.outgoing.webhook import Webhook
-
-        async with AsyncExitStack() as stack:
-            hook = None if secret is None else await stack.enter_async_context(Webhook(whom, secret))
-            cluster = await find_cluster_id(client)
-            place = _Place(stack.enter_context(remembering("watches", cluster, paths.normalize(path), whom)))
-            handle = partial(_run_for_each, whom, place) if hook is None else partial(_post, hook, cluster)
-            await _handle_events(client, path, since, count, place, handle)
+        else:
+            with _with_advice():
+                await _act(client, paths.normalize(path), whom, since, count, secret, settle_s, retry=retry)
 
     connection.run(follow)
+
+
+async def _act(
+    client: AsyncClient, path: str, whom: str, since: int | None, count: int | None, secret: Path | None,
+    settle_s: int | None, *, retry: bool,
+) -> None:  # fmt: skip
+    """Run the command ``whom`` for each change, or with a ``secret`` post each event to the URL ``whom``."""
+    from raftfs.client.storesync import find_cluster_id
+    from raftfs.outgoing.webhook import Webhook
+    from raftfs_cli.watch_exec import CommandRunner, SettledFiles
+    from raftfs_cli.watch_position import Position
+    from raftfs_cli.watch_retries import RetryQueue
+
+    async with AsyncExitStack() as stack:
+        hook = None if secret is None else await stack.enter_async_context(Webhook(whom, secret))
+        cluster = await find_cluster_id(client)
+        file = stack.enter_context(remembering("watches", cluster, path, whom))
+        position, retries = Position(file), RetryQueue(file.with_suffix(".retries"))
+        start = await _start(client, since, position)
+        if hook is not None:
+            await _follow(client, path, start, count, position, partial(_post, hook, cluster))
+            return
+        if since is not None and since > await client.revision():
+            raise InvalidRequest(f"--since {since} is later than the current revision")
+        if retry and since is None:
+            retries.load()
+        else:
+            retries.discard()
+        settled = None if settle_s is None else SettledFiles(client, settle_s)
+        runner = CommandRunner(whom, position, retries if retry else None, settled)
+        await _follow(client, path, start, count, position, runner.handle, runner.retry_due)
 
 
 async def _show(client: AsyncClient, path: str, since: int | None, count: int | None) -> None:
@@ -95,70 +133,58 @@ def _change_line(event: WatchEvent, change: Change) -> str:
     return "  ".join((*shown, f"{change.path}{'/' if change.type == 'directory' else ''}{came_from}"))
 
 
-class _Place:
-    """The position of ``--exec`` or ``--post`` in the changes, where the next run begins: the last revision of which
-    all changes are handled, and how many are of the next event."""
-
-    def __init__(self, file: Path) -> None:
-        self._file = file
-        kept = file.read_text() if file.exists() else "[null, 0]"
-        self.revision, self.handled = cast("tuple[int | None, int]", json.loads(kept))
-
-    def set(self, revision: int, handled: int = 0) -> None:
-        self.revision, self.handled = revision, handled
-        fsync.write_durably(self._file, json.dumps((revision, handled)).encode())
-
-
-async def _handle_events(
-    client: AsyncClient, path: str, since: int | None, count: int | None, place: _Place,
-    handle: Callable[[WatchEvent], Awaitable[None]],
+async def _follow(
+    client: AsyncClient, path: str, start: int | Bookmark, count: int | None, position: Position,
+    handle: Callable[[WatchEvent], Awaitable[None]], between: Callable[[], Awaitable[None]] | None = None,
 ) -> None:  # fmt: skip
-    if since is not None:
-        place.set(since)
-    elif place.revision is None:
-        place.set(await client.revision())
+    """Call ``handle`` for each event after ``start``, and store the position. ``between`` is called before each event,
+    and every few seconds without one."""
+    from raftfs.models import Bookmark
+
     seen, saved_s = 0, time.monotonic()
-    # As with client.watch, but the revision moves on without changes, too, so that it is never too old to go on from.
-    async with aclosing(client._watch_revisions(path, place.revision)) as told:
-        async for revision, events in told:
+    async with aclosing(client._watch_positions(path, start)) as steps:
+        async for reached, events in steps:
+            if isinstance(start, int):  # stored only now that the server has accepted it
+                position.advance(start := Bookmark(revision=start))
             for event in events:
+                if between is not None:
+                    await between()
                 await handle(event)
-                place.set(event.revision)
+                position.advance(event.bookmark)
                 seen += 1
                 if seen == count:
                     return
-            if not events and time.monotonic() > saved_s + _SAVE_S:
-                place.set(revision)
+            # The position also advances without events, so that it never gets too old to resume from.
+            if reached.timeline != position.timeline or time.monotonic() > saved_s + _SAVE_S:
+                position.advance(reached)
                 saved_s = time.monotonic()
+            if between is not None:
+                await between()
+
+
+async def _start(client: AsyncClient, since: int | None, position: Position) -> int | Bookmark:
+    """Return the position after which this run begins."""
+    if since is not None:
+        return since
+    if (stored := position.load()) is None:
+        position.advance(stored := await client.bookmark())
+    return stored
+
+
+@contextmanager
+def _with_advice() -> Iterator[None]:
+    """Add the way out to the errors that end a watch for good."""
+    try:
+        yield
+    except (Diverged, Pruned) as error:
+        raise type(error)(
+            f"{error.detail}. Compare what was done for earlier events with the store's files, then run this command "
+            "once with --since REVISION (`raftfs ls --json` shows the current revision)"
+        ) from None
 
 
 async def _post(hook: Webhook, cluster: str, event: WatchEvent) -> None:
     body = event.model_dump_json(by_alias=True).encode()
-    await hook.post(f"{cluster}-r{event.revision}", body, f"r{event.revision}", output.say)
-
-
-async def _run_for_each(command: str, place: _Place, event: WatchEvent) -> None:
-    for change in event.changes[place.handled :]:
-        await _run(command, event, change)
-        place.set(place.revision or 0, place.handled + 1)
-
-
-async def _run(command: str, event: WatchEvent, change: Change) -> None:
-    """Run the command for a change, and wait for its end. If this process has to end, the command gets SIGTERM."""
-    about = {
-        "RAFTFS_PATH": change.path,
-        "RAFTFS_CHANGE": change.change,
-        "RAFTFS_TYPE": change.type or "",
-        "RAFTFS_FROM": change.source or "",
-        "RAFTFS_REVISION": str(event.revision),
-    }
-    process = await asyncio.create_subprocess_shell(command, env={**os.environ, **about})
-    try:
-        code = await process.wait()
-    except asyncio.CancelledError:
-        with suppress(ProcessLookupError):
-            process.terminate()
-        await process.wait()
-        raise
-    if code:
-        output.say(f"the command ended with code {code} for {change.path} ({change.change}, r{event.revision})")
+    # Without the timeline, a receiver would take the events after a rollback for duplicates.
+    id = f"{cluster}-r{event.revision}" + ("" if event.timeline is None else f"-{event.timeline}")
+    await hook.post(id, body, f"r{event.revision}", output.say)

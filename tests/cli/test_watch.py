@@ -59,7 +59,7 @@ def test_a_command_runs_once_for_each_change_also_after_a_restart(raftfs: Raftfs
             together.rename("/w/bad", "/w/good")
             together.mkdir("/w/new")
         fs.remove("/w/new", recursive=True)
-        run(2)
+        run(2, "--no-retry")
     assert (home / "notes").read_text().splitlines() == [
         "created /w/it's $(here) file ",
         "created /w/bad file ",
@@ -67,6 +67,88 @@ def test_a_command_runs_once_for_each_change_also_after_a_restart(raftfs: Raftfs
         "created /w/new directory ",
         "removed /w/new directory ",
     ]
+
+
+def test_a_failed_command_is_retried_also_after_a_restart(raftfs: Raftfs, home: Path) -> None:
+    command = 'case $RAFTFS_PATH in *.pdf) [ -e online ] || exit 9;; esac; echo "$RAFTFS_PATH" >> notes'
+    words = ("watch", "/retried", "--exec", command, "--count")
+    with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
+        since = fs.mkdir("/retried").revision
+        for name in ("a.pdf", "b.pdf", "c.txt"):
+            fs.write(f"/retried/{name}", b"1")
+        assert raftfs(*words, "3", "--since", str(since)).err.count("it will be retried") == 2
+        assert raftfs(*words, "1", "--since", "999999").code == exitcodes.USAGE  # a typo discards nothing
+        (home / "online").touch()
+        fs.write("/retried/d.txt", b"1")
+        assert raftfs(*words, "1").err == ""
+        fs.write("/retried/e.txt", b"1")
+        raftfs(*words, "1")
+    assert [Path(line).name for line in (home / "notes").read_text().split()] == [
+        "c.txt", "a.pdf", "b.pdf", "d.txt", "e.txt"
+    ]  # fmt: skip
+
+
+def test_a_failed_command_is_retried_without_further_changes(home: Path) -> None:
+    command = "[ -e tried ] && touch done; touch tried; [ -e done ]"
+    environment = raftfs_environment() | {"RAFTFS_ENDPOINTS": os.environ["RAFTFS_ENDPOINTS"]}
+    with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
+        since = fs.write("/idle", b"").revision - 1
+    words = [*raftfs_command(), "watch", "/idle", "--exec", command, "--since", str(since)]
+    with subprocess.Popen(words, env=environment, cwd=home) as process:
+        try:
+            wait_until("the retry", (home / "done").exists)
+        finally:
+            process.terminate()
+
+
+def test_a_failed_removal_is_not_retried_after_the_file_is_back(raftfs: Raftfs, home: Path) -> None:
+    command = '[ $RAFTFS_CHANGE != removed ] || [ -e online ] && echo "$RAFTFS_CHANGE $RAFTFS_PATH" >> notes'
+    words = ("watch", "/back", "--exec", command, "--count")
+    with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
+        since = fs.write("/back/d/f", b"old", parents=True).revision
+        fs.remove("/back/d", recursive=True)
+        fs.write("/back/d/f", b"new", parents=True)
+        assert "no more retries for /back/d (removed" in raftfs(*words, "2", "--since", str(since)).err
+        (home / "online").touch()
+        fs.write("/back/g", b"")
+        raftfs(*words, "1")
+    assert (home / "notes").read_text().splitlines() == ["created /back/d/f", "created /back/g"]
+
+
+def test_settled_files_are_handled_once_however_they_arrive(raftfs: Raftfs, home: Path) -> None:
+    with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
+        since = fs.mkdir("/settle").revision
+        fs.write("/settle/empty", b"")
+        fs.write("/settle/slow", b"")  # as through a mount
+        fs.append("/settle/slow", b"page 1")
+        fs.append("/settle/slow", b"page 2")
+        fs.set_metadata("/settle/slow", {"mode": "33188"})
+        fs.write("/settle/.part", b"1")  # as rsync does
+        fs.rename("/settle/.part", "/settle/renamed")
+        fs.write("/elsewhere/d/deep", b"1", parents=True)
+        fs.rename("/elsewhere", "/settle/moved")
+        fs.write("/settle/gone", b"1")
+        fs.remove("/settle/gone")
+    command = 'echo "$RAFTFS_PATH" >> notes'
+    done = raftfs("watch", "/settle", "--exec", command, "--settle", "1s", "--since", str(since), "--count", "10")
+    assert (done.code, done.err) == (exitcodes.OK, "")
+    assert (home / "notes").read_text().split() == ["/settle/slow", "/settle/renamed", "/settle/moved/d/deep"]
+
+
+def test_a_position_of_an_older_release_is_used_and_a_damaged_one_reported(raftfs: Raftfs, home: Path) -> None:
+    words = ("watch", "/older", "--exec", 'echo "$RAFTFS_PATH" >> notes', "--count", "1")
+    with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
+        since = fs.mkdir("/older").revision
+        with fs.transaction() as together:
+            together.write("/older/a", b"")
+            together.write("/older/b", b"")
+    raftfs(*words, "--since", str(since))
+    (file,) = [one for one in (home / "state/raftfs/watches").iterdir() if not one.suffix]
+    file.write_text(f"[{since}, 1]")
+    raftfs(*words)
+    assert (home / "notes").read_text().split() == ["/older/a", "/older/b", "/older/b"]
+    file.write_bytes(bytes(8))
+    assert "set a new position with --since" in raftfs(*words).err
 
 
 def test_a_command_that_was_cut_off_runs_again_and_the_others_do_not(home: Path) -> None:
@@ -152,6 +234,8 @@ def test_events_are_posted_signed_and_in_order_until_they_are_taken(
     ("words", "said"),
     [
         (["--post", "http://127.0.0.1:1"], "--post and --secret go together"),
+        (["--settle", "5s"], "need --exec"),
+        (["--exec", "true", "--settle", "5 parsecs"], "a duration such as 10s"),
         (["--post", "127.0.0.1", "--secret", "short"], "begins with http://"),
         (["--post", "http://127.0.0.1:1", "--secret", "short"], "under 24 bytes"),
         (["--post", "http://127.0.0.1:1", "--secret", "missing"], "no secret can be read from missing"),

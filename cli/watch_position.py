@@ -1,0 +1,70 @@
+"""The position from which ``raftfs watch --exec`` or ``--post`` resumes after a restart."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from raftfs.disk import fsync
+from raftfs.errors import ConfigError
+
+if TYPE_CHECKING:
+    from raftfs.models import Bookmark, WatchEvent
+
+
+class _Stored(msgspec.Struct, frozen=True, array_like=True):
+    """All events up to ``revision`` on ``timeline`` are handled, and ``handled`` changes of the next event, which is on
+    ``next_timeline``. Older releases stored only the first two fields."""
+
+    revision: int
+    handled: int = 0
+    timeline: str | None = None
+    next_timeline: str | None = None
+
+
+class Position:
+    """The position in ``file``. Every change of it is durable when the method returns."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self._stored: _Stored | None = None
+
+    def load(self) -> Bookmark | None:
+        """Return the position that an earlier run stored, if any. Raises ConfigError if the file is damaged."""
+        from raftfs.models import Bookmark
+
+        try:
+            stored = self._stored = msgspec.json.decode(self._file.read_bytes(), type=_Stored)
+        except FileNotFoundError:
+            return None
+        except msgspec.MsgspecError as error:
+            raise ConfigError(f"{self._file} is damaged ({error}); set a new position with --since REVISION") from None
+        return Bookmark(revision=stored.revision, timeline=stored.timeline)
+
+    @property
+    def timeline(self) -> str | None:
+        return None if self._stored is None else self._stored.timeline
+
+    def advance(self, bookmark: Bookmark) -> None:
+        """Record that everything up to the bookmark is handled."""
+        if self._stored is not None and self._stored.revision == bookmark.revision:
+            self._save(msgspec.structs.replace(self._stored, timeline=bookmark.timeline))
+        else:
+            self._save(_Stored(bookmark.revision, timeline=bookmark.timeline))
+
+    def handled_of(self, event: WatchEvent) -> int:
+        """Return how many changes of the next event are handled. After a rollback it can be a different event."""
+        stored = self._stored
+        return 0 if stored is None or stored.next_timeline not in (None, event.timeline) else stored.handled
+
+    def note_handled(self, event: WatchEvent, count: int) -> None:
+        """Record that the first ``count`` changes of the next event are handled."""
+        assert self._stored is not None
+        self._save(msgspec.structs.replace(self._stored, handled=count, next_timeline=event.timeline))
+
+    def _save(self, stored: _Stored) -> None:
+        if stored != self._stored:
+            fsync.write_durably(self._file, msgspec.json.encode(stored))
+            self._stored = stored
