@@ -37,6 +37,7 @@ from raftfs.server.state import (
     SnapshotCreate,
     SnapshotDelete,
 )
+from raftfs.server.state.snapshots import HELD
 
 
 class HistoryRoutes(Routes):
@@ -121,7 +122,7 @@ class HistoryRoutes(Routes):
     )  # fmt: skip
     async def take_snapshot(self, request: Request, write: WriteOptions, asked: models.SnapshotRequest) -> Response:
         expires_ms = None if asked.expires_s is None else max(1, round(asked.expires_s * 1000))
-        command = SnapshotCreate(asked.name, asked.revision, expires_ms)
+        command = SnapshotCreate(_unreserved(asked.name), asked.revision, expires_ms)
         result = await self.service.proposer.write(command, write)
         assert result.snapshot is not None, "the state machine answers this command with the snapshot"
         return json_response(_snapshot(result.snapshot), status=201 if result.code is Code.CREATED else 200)
@@ -131,7 +132,7 @@ class HistoryRoutes(Routes):
         answers={204: Answer("It was deleted.")}, refuses=(SnapshotNotFound,),
     )  # fmt: skip
     async def delete_snapshot(self, request: Request, write: WriteOptions) -> Response:
-        await self.service.proposer.write(SnapshotDelete(request.path), write)
+        await self.service.proposer.write(SnapshotDelete(_unreserved(request.path)), write)
         return Response(status=204)
 
     @operation(
@@ -150,6 +151,13 @@ class HistoryRoutes(Routes):
         command = SetSettings(asked.model_dump(exclude_unset=True))
         await self.service.proposer.write(command, write)
         return json_response(self.service.reader.settings())
+
+
+def _unreserved(name: str) -> str:
+    """Return the name of a client's snapshot. Raises InvalidRequest if only the leader may use it."""
+    if name.startswith(HELD):
+        raise InvalidRequest(f"a snapshot's name has no slash: {name!r}", outcome="not_applied")
+    return name
 
 
 def _version(one: PastVersion) -> dict[str, Any]:

@@ -10,16 +10,25 @@ from raftfs.errors import Pruned, SnapshotNotFound
 from raftfs.server.state.commands import Code, Result, Snapshot, SnapshotCreate, SnapshotDelete
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.revisionspans import visible_revision
-from raftfs.server.state.rules import Rules
 from raftfs.server.state.schema import Meta
 
 SHOWN: Final = "/shown"
 """The snapshot that readers see while later changes are hidden (see ``following``). No client can use this name."""
 
+HELD: Final = "/download-"
+"""Prefix of the snapshots that protect the revisions of slow reads; the revision follows. The leader makes them. They
+are not listed, and do not count towards the limit of snapshots."""
+HOLDS_SINCE: Final = 5
+
 
 def load_snapshots(db: sqlite3.Connection) -> list[Snapshot]:
     """Return all snapshots of clients, by name."""
-    return [Snapshot(*row) for row in db.execute("SELECT * FROM snapshot WHERE name != ? ORDER BY name", (SHOWN,))]
+    return [Snapshot(*row) for row in db.execute("SELECT * FROM snapshot WHERE name NOT LIKE '/%' ORDER BY name")]
+
+
+def load_held(db: sqlite3.Connection) -> set[str]:
+    """Return the names of the snapshots for slow reads."""
+    return {name for (name,) in db.execute("SELECT name FROM snapshot WHERE name GLOB ?", (f"{HELD}*",))}
 
 
 def shown_revision(db: sqlite3.Connection) -> int | None:
@@ -61,7 +70,7 @@ class Snapshots:
         self._meta = meta
 
     def create(self, command: SnapshotCreate) -> Result:
-        _check_name(command.name, self._meta.rules)
+        self._check_name(command.name)
         expires_at_ms = None
         if command.expires_ms is not None:
             check_range("expires_ms", command.expires_ms, 1, self._meta.rules.clock_ms_max)
@@ -74,7 +83,8 @@ class Snapshots:
         if present is not None:
             return self._extend(Snapshot(*present), revision, expires_at_ms)
         most = self._meta.rules.snapshots_max
-        if self._db.execute("SELECT count(*) FROM snapshot").fetchone()[0] >= most:
+        count = self._db.execute("SELECT count(*) FROM snapshot WHERE name NOT GLOB ?", (f"{HELD}*",)).fetchone()[0]
+        if count >= most and not command.name.startswith(HELD):
             raise Refused(Code.INVALID, f"there are {most} snapshots already, which is the limit")
         try:
             check_kept(self._db, revision, whole=True)
@@ -95,7 +105,7 @@ class Snapshots:
         return Result(Code.OK, self._meta.revision, snapshot=find_snapshot(self._db, present.name))
 
     def delete(self, command: SnapshotDelete) -> Result:
-        _check_name(command.name, self._meta.rules)
+        self._check_name(command.name)
         try:
             present = find_snapshot(self._db, command.name)
         except SnapshotNotFound as error:
@@ -112,9 +122,10 @@ class Snapshots:
             release(self._db, name, revision)
         return len(expired)
 
-
-def _check_name(name: str, rules: Rules) -> None:
-    """Refuse a name that could not be that of a file."""
-    check_path(f"/{name}", rules)
-    if len(paths.components(f"/{name}")) != 1:
-        raise Refused(Code.INVALID, f"a snapshot's name has no slash and is not empty: {name!r}")
+    def _check_name(self, name: str) -> None:
+        """Reject a name that could not be that of a file, apart from the prefix HELD."""
+        if self._meta.version >= HOLDS_SINCE:
+            name = name.removeprefix(HELD)
+        check_path(f"/{name}", self._meta.rules)
+        if len(paths.components(f"/{name}")) != 1:
+            raise Refused(Code.INVALID, f"a snapshot's name has no slash and is not empty: {name!r}")
