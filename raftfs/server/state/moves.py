@@ -44,8 +44,10 @@ class Moves:
         original = require(command.source, source.present)
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, original))
-        made = self.add_copy(command.target, original, target)
-        return Result(target.done, self._meta.revision, namespace.to_stat(command.target, made))
+        merged = self._tree.copied_over(original, target.present)
+        made = self.add_copy(command.target, merged, target)
+        code = target.done if merged is original else Code.OK  # see ``events.describe``
+        return Result(code, self._meta.revision, namespace.to_stat(command.target, made))
 
     def add_copy(self, path: str, original: Version, target: ResolvedPath, at: int | None = None) -> Version:
         """Copy a file or directory as it was ``at`` a revision (None: now) to ``path``. ``target``: the resolved path,
