@@ -12,6 +12,7 @@ from raftfs.errors import CorruptData
 from raftfs.server.state import (
     Claim,
     Code,
+    CommitFile,
     Delegate,
     GiveBack,
     LeaseAcquire,
@@ -19,6 +20,8 @@ from raftfs.server.state import (
     Lock,
     LockSet,
     OwnLock,
+    Remove,
+    Rename,
     check_copy,
     copy_database,
 )
@@ -171,3 +174,38 @@ def test_a_delegation_ends_with_its_lease(driver: Driver) -> None:
 def test_locks_that_cannot_be_are_not_taken_back(driver: Driver, wrong: list[OwnLock]) -> None:
     driver.do(Delegate("/f", one := lease(driver), 1))
     driver.refused(GiveBack("/f", one, 1, wrong), Code.INVALID)
+
+
+def make_file(driver: Driver, path: str) -> int:
+    stat = driver.do(CommitFile(path, 0, b"", parents=True)).stat
+    assert stat is not None
+    return stat.inode
+
+
+def test_a_lock_by_inode_follows_its_file(driver: Driver) -> None:
+    one, other, inode = lease(driver), lease(driver, "/other"), make_file(driver, "/a/f")
+    assert driver.do(LockSet("/a/f", one, 1, "write", 0, 10, inode)).code is Code.OK
+    driver.do(Rename("/a", "/b"))
+    driver.refused(LockSet("/b/f", other, 1, "read", 0, 1, inode), Code.LEASE_HELD)
+    driver.refused(Delegate("/b/f", other, 1, inode), Code.LEASE_HELD)
+    driver.do(Remove("/b/f"))
+    driver.refused(LockSet("/b/f", other, 1, "read", 0, 1, inode), Code.LEASE_HELD)
+    assert driver.do(LockSet("/b/f", other, 1, "write", 0, 10, make_file(driver, "/b/f"))).code is Code.OK
+    driver.do(LockSet("/a/f", one, 1, "none", 0, LAST, inode))
+    assert driver.do(LockSet("/b/f", other, 1, "read", 0, 1, inode)).code is Code.OK
+
+
+@pytest.mark.parametrize("first_by_inode", [False, True])
+def test_locks_by_path_and_by_inode_exclude_each_other(driver: Driver, first_by_inode: bool) -> None:
+    """Mounts of older releases lock by path."""
+    one, other, inode = lease(driver), lease(driver, "/other"), make_file(driver, "/f")
+    first, second = (inode, None) if first_by_inode else (None, inode)
+    driver.do(LockSet("/f", one, 1, "write", 0, 10, first))
+    driver.refused(LockSet("/f", other, 1, "read", 5, 6, second), Code.LEASE_HELD)
+    driver.refused(Delegate("/f", other, 1, second), Code.LEASE_HELD)
+    assert [lock.stop for lock in driver.reader.locks("/f", driver.now_ms, second)] == [10]
+    driver.do(Delegate("/f", one, 7, first))
+    assert [found.inode for found in driver.reader.delegations(one, driver.now_ms)] == [first]
+    driver.refused(LockSet("/f", other, 1, "read", 20, 21, second), Code.DELEGATED)
+    driver.do(GiveBack("/f", one, 7, [], first))
+    assert driver.do(LockSet("/f", other, 1, "write", 0, 10, second)).code is Code.OK

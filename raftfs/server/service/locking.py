@@ -13,14 +13,14 @@ from typing import Final
 
 import msgspec
 
-from raftfs import limits
-from raftfs.errors import DeadlineExceeded, InvalidRequest, RaftfsError
+from raftfs import limits, paths
+from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.service.access import current_caller, require
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
-from raftfs.server.state import Claim, Delegation, Lock, LockSet, Result
+from raftfs.server.state import Claim, Delegate, Delegation, Lock, LockSet, Result
 
 _KIND: Final = "locks.recalls"
 _ASKED: Final = msgspec.msgpack.Decoder(tuple[int, int | None])
@@ -36,24 +36,48 @@ class Locking:
         self._recalls: dict[tuple[int, int], float] = {}  # (token, number) → until when (time of the event loop)
         self._transport.handle(_KIND, self._answer)
 
-    async def set(self, command: LockSet, write: WriteOptions) -> Result:
-        """Take or release a lock, on the leader. Raises as ``Proposer.write``, and DeadlineExceeded."""
+    async def set(self, command: LockSet, write: WriteOptions, revision: int | None = None) -> Result:
+        """Take or release a lock, on the leader. ``revision``: as in ``_check_inode``. Raises as ``Proposer.write``,
+        NotFound and DeadlineExceeded."""
         self._proposer.require_leader()
         self._access.allow(command)
         if command.kind != "none":
-            await self._recall(command.path, self._proposer.timeout_s(write.timeout_s))
+            self._check_inode("writer" if command.kind == "write" else "reader", command.path, command.inode, revision)
+            await self._recall(command.path, command.inode, self._proposer.timeout_s(write.timeout_s))
         return await self._proposer.write(command, write)
 
-    async def locks(self, path: str, timeout_s: float) -> list[Lock]:
-        """Return the locks on a file. Raises Forbidden, and as a linearizable read."""
+    async def delegate(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
+        """Delegate the locks of a file, on the leader. Raises as ``Proposer.write``, and NotFound."""
+        self._proposer.require_leader()
+        self._access.allow(command)
+        self._check_inode("writer", command.path, command.inode, revision)
+        return await self._proposer.write(command, write)
+
+    async def locks(
+        self, path: str, timeout_s: float, inode: int | None = None, revision: int | None = None
+    ) -> list[Lock]:
+        """Return the locks on a file. Raises Forbidden, NotFound, and as a linearizable read."""
         require("reader", path)
         await self._access.require_valid_caller(timeout_s)
+        self._check_inode("reader", path, inode, revision)
         while True:
-            await self._recall(path, timeout_s)
+            await self._recall(path, inode, timeout_s)
             with self._reader.snapshot():
                 now_ms = self._access.lease_time_ms()
-                if self._reader.delegation(path, now_ms) is None:
-                    return self._reader.locks(path, now_ms)
+                if self._reader.delegation(path, now_ms, inode) is None:
+                    return self._reader.locks(path, now_ms, inode)
+
+    def _check_inode(self, role: str, path: str, inode: int | None, revision: int | None) -> None:
+        """Raise NotFound unless the file is at ``path``, or was at ``revision``. Permissions apply to paths, so without
+        this check a caller could lock files outside its scope by their numbers."""
+        caller = current_caller()
+        if inode is None or caller is None or caller.may(role, paths.ROOT):
+            return
+        for at in {None, revision}:
+            with suppress(Pruned, InvalidRequest):
+                if (found := self._reader.stat(path, at)) is not None and found.inode == inode:
+                    return
+        raise NotFound(f"the file with inode {inode} is not at {path}: look up its current path and try again")
 
     async def delegations(self, lease: Claim, timeout_s: float) -> list[tuple[Delegation, bool]]:
         """Return the delegations of a lease, each with whether it is recalled. Raises Forbidden, and as a linearizable
@@ -63,14 +87,14 @@ class Locking:
         recalled, caller = await self._ask_leader(lease.token, None), current_caller()
         return [
             (one, one.number in recalled) for one in self._reader.delegations(lease, self._access.lease_time_ms())
-            if caller is None or caller.may("reader", one.path)
+            if caller is None or one.inode is not None or caller.may("reader", one.path)
         ]  # fmt: skip
 
-    async def _recall(self, path: str, timeout_s: float) -> None:
+    async def _recall(self, path: str, inode: int | None, timeout_s: float) -> None:
         """Return when this node knows of no delegation of the file. Raises DeadlineExceeded (not applied)."""
         loop, pause_s = asyncio.get_running_loop(), limits.RECALL_LOOK_S_MIN
         ends_s = loop.time() + timeout_s
-        while (found := self._reader.delegation(path, self._access.lease_time_ms())) is not None:
+        while (found := self._reader.delegation(path, self._access.lease_time_ms(), inode)) is not None:
             if loop.time() >= ends_s:
                 raise DeadlineExceeded(
                     f"{found.holder} decides the locks of {path}, and has not given them back yet: try again",

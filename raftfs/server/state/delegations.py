@@ -10,6 +10,7 @@ import sqlite3
 from typing import Final
 
 from raftfs.server.state.commands import Delegate, Delegation
+from raftfs.server.state.lock_keys import parse_lock_key
 from raftfs.server.state.versions import COMMANDS_SINCE
 
 DELEGATIONS_SINCE: Final = COMMANDS_SINCE[Delegate]
@@ -18,13 +19,20 @@ DELEGATIONS_SINCE: Final = COMMANDS_SINCE[Delegate]
 _ALIVE: Final = "SELECT path, token, number, holder FROM delegation JOIN lease USING (token) WHERE expires_at_ms > ?"
 
 
-def find_delegation(db: sqlite3.Connection, path: str, now_ms: int) -> Delegation | None:
-    """Return the delegation of the file at ``path``; None if it has none at the time ``now_ms``."""
-    row = db.execute(f"{_ALIVE} AND path = ?", (now_ms, path)).fetchone()
-    return None if row is None else Delegation(*row)
+def find_delegation(db: sqlite3.Connection, keys: list[str], now_ms: int) -> Delegation | None:
+    """Return the first delegation under one of these keys (``lock_keys``); None if there is none at ``now_ms``."""
+    for key in keys:
+        if (row := db.execute(f"{_ALIVE} AND path = ?", (now_ms, key)).fetchone()) is not None:
+            return _delegation(*row)
+    return None
 
 
 def list_delegations(db: sqlite3.Connection, name: str, token: int, now_ms: int) -> list[Delegation]:
-    """Return the delegations of a lease, by path; none if it has ended by the time ``now_ms``."""
+    """Return the delegations of a lease, by key; none if it has ended by the time ``now_ms``."""
     rows = db.execute(f"{_ALIVE} AND name = ? AND token = ? ORDER BY path", (now_ms, name, token))
-    return [Delegation(*row) for row in rows]
+    return [_delegation(*row) for row in rows]
+
+
+def _delegation(key: str, token: int, number: int, holder: str) -> Delegation:
+    path, inode = parse_lock_key(key)
+    return Delegation(path, token, number, holder, inode)

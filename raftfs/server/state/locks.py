@@ -12,6 +12,7 @@ from typing import Final
 from raftfs.server.state.commands import Code, Delegate, GiveBack, Lock, LockSet, Result
 from raftfs.server.state.delegations import DELEGATIONS_SINCE, find_delegation
 from raftfs.server.state.leases import Leases
+from raftfs.server.state.lock_keys import conflicting_keys, lock_key
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.schema import INTEGER_MAX, Meta
 from raftfs.server.state.versions import COMMANDS_SINCE
@@ -25,10 +26,10 @@ _INSERT: Final = "INSERT INTO lock (path, start, stop, is_write, token, owner) V
 _ALIVE: Final = "FROM lock JOIN lease ON lease.token = lock.token AND expires_at_ms > :now WHERE path = :path"
 
 
-def list_locks(db: sqlite3.Connection, path: str, now_ms: int) -> list[Lock]:
-    """Return the locks on ``path`` whose leases have not expired at the time ``now_ms``, by position."""
-    rows = db.execute(f"SELECT {_COLUMNS} {_ALIVE} ORDER BY start, lock.token, owner", {"path": path, "now": now_ms})
-    return [Lock(*row) for row in rows]
+def list_locks(db: sqlite3.Connection, keys: list[str], now_ms: int) -> list[Lock]:
+    """Return the locks under these keys (``lock_keys``) whose leases have not expired at ``now_ms``, by position."""
+    rows = (row for key in keys for row in db.execute(f"SELECT {_COLUMNS} {_ALIVE}", {"path": key, "now": now_ms}))
+    return sorted((Lock(*row) for row in rows), key=lambda lock: (lock.start, lock.token, lock.owner))
 
 
 class Locks:
@@ -39,43 +40,48 @@ class Locks:
 
     def set(self, command: LockSet) -> Result:
         self._check(command)
-        token = self._leases.check(command.lease).token
+        token, now_ms = self._leases.check(command.lease).token, self._meta.clock_ms
+        key, *others = self._keys(command)
         if command.kind != "none":
-            self._refuse_delegated(command.path)
-        mine = []
-        for lock in list_locks(self._db, command.path, self._meta.clock_ms):
-            if lock.stop <= command.start or command.stop <= lock.start:
-                continue
-            if (lock.token, lock.owner) == (token, command.owner):
-                mine.append(lock)
-            elif command.kind == "write" or (command.kind == "read" and lock.is_write):
+            self._refuse_delegated(command)
+        locks = [lock for lock in list_locks(self._db, [key], now_ms) if _overlaps(lock, command)]
+        for lock in (*locks, *list_locks(self._db, others, now_ms)):
+            excludes = command.kind == "write" or (command.kind == "read" and lock.is_write)
+            if excludes and _overlaps(lock, command) and (lock.token, lock.owner) != (token, command.owner):
                 raise _held(lock, command.path)
         self._drop_ended("lock")
-        for lock in mine:
-            self._db.execute(
-                "DELETE FROM lock WHERE path = ? AND start = ? AND token = ? AND owner = ?",
-                (command.path, lock.start, token, command.owner),
-            )
-            for start, stop in ((lock.start, command.start), (command.stop, lock.stop)):
-                self._add(command, token, start, stop, is_write=lock.is_write)
+        for lock in locks:
+            if (lock.token, lock.owner) == (token, command.owner):
+                self._db.execute(
+                    "DELETE FROM lock WHERE path = ? AND start = ? AND token = ? AND owner = ?",
+                    (key, lock.start, token, command.owner),
+                )
+                for start, stop in ((lock.start, command.start), (command.stop, lock.stop)):
+                    self._add(command, token, start, stop, is_write=lock.is_write)
         if command.kind != "none":
             self._add(command, token, command.start, command.stop, is_write=command.kind == "write")
         return Result(Code.OK, self._meta.revision)
 
-    def _refuse_delegated(self, path: str) -> None:
-        if self._meta.version >= DELEGATIONS_SINCE and (found := find_delegation(self._db, path, self._meta.clock_ms)):
-            raise Refused(Code.DELEGATED, f"{found.holder} decides the locks of {path} at the moment")
+    def _keys(self, command: LockSet | Delegate) -> list[str]:
+        return conflicting_keys(self._db, self._meta.version, command.path, command.inode)
+
+    def _refuse_delegated(self, command: LockSet) -> None:
+        if self._meta.version < DELEGATIONS_SINCE:
+            return
+        if found := find_delegation(self._db, self._keys(command), self._meta.clock_ms):
+            raise Refused(Code.DELEGATED, f"{found.holder} decides the locks of {command.path} at the moment")
 
     def delegate(self, command: Delegate) -> Result:
         path, now_ms = command.path, self._meta.clock_ms
         check_path(path, self._meta.rules)
         check_range("number", command.number, 0, INTEGER_MAX)
         token = self._leases.check(command.lease).token
-        if (found := find_delegation(self._db, path, now_ms)) is not None:
+        key, *others = keys = self._keys(command)
+        if (found := find_delegation(self._db, keys, now_ms)) is not None:
             raise Refused(Code.LEASE_HELD, f"the locks of {path} are delegated to {found.holder}")
-        for lock in list_locks(self._db, path, now_ms):
-            if lock.token != token:
-                raise _held(lock, path)
+        foreign = [lock for lock in list_locks(self._db, [key], now_ms) if lock.token != token]
+        if conflicts := [*foreign, *list_locks(self._db, others, now_ms)]:
+            raise _held(conflicts[0], path)
         (count,) = self._db.execute(
             "SELECT count(*) FROM (SELECT token FROM lock UNION ALL SELECT token FROM delegation)"
             " JOIN lease USING (token) WHERE expires_at_ms > ?",
@@ -84,24 +90,24 @@ class Locks:
         if count >= self._meta.rules.leases_max:
             raise Refused(Code.INVALID, f"there are {count} locks and delegations already: release some")
         self._drop_ended("delegation")
-        self._db.execute("INSERT INTO delegation VALUES (?, ?, ?)", (path, token, command.number))
+        self._db.execute("INSERT INTO delegation VALUES (?, ?, ?)", (key, token, command.number))
         return Result(Code.OK, self._meta.revision)
 
     def give_back(self, command: GiveBack) -> Result:
-        path, locks = command.path, command.locks
-        check_path(path, self._meta.rules)
+        key, locks = lock_key(command.path, command.inode), command.locks
+        check_path(command.path, self._meta.rules)
         check_range("number of locks", len(locks or ()), 0, self._meta.rules.delegated_locks_max)
         for lock in locks or ():
             _check_place(lock.owner, lock.start, lock.stop)
         if len({(lock.owner, lock.start) for lock in locks or ()}) != len(locks or ()):
             raise Refused(Code.INVALID, "two locks of one owner begin at the same byte")
         token = self._leases.check(command.lease).token
-        found = find_delegation(self._db, path, self._meta.clock_ms)
+        found = find_delegation(self._db, [key], self._meta.clock_ms)
         if found is not None and (found.token, found.number) == (token, command.number):
-            self._db.execute("DELETE FROM delegation WHERE path = ?", (path,))
+            self._db.execute("DELETE FROM delegation WHERE path = ?", (key,))
             if locks is not None:
-                self._db.execute("DELETE FROM lock WHERE path = ? AND token = ?", (path, token))
-                rows = [(path, lock.start, lock.stop, lock.is_write, token, lock.owner) for lock in locks]
+                self._db.execute("DELETE FROM lock WHERE path = ? AND token = ?", (key, token))
+                rows = [(key, lock.start, lock.stop, lock.is_write, token, lock.owner) for lock in locks]
                 self._db.executemany(_INSERT, rows)
         return Result(Code.OK, self._meta.revision)
 
@@ -114,7 +120,8 @@ class Locks:
 
     def _add(self, command: LockSet, token: int, start: int, stop: int, *, is_write: bool) -> None:
         if start < stop:
-            self._db.execute(_INSERT, (command.path, start, stop, is_write, token, command.owner))
+            key = lock_key(command.path, command.inode)
+            self._db.execute(_INSERT, (key, start, stop, is_write, token, command.owner))
 
     def _check(self, command: LockSet) -> None:
         check_path(command.path, self._meta.rules)
@@ -130,6 +137,10 @@ def _check_place(owner: int, start: int, stop: int) -> None:
     check_range("start", start, 0, INTEGER_MAX)
     check_range("stop", stop, start + 1, INTEGER_MAX)
     check_range("owner", owner, 0, INTEGER_MAX)
+
+
+def _overlaps(lock: Lock, command: LockSet) -> bool:
+    return lock.start < command.stop and command.start < lock.stop
 
 
 def _held(lock: Lock, path: str) -> Refused:

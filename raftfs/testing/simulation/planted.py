@@ -262,7 +262,7 @@ def forget_the_past_alone(machine: StateMachine) -> None:
 def lock_what_is_delegated(service: Service) -> None:
     """A lock is given without a recall, and the state does not refuse it."""
 
-    async def no_recall(_path: str, _timeout_s: float) -> None:
+    async def no_recall(_path: str, _inode: int | None, _timeout_s: float) -> None:
         return
 
     service.locking._recall = no_recall  # type: ignore[method-assign, assignment]
@@ -270,7 +270,7 @@ def lock_what_is_delegated(service: Service) -> None:
 
 def ignore_delegations(machine: StateMachine) -> None:
     """The state gives locks on a file whose locks are delegated."""
-    machine._handlers[LockSet].__self__._refuse_delegated = lambda _path: None  # type: ignore[attr-defined]
+    machine._handlers[LockSet].__self__._refuse_delegated = lambda _command: None  # type: ignore[attr-defined]
 
 
 def drop_delegated_locks(machine: StateMachine) -> None:
