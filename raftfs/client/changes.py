@@ -61,12 +61,19 @@ async def put_changes(
         return None
     try:
         parts = await _find_parts(client, path, file)
-        if parts is None:
+        if parts is None or await _has_lost_chunks(client):
             return None
         _report_progress(parts, file.moved, found)
         return await client.compose(path, parts, **options)
     except _CANNOT_COMPOSE:
         return None
+
+
+async def _has_lost_chunks(client: AsyncClient) -> bool:
+    """Return True if the store may refer to chunks that no member has, as after a recovery. Writing a file again is the
+    way to repair it, so its unchanged chunks must be sent too."""
+    members = (await client.cluster_status()).members
+    return any(one.lost_chunks or (one.role == "leader" and not one.complete_index) for one in members)
 
 
 def _report_progress(

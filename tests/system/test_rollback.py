@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -9,10 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from raftfs import limits
 from raftfs.errors import Diverged
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli import exitcodes
+
+from .machine import chunk_files
 
 
 @pytest.fixture
@@ -68,3 +72,15 @@ def test_watch_exec_stops_until_it_gets_a_new_position(cluster: LocalCluster, tm
     assert (stopped.returncode, stopped.stdout) == (exitcodes.CONFLICT, "")
     assert "once with --since REVISION" in stopped.stderr
     assert watch("--since", since).stdout + watch().stdout == "/d/a\n/d/b\n"
+
+
+def test_putting_a_large_file_again_repairs_it(cluster: LocalCluster, tmp_path: Path) -> None:
+    """The store lists the digests of the lost chunks, so they look unchanged."""
+    (tmp_path / "large").write_bytes(data := random.randbytes(limits.CLIENT_COMPARED_BYTES_MIN))
+    with cluster.client() as fs:
+        fs.put(tmp_path / "large", "/large")
+        cluster.stop("n1")
+        next(iter(chunk_files(cluster.data_dir("n1")).values())).unlink()
+        cluster.start("n1")
+        fs.put(tmp_path / "large", "/large")
+        assert fs.read("/large", timeout=30) == data
