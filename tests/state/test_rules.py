@@ -100,6 +100,19 @@ def test_a_log_of_format_1_comes_to_the_same_state_for_ever(tmp_path: Path) -> N
     assert _rows(tmp_path / "state.db") == "2ac6949f482e407258837eefb69c73ab623ccd000fe6fc6a1689af8086203baf"
 
 
+def test_a_log_of_format_4_comes_to_the_same_state_for_ever(tmp_path: Path) -> None:
+    """Random commands that format 5 judges differently: overwrites with attributes, renames of locked files, leases
+    and shares of several tokens, and a standby. The last release of format 4 came to this hash and to these rows."""
+    data = gzip.decompress((Path(__file__).parent / "format-4.log.gz").read_bytes())
+    machine = StateMachine(tmp_path / "state.db")
+    for index, commands in enumerate(msgspec.msgpack.decode(data, type=list[list[bytes]]), 1):
+        machine.apply(index, 1 + index // 500, commands)
+    state_hash = machine.state_hash.hex()
+    machine.close()
+    assert state_hash == "e8753fa04fe4cd41df0609a43173f415e4a1316df638f2b0d43a0bf3a3147051"
+    assert _rows(tmp_path / "state.db") == "84ef73780320bb4e4852acabc469bee6d43c29181cb521bf296aa1c58b645747"
+
+
 def _rows(path: Path) -> str:
     """A hash of all tables, without the results that are kept for retries: errors may be worded anew."""
     found = hashlib.sha256()
