@@ -30,6 +30,10 @@ def history(
         int | None,
         typer.Option(metavar="REVISION", help="Delete the version at this revision for good."),
     ] = None,
+    as_replicator: Annotated[
+        bool,
+        typer.Option("--as-replicator", help="With --forget: delete an old version on a standby. Requires admin:/."),
+    ] = False,
     at: Annotated[
         str | None,
         typer.Option("--at", metavar="TIME", help="Begin with the version of that time: 2h, yesterday, 2026-12-01."),
@@ -41,8 +45,10 @@ def history(
     --revision N` restores it. --forget N deletes it for good. If that was the present version, the one before it is
     restored.
     """
+    if as_replicator and forget is None:
+        raise typer.BadParameter("it requires --forget", param_hint="--as-replicator")
     if forget is not None:
-        _forget_version(path, forget)
+        _forget_version(path, forget, as_replicator=as_replicator)
         return
 
     async def ask(client: AsyncClient) -> VersionList:
@@ -58,10 +64,10 @@ def history(
         output.say(f"there are more: --before {found.next}")
 
 
-def _forget_version(path: str, revision: int) -> None:
+def _forget_version(path: str, revision: int, *, as_replicator: bool) -> None:
     async def ask(client: AsyncClient) -> Forgotten:
         there = await client.stat(path, revision=revision)
-        return await client.forget(path, there.revision)
+        return await client.forget(path, there.revision, as_replicator=as_replicator)
 
     done = connection.run(ask)
     if not done.versions:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import sys
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -13,7 +15,9 @@ from raftfs_cli.amounts import read_seconds
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.models import TokenEntry, Whoami
+    from raftfs.models import ShareEntry, TokenEntry, Whoami
+
+_SHARES_SHOWN: Final = 20
 
 app = typer.Typer(help="Manage tokens and the rights of clients.")
 
@@ -113,17 +117,65 @@ def list_tokens() -> None:
 @connection.asking
 def revoke(
     names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names as in `raftfs token list`.")],
+    shares: Annotated[
+        bool | None,
+        typer.Option(
+            "--shares/--keep-shares",
+            help="Also revoke the share links and public paths that the token created, or keep them. "
+            "Default: ask on a terminal, otherwise keep them.",
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
-    """Revoke tokens and certificates. This holds from the next request on."""
-
-    async def work(client: AsyncClient) -> bool:
-        for name in names:
-            await client.token_revoke(name)
-        return await _has_access_control(client)
-
-    is_guarded = connection.run(work)
-    output.result({"revoked": names}, *(f"{name}: revoked" for name in names))
+    """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
+    works after the token has been revoked."""
+    asks = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.json_wanted()
+    is_guarded = connection.run(_has_access_control)  # first, as the caller may revoke its own token
+    revoked: dict[str, list[ShareEntry]] = {}
+    kept: dict[str, list[ShareEntry]] = {}
+    for name in names:
+        found = connection.run(partial(_find_shares, name))
+        with_shares = bool(shares) or (asks and bool(found) and _confirm_shares(name, found))
+        connection.run(partial(_revoke, name, with_shares))
+        revoked[name], kept[name] = (found, []) if with_shares else ([], found)
+    fields = {
+        "revoked": names,
+        "revoked_shares": [one.name for found in revoked.values() for one in found],
+        "kept_shares": [one.name for found in kept.values() for one in found],
+    }
+    output.result(
+        fields, *(f"{name}: revoked" + (f", with {_count(found)}" if found else "") for name, found in revoked.items())
+    )
+    for name, found in kept.items():
+        if found and shares is None and not output.json_wanted():
+            output.say(
+                f"raftfs: {_count(found)} created by {name} can still be used. If the token was stolen, run: "
+                f"raftfs token revoke --shares {name}"
+            )
     _warn_if_open(is_guarded)
+
+
+async def _find_shares(name: str, client: AsyncClient) -> list[ShareEntry]:
+    return await client.shares(token=name)
+
+
+async def _revoke(name: str, with_shares: bool, client: AsyncClient) -> None:
+    from raftfs.client.shares import revoke_with_shares
+
+    await (revoke_with_shares(client, name) if with_shares else client.token_revoke(name))
+
+
+def _confirm_shares(name: str, found: list[ShareEntry]) -> bool:
+    output.say(f"{name} created {_count(found)}:")
+    for line in output.columns([(f"  {one.name}", one.type, one.path) for one in found[:_SHARES_SHOWN]]):
+        output.say(line)
+    if len(found) > _SHARES_SHOWN:
+        output.say(f"  and {len(found) - _SHARES_SHOWN:,} more")
+    return typer.confirm("Revoke the shares too? Do so if the token was stolen", err=True)
+
+
+def _count(shares: list[ShareEntry]) -> str:
+    return "1 share" if len(shares) == 1 else f"{len(shares):,} shares"
 
 
 @app.command()

@@ -426,7 +426,9 @@ class LockRequest(_Request):
 
 
 class LockEntry(_Answer):
-    """A lock on the bytes from ``start`` up to, not including, ``stop``. ``holder`` is the holder of its lease."""
+    """A lock on the bytes from ``start`` up to, not including, ``stop``. ``holder`` is the holder of its lease. If
+    the caller may not read the lease's name, ``lease`` is empty, ``token`` and ``owner`` are 0, and ``holder`` is
+    "another client"."""
 
     type: Literal["read", "write"]
     start: int
@@ -704,11 +706,13 @@ class UndeleteRequest(_Request):
 
 class ForgetRequest(_Request):
     """The body of ``POST /v1/forget``: delete versions and removals of the file at ``path`` from history. ``revisions``
-    are their revisions. ``if_match`` is the revision that the present file must have."""
+    are their revisions. ``if_match`` is the revision that the present file must have. The replicated paths of a standby
+    cluster are read-only; ``as_replicator``, which requires ``admin:/``, deletes old versions there."""
 
     path: str
     revisions: list[_Revision] = Field(min_length=1, max_length=limits.TRANSACTION_OPERATIONS_MAX)
     if_match: _Revision | None = None
+    as_replicator: bool | None = None
 
 
 class Forgotten(_Answer):

@@ -249,10 +249,16 @@ class ClusterCalls(Calls):
         """Return the tokens and certificates that you may revoke, by name."""
         return (await self._json(Request("GET", "/v1/tokens", timeout_s=timeout), TokenList)).tokens
 
-    async def token_revoke(self, name: str, *, timeout: float | None = None) -> None:
-        """Revoke a token or certificate. The servers refuse all further requests with it. Raises NotFound,
-        Forbidden."""
-        await self._delete(f"/v1/tokens/{quote(name, safe='')}", timeout)
+    async def token_revoke(self, name: str, *, shares: bool = False, timeout: float | None = None) -> None:
+        """Revoke a token or certificate. The servers reject all further requests with it.
+
+        ``shares``: also revoke the share links and public paths that it created, in the same atomic step. If the token
+        is already gone, revoke those of all tokens that had this name.
+
+        Raises NotFound, Forbidden; UpgradeUnfinished for ``shares`` before format 5, when nothing is revoked.
+        """
+        query = {"shares": "true"} if shares else None
+        await self._delete(f"/v1/tokens/{quote(name, safe='')}", timeout, query=query)
 
     async def whoami(self, *, timeout: float | None = None) -> Whoami:
         """Return the name under which the servers know this client, and its rights. Raises Unauthorized."""

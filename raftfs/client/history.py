@@ -110,6 +110,7 @@ class HistoryCalls(ListingCalls):
         revisions: int | Iterable[int],
         *,
         if_match: int | None = None,
+        as_replicator: bool = False,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Forgotten:
@@ -118,13 +119,17 @@ class HistoryCalls(ListingCalls):
 
         - ``revisions``: the ``revision`` of each version, as in ``history``. It is no error if one is already gone.
         - ``if_match``: do it only if the present file has this revision, else raise PreconditionFailed.
+        - ``as_replicator``: delete old versions at the read-only paths of a standby cluster. Requires ``admin:/``.
 
         If the present version is among them, the newest remaining one becomes the file; if none remains, the file is
         gone. A snapshot that shows a version keeps it until the snapshot is deleted; ``detail`` of the answer names it.
         Raises IsADirectory.
         """
         wanted = [revisions] if isinstance(revisions, int) else list(revisions)
-        asked = made(ForgetRequest, path=paths.normalize(path), revisions=wanted, if_match=if_match)
+        asked = made(
+            ForgetRequest, path=paths.normalize(path), revisions=wanted, if_match=if_match,
+            as_replicator=as_replicator or None,
+        )  # fmt: skip
         claim = precondition(None, lease=lease)
         return await self._json(change("POST", "/v1/forget", asked, timeout, headers=claim), Forgotten)
 

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from raftfs import paths
 from raftfs.client import encoding
 from raftfs.client.base import Calls
 from raftfs.client.request import Request, change
-from raftfs.errors import NotFound
+from raftfs.errors import InvalidRequest, NotFound, UpgradeUnfinished
 from raftfs.models import ShareEntry, ShareList, ShareRequest
 from raftfs.net.tokens import make_share_secret, share_digest, share_name
 from raftfs.paths import StorePath
 from raftfs.validation import made
+
+if TYPE_CHECKING:
+    from raftfs.client.asyncclient import AsyncClient
 
 _LINK = "/s/"
 
@@ -29,7 +34,8 @@ class ShareCalls(Calls):
 
         The link shows what is at the path when it is used. It begins with the first endpoint of this client.
 
-        - ``expires_s``: the link ends after so many seconds, at most a year; None: after 7 days.
+        - ``expires_s``: the link ends after so many seconds, at most a year; None: after 7 days. No share outlives
+          the expiry of this client's token.
         - ``password``: visitors have to enter it.
         - ``public``: let everybody read the path without a secret, until ``unshare``, or until ``expires_s``. Returns
           its URL in the HTTP API.
@@ -47,9 +53,17 @@ class ShareCalls(Calls):
         await self._json(change("POST", "/v1/shares", asked, timeout), ShareEntry)
         return f"{endpoint}{encoding.file_target(normal) if public else _LINK + secret}"
 
-    async def shares(self, *, timeout: float | None = None) -> list[ShareEntry]:
-        """Return the shares at paths where you may write, by path."""
-        return (await self._json(Request("GET", "/v1/shares", timeout_s=timeout), ShareList)).shares
+    async def shares(self, *, token: str | None = None, timeout: float | None = None) -> list[ShareEntry]:
+        """Return the shares at paths where you may write, by path. ``token``: only those that
+        ``token_revoke(token, shares=True)`` would revoke."""
+        request = Request("GET", "/v1/shares", query={} if token is None else {"token": token}, timeout_s=timeout)
+        try:
+            return (await self._json(request, ShareList)).shares
+        except InvalidRequest:
+            if token is None:
+                raise
+        # Nodes of an older release reject the parameter, and know only the maker's name.
+        return [one for one in await self.shares(timeout=timeout) if one.maker == token]
 
     async def unshare(self, share: StorePath, *, timeout: float | None = None) -> None:
         """End a share from the next request on. ``share``: its link, its name as in ``shares``, or a path, whose
@@ -67,3 +81,22 @@ class ShareCalls(Calls):
             names = [text]
         for name in names:
             await self._delete(f"/v1/shares/{quote(name, safe='')}", timeout)
+
+
+async def revoke_with_shares(client: AsyncClient, name: str) -> None:
+    """Revoke a token and its shares, also on a cluster that cannot do so atomically yet. There the token is revoked
+    first, so that it cannot create further shares. Raises NotFound, Forbidden."""
+    with suppress(UpgradeUnfinished, InvalidRequest):  # the latter: nodes of an older release
+        await client.token_revoke(name, shares=True)
+        return
+    before = await client.shares(token=name)
+    earlier = {one.name for one in await client.shares() if one.maker == name} - {one.name for one in before}
+    try:
+        await client.token_revoke(name)
+    except NotFound:
+        if not before:
+            raise
+    for one in await client.shares(token=name):
+        if one.name not in earlier:  # of an earlier token with the same name
+            with suppress(NotFound):
+                await client.unshare(one.name)

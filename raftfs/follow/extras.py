@@ -10,6 +10,7 @@ from typing import Final
 
 from raftfs.client import AsyncClient
 from raftfs.client.request import Request
+from raftfs.client.shares import revoke_with_shares
 from raftfs.errors import AlreadyExists, NotADirectory, NotFound
 from raftfs.follow.batch import is_followed
 from raftfs.follow.target import Target
@@ -50,14 +51,15 @@ class Extras:
             await self._target.client.cluster_configure(wanted.model_dump())
 
     async def _follow_tokens(self) -> None:
-        """The target's own tokens stay, such as that of the replicator."""
+        """The target's own tokens stay, such as that of the replicator. A copy is revoked together with the shares that
+        it created at the target, as the source does not record whether the token was stolen."""
         target = self._target
         wanted, present = await _list_tokens(self._source), await _list_tokens(target.client)
         copies = set(target.status.copied.tokens)
         for name in sorted(copies & present.keys()):
             if name not in wanted or not _is_copy(present[name], wanted[name]):
                 with suppress(NotFound):
-                    await target.client.token_revoke(name)
+                    await revoke_with_shares(target.client, name)
                 del present[name]
         for name in wanted.keys() & present.keys() - copies:
             self._tell(name, "the target has its own of that name")

@@ -93,10 +93,14 @@ async def test_tokens_travel_and_only_an_administrator_changes_the_marker(tmp_pa
                 for refused in (promote(alice), follow(source, alice)):
                     with pytest.raises(errors.Forbidden, match="admin:/"):
                         await refused
-                await source.token_revoke("bob")
+                async with connect(other, tokens["bob"]) as bob:
+                    await bob.share("/")
+                await alice.share("/")
+                await source.token_revoke("bob", shares=True)
                 await change_sites(source, target)
                 await alice.write("/f", b"")
             assert [token.name for token in await target.token_list()] == ["alice", "both", "key"]
+            assert [share.maker for share in await target.shares()] == ["alice"]
             await target.token_revoke("alice")
             await catch_up((target, source))
             assert [token.name for token in await source.token_list()] == ["both", "key"]

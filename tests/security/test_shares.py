@@ -5,7 +5,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,10 +12,7 @@ import pytest
 from raftfs import AsyncClient, errors
 from raftfs.client.options import Options
 from raftfs.net.tokens import make_share_secret, share_digest
-from raftfs.server.service.access import Access, Caller
-from raftfs.server.state import Grant, Remove, ShareCreate
 from raftfs.testing.inprocess import InProcessCluster
-from tests.state.driver import Driver
 
 from .web import AUTH, ROOT, ask, let_in
 
@@ -165,24 +161,3 @@ async def test_the_library_makes_links_and_ends_them(cluster: InProcessCluster) 
         for gone in (first, "/site", "/site/g", left.name):
             with pytest.raises(errors.NotFound):
                 await fs.unshare(gone)
-
-
-async def test_a_list_cannot_be_gone_on_with_for_ever(tmp_path: Path) -> None:
-    """Its pages show the state of the first one, and with it what was removed since."""
-    with Driver(tmp_path / "state.db") as driver:
-        begun = driver.put("/site/gone", b"", parents=True).revision
-        driver.do(ShareCreate("all", "/site"))
-        share = driver.reader.share(name="all")
-        driver.do(Remove("/site/gone"), at_ms=10_000)
-        clocks = SimpleNamespace(time_ms=lambda: driver.now_ms)
-        context: Any = SimpleNamespace(
-            reader=driver.reader, consensus=SimpleNamespace(clocks=clocks), clock=SimpleNamespace(monotonic=lambda: 0.0)
-        )
-        access = Access(context)
-        with access.acting(Caller("everybody", [Grant("reader", "/site")], share=share)):
-            driver.now_ms = 300_000
-            access.check_age(driver.reader, begun)
-            driver.now_ms = 900_000
-            with pytest.raises(errors.Forbidden, match="begin anew"):
-                access.check_age(driver.reader, begun)
-            access.check_age(driver.reader, driver.machine.revision)

@@ -7,9 +7,11 @@ from typing import Final
 from raftfs.http import HttpMetrics, Request, Response, json_response, names
 from raftfs.http.page import page_response
 from raftfs.http.response import health_response
+from raftfs.paths import ROOT
 from raftfs.server.api.metrics import NodeMetrics
 from raftfs.server.api.operations import Answer, Parameter, Routes, operation
 from raftfs.server.api.parameters import FLAG, FORWARD, REVISION
+from raftfs.server.service.access import current_caller
 from raftfs.server.service.service import Service
 
 _VERBOSE: Final = Parameter("verbose", "Show a line for each check.", FLAG)
@@ -82,6 +84,9 @@ class ClusterRoutes(Routes):
     @operation("GET /metrics", "Metrics for Prometheus.", answers={200: Answer("All metrics.", "text/plain")})
     async def metrics(self, request: Request) -> Response:
         self._of_node.status = await self.service.cluster.status()
+        # A token without grants is for monitoring, and only an administrator of the whole tree can create one.
+        caller = current_caller()
+        self._of_node.shows_sites = caller is None or not caller.grants or caller.may("reader", ROOT)
         return self._metrics.response(request.headers.get("Accept", ""))
 
     @operation("GET /", "The dashboard, for people.", answers={200: Answer("HTML.", "text/html")})

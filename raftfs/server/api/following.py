@@ -6,13 +6,13 @@ import msgspec
 
 from raftfs import markers as shapes
 from raftfs.http import Request, Response, json_response
-from raftfs.paths import ROOT, normalize
+from raftfs.paths import ROOT, is_inside, normalize
 from raftfs.server.api.changes import change
 from raftfs.server.api.operations import Answer, Routes, operation
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.access import current_caller
+from raftfs.server.service.access import may, readable
 from raftfs.server.state import NoteLag
-from raftfs.server.state.markers import Copied, Dated, Lag, Marker, MarkerChange
+from raftfs.server.state.markers import Copied, Dated, Lag, Marker, MarkerChange, StoredMarker
 
 
 class FollowRoutes(Routes):
@@ -20,21 +20,22 @@ class FollowRoutes(Routes):
 
     @operation(
         "GET /v1/follow", "Show which store this one follows, and how far targets are behind.",
+        text="The lag reports require `reader:/`. The marker is shown only with the paths that overlap yours.",
         answers={200: Answer("As it is now.", shapes.FollowStatus)},
     )  # fmt: skip
     async def status(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        reader, caller, now_ms = self.service.reader, current_caller(), self.service.access.lease_time_ms()
+        reader, now_ms = self.service.reader, self.service.access.lease_time_ms()
         with reader.snapshot():
-            stored = reader.marker()
+            stored = _visible(reader.marker())
             lags = [
                 {
                     "source": one.source, "target": one.target, "age_s": max(0, now_ms - one.time_ms) / 1000,
                     "lag": {"seconds": one.lag.ms / 1000, "revisions": one.lag.revisions, "bytes": one.lag.size},
                 }
-                for one in reader.lags()
+                for one in (reader.lags() if may("reader", ROOT) else ())
             ]  # fmt: skip
-            copied = reader.copied() if caller is None or caller.may("admin", ROOT) else Copied()
+            copied = reader.copied() if may("admin", ROOT) else Copied()
             return json_response({
                 "cluster_id": self.service.cluster.cluster_id,
                 "marker": None if stored is None else msgspec.structs.asdict(stored.marker),
@@ -42,7 +43,7 @@ class FollowRoutes(Routes):
                 "shown": reader.revision() if stored is None else stored.shown,
                 "newest": reader.newest_revision(),
                 "is_hidden": reader.is_hidden(),
-                "is_read_only": reader.is_read_only(),
+                "is_read_only": stored is not None and reader.is_read_only(),
                 "copied": msgspec.structs.asdict(copied),
                 "lags": lags,
             })  # fmt: skip
@@ -56,6 +57,16 @@ class FollowRoutes(Routes):
         lag = None if asked.lag is None else Lag(round(asked.lag.seconds * 1000), asked.lag.revisions, asked.lag.bytes)
         await self.service.proposer.write(NoteLag(asked.source, asked.target, lag), write)
         return Response(status=204)
+
+
+def _visible(stored: StoredMarker | None) -> StoredMarker | None:
+    """Return the marker with only the paths that overlap those the caller may read; None if there are none."""
+    if stored is None:
+        return None
+    tops = readable()
+    shared = [path for path in stored.marker.paths if any(is_inside(path, top) or is_inside(top, path) for top in tops)]
+    marker = msgspec.structs.replace(stored.marker, paths=shared)
+    return msgspec.structs.replace(stored, marker=marker) if shared else None
 
 
 def marker_change(asked: shapes.MarkerChange) -> MarkerChange:

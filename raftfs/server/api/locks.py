@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from raftfs.errors import InvalidRequest, LeaseHeld, LeaseLost
 from raftfs.http import Request, Response, json_response
 from raftfs.models import DelegationList, DelegationRequest, DelegationReturn, LockList, LockRequest
@@ -11,7 +13,9 @@ from raftfs.server.api.operations import Answer, Parameter, Routes, operation
 from raftfs.server.api.parameters import REVISION, whole
 from raftfs.server.api.writing import revision_headers
 from raftfs.server.service import WriteOptions
-from raftfs.server.state import Claim, Delegate, GiveBack, LockSet, OwnLock
+from raftfs.server.service.access import may
+from raftfs.server.state import Claim, Delegate, GiveBack, Lock, LockSet, OwnLock
+from raftfs.server.state.leases import ANOTHER_CLIENT
 
 
 class LockRoutes(Routes):
@@ -20,28 +24,35 @@ class LockRoutes(Routes):
 
     @operation(
         "GET /v1/locks", "List the locks on a file.",
-        query=(Parameter("path", "The path of the file.", required=True),),
+        query=(
+            Parameter("path", "The path of the file.", required=True),
+            Parameter("inode", "The file's inode number, as in `POST /v1/locks`.", whole()),
+            Parameter("revision", "With `inode`: a revision at which the file had that path.", whole()),
+        ),
         answers={200: Answer("All of them, by position.", LockList)},
     )  # fmt: skip
     async def list(self, request: Request) -> Response:
         if not (asked := request.query.get("path")):
             raise InvalidRequest("which file? The query parameter 'path' names it")
-        locks = await self.service.locking.locks(normalize(asked), request.remaining_s())
-        return json_response({"locks": [
-            {"type": "write" if lock.is_write else "read", "start": lock.start, "stop": lock.stop, "lease": lock.lease,
-             "token": lock.token, "owner": lock.owner, "holder": lock.holder}
-            for lock in locks
-        ]})  # fmt: skip
+        locks = await self.service.locking.locks(
+            normalize(asked), request.remaining_s(), request.query.get("inode"), request.query.get("revision")
+        )
+        return json_response({"locks": list(map(_entry, locks))})
 
     @change(
         "POST /v1/locks", "Lock a range of a file, or unlock it.",
-        text="If the locks of the file are delegated, this waits until they are given back.",
+        text="You need `writer` at the name of the lease. At the file, a read lock under your own lease needs "
+        "`reader`; write locks and other clients' leases need `writer`. If the locks of the file are delegated, this "
+        "waits until they are given back.",
         body=LockRequest, answers={204: Answer("The range is locked or unlocked.", None, (REVISION,))},
         refuses=(LeaseHeld, LeaseLost),
     )  # fmt: skip
     async def set(self, request: Request, write: WriteOptions, asked: LockRequest) -> Response:
-        command = LockSet(normalize(asked.path), _claim(asked), asked.owner, asked.type, asked.start, asked.stop)
-        return Response(status=204, headers=revision_headers(await self.service.locking.set(command, write)))
+        command = LockSet(
+            normalize(asked.path), _claim(asked), asked.owner, asked.type, asked.start, asked.stop, asked.inode
+        )
+        done = await self.service.locking.set(command, write, asked.revision)
+        return Response(status=204, headers=revision_headers(done))
 
     @change(
         "POST /v1/delegations", "Decide all locks of a file without asking.",
@@ -51,8 +62,9 @@ class LockRoutes(Routes):
         refuses=(LeaseHeld, LeaseLost),
     )  # fmt: skip
     async def delegate(self, request: Request, write: WriteOptions, asked: DelegationRequest) -> Response:
-        command = Delegate(normalize(asked.path), _claim(asked), asked.number)
-        return Response(status=204, headers=revision_headers(await self.service.proposer.write(command, write)))
+        command = Delegate(normalize(asked.path), _claim(asked), asked.number, asked.inode)
+        done = await self.service.locking.delegate(command, write, asked.revision)
+        return Response(status=204, headers=revision_headers(done))
 
     @operation(
         "GET /v1/delegations", "List the delegations of a lease, and which of them are recalled.",
@@ -68,7 +80,9 @@ class LockRoutes(Routes):
             raise InvalidRequest("which lease? The query parameters 'lease' and 'token' name it")
         found = await self.service.locking.delegations(Claim(normalize(name), token), request.remaining_s())
         return json_response({"delegations": [
-            {"path": one.path, "number": one.number, "recalled": is_recalled} for one, is_recalled in found
+            {"path": one.path, "number": one.number, "recalled": is_recalled}
+            | ({} if one.inode is None else {"inode": one.inode})
+            for one, is_recalled in found
         ]})  # fmt: skip
 
     @change(
@@ -78,9 +92,19 @@ class LockRoutes(Routes):
     )  # fmt: skip
     async def give_back(self, request: Request, write: WriteOptions, asked: DelegationReturn) -> Response:
         locks = [OwnLock(one.owner, one.type == "write", one.start, one.stop) for one in asked.locks or ()]
-        command = GiveBack(normalize(asked.path), _claim(asked), asked.number, None if asked.locks is None else locks)
+        command = GiveBack(
+            normalize(asked.path), _claim(asked), asked.number, None if asked.locks is None else locks, asked.inode
+        )
         await self.service.proposer.write(command, write)
         return Response(status=204)
+
+
+def _entry(lock: Lock) -> dict[str, Any]:
+    """Return the JSON fields of ``raftfs.models.LockEntry``."""
+    shown = {"type": "write" if lock.is_write else "read", "start": lock.start, "stop": lock.stop}
+    if not may("reader", lock.lease):
+        return shown | {"lease": "", "token": 0, "owner": 0, "holder": ANOTHER_CLIENT}
+    return shown | {"lease": lock.lease, "token": lock.token, "owner": lock.owner, "holder": lock.holder}
 
 
 def _claim(asked: LockRequest | DelegationRequest) -> Claim:

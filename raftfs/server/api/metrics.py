@@ -15,18 +15,19 @@ from raftfs.server.service.service import Service
 
 
 class NodeMetrics(Collector):
-    """Collects the metrics of a node. ``status``: the cluster as this node sees it; the route sets it before each
-    scrape."""
+    """Collects the metrics of a node. Before each scrape, the route sets ``status``, the cluster as this node sees it,
+    and ``shows_sites``, whether the caller may learn the names of other clusters and buckets."""
 
     def __init__(self, service: Service) -> None:
         self._service, self._replicas, self._scrub = service, service.replicas, service.scrub
         self.status: models.ClusterStatus | None = None
+        self.shows_sites = False
 
     def collect(self) -> Iterator[Metric]:
         if self.status is not None:
             yield from _node_metrics(self.status)
             yield from _member_metrics(self.status)
-            yield from _follow_metrics(self._service)
+            yield from _follow_metrics(self._service, shows_sites=self.shows_sites)
         chunks, scrub, report = self._replicas.counters, self._scrub, self._scrub.report()
         for name, text, value in (
             ("chunks_damaged", "Chunks of which the copy here was found damaged", chunks.damaged),
@@ -105,11 +106,11 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
         yield family
 
 
-def _follow_metrics(service: Service) -> Iterator[Metric]:
+def _follow_metrics(service: Service, *, shows_sites: bool) -> Iterator[Metric]:
     """Yield the last reports of replicators, with a series for each pair of sites."""
     text = "1 if this cluster follows another one"
     yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.is_read_only())
-    reports, now_ms = service.reader.lags(), service.access.lease_time_ms()
+    reports, now_ms = service.reader.lags() if shows_sites else [], service.access.lease_time_ms()
     for name, text, values in (
         ("lag_seconds", "Age of the oldest change that the target lacks", [one.lag.ms / 1000 for one in reports]),
         ("lag_revisions", "Revisions of the source that the target lacks", [one.lag.revisions for one in reports]),

@@ -12,7 +12,7 @@ from raftfs.models import ShareEntry, ShareList, ShareRequest
 from raftfs.net.tokens import open_share_name, share_name
 from raftfs.paths import normalize
 from raftfs.server.api.changes import change
-from raftfs.server.api.operations import Answer, Routes, operation
+from raftfs.server.api.operations import Answer, Parameter, Routes, operation
 from raftfs.server.api.passwords import hash_password
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.access import current_caller
@@ -22,15 +22,18 @@ from raftfs.server.state import Code, Share, ShareCreate, ShareRevoke
 class ShareRoutes(Routes):
     """The routes for shares. Clients make the secret of a link themselves, and send only its SHA-256, as for tokens."""
 
-    @operation("GET /v1/shares", "List the shares that you may revoke.", answers={200: Answer("By path.", ShareList)})
+    @operation(
+        "GET /v1/shares", "List the shares that you may revoke.", answers={200: Answer("By path.", ShareList)},
+        query=(Parameter("token", "Only those that `DELETE /v1/tokens/{name}?shares` would revoke for this name."),),
+    )  # fmt: skip
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response({"shares": list(map(_entry, self.service.access.shares()))})
+        return json_response({"shares": list(map(_entry, self.service.access.shares(request.query.get("token"))))})
 
     @change(
         "POST /v1/shares", "Create a link to a file or directory, or let everybody read it.",
         text="You need `writer` there. The link is `/s/SECRET`; its secret is 32 random bytes in base64url, which "
-        "you make.",
+        "you make. The share expires no later than your token.",
         body=ShareRequest, refuses=(AlreadyExists, NotFound, PreconditionFailed),
         answers={201: Answer("It was created.", ShareEntry), 200: Answer("It existed already.", ShareEntry)},
     )  # fmt: skip

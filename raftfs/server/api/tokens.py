@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Final
 
 from raftfs.errors import AlreadyExists, NotFound
 from raftfs.http import Request, Response, json_response
@@ -15,6 +15,11 @@ from raftfs.server.api.parameters import FLAG
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.access import EVERYTHING, current_caller, require
 from raftfs.server.state import Code, Grant, Token, TokenCreate, TokenRevoke
+
+_SHARES: Final = Parameter(
+    "shares", "Also revoke the shares that the token created, atomically. If no token has the name any more, revoke "
+    "the shares of all tokens that had it.", FLAG,
+)  # fmt: skip
 
 
 class TokenRoutes(Routes):
@@ -67,18 +72,19 @@ class TokenRoutes(Routes):
     )  # fmt: skip
     async def s3_secret(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        secret = self.service.reader.s3_secret(request.path)
+        secret = self.service.access.s3_secret(request.path)
         if secret is None:
             raise NotFound(f"there is no S3 key {request.path!r}")
         return json_response({"secret": secret})
 
     @change(
-        "DELETE /v1/tokens/{name}", "Revoke a token.", answers={204: Answer("It was revoked.")}, refuses=(NotFound,)
-    )
+        "DELETE /v1/tokens/{name}", "Revoke a token.", answers={204: Answer("It was revoked.")}, refuses=(NotFound,),
+        query=(_SHARES,),
+    )  # fmt: skip
     async def revoke(self, request: Request, write: WriteOptions) -> Response:
         """Revoke a token. After the response, the token is worth nothing, except for stale reads on nodes that have not
         applied this yet."""
-        await self.service.proposer.write(TokenRevoke(request.path), write)
+        await self.service.proposer.write(TokenRevoke(request.path, request.query.get("shares")), write)
         return Response(status=204)
 
     def _entry(self, token: Token) -> dict[str, Any]:

@@ -19,14 +19,14 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftfs import limits, paths
-from raftfs.errors import Forbidden, InvalidPath, RaftfsError, Unauthorized, Unavailable
+from raftfs.errors import Forbidden, InvalidPath, Pruned, RaftfsError, Unauthorized, Unavailable
 from raftfs.http.rates import RateLimiter
 from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.server.service.ports import Context
-from raftfs.server.state import Lease, Reader, Share, Token, commands
+from raftfs.server.state import Lease, Reader, Share, Snapshot, Token, commands
 from raftfs.server.state.commands import Command, Grant
 from raftfs.server.state.following import why_read_only
-from raftfs.server.state.tokens import ROLES
+from raftfs.server.state.tokens import allows
 
 T = TypeVar("T")
 _Needed = tuple[str, str] | tuple[str, str, str]
@@ -56,8 +56,7 @@ class Caller(msgspec.Struct):
 
     def may(self, role: str, path: str) -> bool:
         """Return True if the caller has ``role`` at the normal path and everywhere below it."""
-        needed = ROLES.index(role)
-        return any(ROLES.index(one.role) >= needed and paths.is_inside(path, one.prefix) for one in self.grants)
+        return allows(self.grants, role, path)
 
     def may_below(self, path: str) -> bool:
         """Return True if the caller may read anything at or below the normal path."""
@@ -89,6 +88,12 @@ def require(role: str, path: str) -> None:
         caller.require(role, path)
 
 
+def may(role: str, path: str) -> bool:
+    """Return True if the present caller has ``role`` at the normal path and everywhere below it."""
+    caller = _caller.get()
+    return caller is None or caller.may(role, path)
+
+
 def require_upload(path: str) -> None:
     """Raise Forbidden unless the present caller may write to the path of an upload. The message does not name that
     path."""
@@ -97,18 +102,22 @@ def require_upload(path: str) -> None:
         caller.require("writer", path, _UPLOAD)
 
 
-def refuse_past() -> None:
-    """Raise Forbidden if the present caller may read only by a share, which shows what is there now."""
+def reads_by_share() -> bool:
+    """Return True if the present caller may read only through a share, which shows only the current state."""
     caller = _caller.get()
-    if caller is not None and caller.share is not None:
-        raise Forbidden("what is shared with everybody can be read as it is now, and not as it was")
+    return caller is not None and caller.share is not None
+
+
+def refuse_past() -> None:
+    """Raise Forbidden if the present caller may read only through a share."""
+    if reads_by_share():
+        raise Forbidden("a share gives access only to the current state: reading earlier revisions requires a token")
 
 
 def require_present(reader: Reader, path: str, revision: int) -> None:
     """Raise Forbidden if the present caller may read only by a share, and the path had something else at ``revision``.
     Clients that go on with a download name the revision that they have begun with."""
-    caller = _caller.get()
-    if caller is None or caller.share is None:
+    if not reads_by_share():
         return
     now, then = reader.stat(path), reader.stat(path, revision)
     if now is None or then is None or (now.inode, now.revision) != (then.inode, then.revision):
@@ -137,6 +146,28 @@ def tops_below(path: str) -> list[str]:
         caller.require("reader", path)
     caller.note(path)
     return tops
+
+
+def visible_snapshots(reader: Reader) -> list[Snapshot]:
+    """Return the snapshots that contain something that the present caller may read. The temporary snapshots of backups
+    are visible only to readers of the whole tree."""
+    found = reader.snapshots()
+    if may("reader", paths.ROOT):
+        return found
+    tops = readable()
+    return [
+        one
+        for one in found
+        if not (one.name.startswith(HOLD_PREFIX) and one.expires_at_ms is not None)
+        and any(_existed(reader, top, one.revision) for top in tops)
+    ]
+
+
+def _existed(reader: Reader, path: str, revision: int) -> bool:
+    try:
+        return reader.stat(path, revision) is not None
+    except Pruned:
+        return True
 
 
 class Access:
@@ -299,8 +330,11 @@ class Access:
     def _needed_rights(self, command: Command) -> Iterator[_Needed]:
         """Yield the rights that a command needs: a role and a path each."""
         match command:
-            case commands.MakeDirectory() | commands.SetMetadata() | commands.Forget():
+            case commands.MakeDirectory() | commands.SetMetadata():
                 yield "writer", command.path
+            case commands.Forget(as_replicator=False):
+                yield "writer", command.path
+                self._refuse_replicated(command.path)
             case commands.UploadBegin():
                 yield "writer", command.path
                 self._protect_followed(command.path)
@@ -309,7 +343,7 @@ class Access:
             case commands.LeaseAcquire() | commands.LeaseRenew() | commands.LeaseRelease():
                 yield "writer", command.name
             case commands.LockSet():
-                yield ("writer" if command.kind == "write" else "reader"), command.path
+                yield from self._rights_to_lock(command)
             case commands.Delegate() | commands.GiveBack():
                 yield "writer", command.path
                 yield "writer", command.lease.name
@@ -351,11 +385,31 @@ class Access:
             case commands.TokenCreate():
                 yield from _rights_to_grant(command.grants)
             case commands.TokenRevoke():
-                found = self._reader.token(name=command.name)
-                for role, path in _rights_to_grant([] if found is None else found.grants):
-                    yield role, path, "wherever the token holds"
+                yield from self._rights_to_revoke(command)
             case _:
                 yield "admin", paths.ROOT
+
+    def _rights_to_lock(self, command: commands.LockSet) -> Iterator[_Needed]:
+        """Yield the rights to set a lock. A read lock or an unlock replaces the write locks of the same owner, so it
+        needs a writer if there are any. From format 5 on, the state machine also protects read locks (``owners``)."""
+        yield ("writer" if command.kind == "write" else "reader"), command.path
+        yield "writer", command.lease.name
+        if not may("writer", command.path):
+            locks = self._reader.locks(command.path, self.lease_time_ms())
+            if any(one.is_write and one.token == command.lease.token for one in locks):
+                yield "writer", command.path
+
+    def _rights_to_revoke(self, command: commands.TokenRevoke) -> Iterator[_Needed]:
+        """Yield the rights to revoke a token. If only its shares are left, those to revoke one of them suffice: the
+        state machine revokes only the shares that the caller may revoke."""
+        found = self._reader.token(name=command.name)
+        if found is None and command.shares:
+            for share in self._reader.shares_of_token(command.name):
+                if may("writer", share.path):
+                    yield "writer", share.path
+                    return
+        for role, path in _rights_to_grant([] if found is None else found.grants):
+            yield role, path, "wherever the token holds"
 
     def _is_backup_hold(self, command: commands.SnapshotCreate | commands.SnapshotDelete) -> bool:
         """Return True if the command makes or deletes a snapshot for a running backup: it has a name reserved for that
@@ -392,38 +446,45 @@ class Access:
     def _protect_followed(self, path: str) -> None:
         """Raise Forbidden for an upload to a followed path, unless the caller may be a replicator: the bytes of another
         client could get into a file through a replicator's upload."""
-        caller = _caller.get()
-        if caller is None or caller.may("admin", paths.ROOT) or not self._reader.is_read_only():
+        if not may("admin", paths.ROOT):
+            self._refuse_replicated(path)
+
+    def _refuse_replicated(self, path: str) -> None:
+        """Raise Forbidden if the path is read-only, as this cluster is a standby for it."""
+        if not self._reader.is_read_only():
             return
         if (stored := self._reader.marker()) and (refusal := why_read_only(stored.marker, path)):
             raise Forbidden(refusal, outcome="not_applied")
 
     def leases(self) -> list[Lease]:
         """Return the leases that are held and that the present caller may know of."""
-        caller = _caller.get()
-        return [
-            one for one in self._reader.leases(self.lease_time_ms()) if caller is None or caller.may("reader", one.name)
-        ]
+        return [one for one in self._reader.leases(self.lease_time_ms()) if may("reader", one.name)]
 
     def lease_time_ms(self) -> int:
         """Return the time by which leases end: that of the state or, if no command has moved it for a while, the
         cluster's."""
         return max(self._reader.clock_ms(), self._consensus.clocks.time_ms())
 
-    def shares(self) -> list[Share]:
-        """Return the shares that the present caller may revoke."""
-        caller = _caller.get()
-        found = self._reader.shares(self._consensus.clocks.time_ms())
-        return [share for share in found if caller is None or caller.may("writer", share.path)]
+    def shares(self, token: str | None = None) -> list[Share]:
+        """Return the shares that the present caller may revoke. ``token``: only those that a revocation of the token
+        with this name would include."""
+        with self._reader.snapshot():
+            found = self._reader.shares(self._consensus.clocks.time_ms())
+            if token is not None:
+                created = {share.id for share in self._reader.shares_of_token(token)}
+                found = [share for share in found if share.id in created]
+        return [share for share in found if may("writer", share.path)]
+
+    def s3_secret(self, name: str) -> str | None:
+        """Return the secret of the S3 key with this name; None if there is none, or it has expired."""
+        with self._reader.snapshot():
+            token = self._reader.token(name=name)
+            is_valid = token is not None and self._reader.is_token_valid(token.id, self._consensus.clocks.time_ms())
+            return self._reader.s3_secret(name) if is_valid else None
 
     def tokens(self) -> list[Token]:
         """Return the tokens that the present caller may revoke."""
-        caller = _caller.get()
-        return [
-            token
-            for token in self._reader.tokens()
-            if caller is None or all(caller.may(role, path) for role, path in _rights_to_grant(token.grants))
-        ]
+        return [one for one in self._reader.tokens() if all(may(*needed) for needed in _rights_to_grant(one.grants))]
 
 
 def _caller_of(token: Token) -> Caller:

@@ -19,7 +19,7 @@ from raftfs.server.state.markers import Copied, Lag, LagReport, Marker, MarkerCh
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.schema import Meta
 from raftfs.server.state.snapshots import SHOWN, release, shown_revision
-from raftfs.server.state.versions import COMMANDS_SINCE
+from raftfs.server.state.versions import COMMANDS_SINCE, OWNERS_SINCE
 
 FOLLOWING_SINCE: Final = COMMANDS_SINCE[NoteLag]
 """The data format in which the tables were added."""
@@ -53,6 +53,12 @@ def is_read_only(db: sqlite3.Connection, marker: Marker) -> bool:
     return not marker.is_promoted or shown_revision(db) is not None
 
 
+def is_replicated(db: sqlite3.Connection, path: str) -> bool:
+    """Return True if only replicators may change the path, or something below it. Requires FOLLOWING_SINCE."""
+    stored = load_marker(db)
+    return stored is not None and is_read_only(db, stored.marker) and why_read_only(stored.marker, path) is not None
+
+
 def why_read_only(marker: Marker, path: str, *, with_all_below: bool = True) -> str | None:
     """Return the refusal for a change of a path on a store that is read-only; None if the path is not followed."""
     for top in marker.paths:
@@ -81,8 +87,11 @@ class Following:
         """Refuse a command that would change what only replicators may change. Only needed if ``is_read_only``."""
         for path, with_all_below in _changed(command):
             self.check_change(path, with_all_below=with_all_below)
-        if isinstance(command, commands.Forget) and self._is_hidden:  # else it asks itself, if it changes the tree
-            self.check_change(command.path)
+        if isinstance(command, commands.Forget):
+            # The exceptions cover only old versions: ``Forgetting`` calls ``check_change`` before it changes the tree.
+            is_excepted = command.as_replicator or self._meta.version < OWNERS_SINCE
+            if self._is_hidden or not is_excepted:
+                self.check_change(command.path)
 
     def check_change(self, path: str, *, with_all_below: bool = True) -> None:
         """Refuse a change of this path by another client than a replicator."""
@@ -92,7 +101,7 @@ class Following:
         if (refusal := why_read_only(marker, path, with_all_below=with_all_below)) is not None:
             raise Refused(Code.READ_ONLY, refusal)
         if self._is_hidden:
-            raise Refused(Code.CATCHING_UP, f"this store is making a large change of the cluster {marker.source}")
+            raise Refused(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
 
     def check_marker(self, change: MarkerChange, operations: int) -> None:
         """Refuse the marker of a transaction that has so many operations."""

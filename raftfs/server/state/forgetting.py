@@ -28,6 +28,8 @@ from raftfs.server.state.quotas import NOTHING, Amount
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.revisionspans import first_with, last_shown_before
 from raftfs.server.state.schema import INTEGER_MAX, ROOT_INODE
+from raftfs.server.state.snapshots import HELD
+from raftfs.server.state.tokens import is_permitted
 from raftfs.server.state.tree import ResolvedPath, Tree, check_match
 
 _WANTED = "inode = :inode AND rev_from IN (SELECT value FROM json_each(:wanted)) AND content IS NOT NULL"
@@ -202,14 +204,19 @@ class Forgetting:
                 self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (until,))
             else:  # pruning has not judged it yet, or will do so again when the snapshot is deleted
                 add_forgotten(self._db, path, part.revision, until, inode=inode)
-            if keeper is not None:
-                detail = f"snapshot {keeper!r} shows revision {part.revision} of {path} until it is deleted"
+            if keeper is not None and keeper.startswith(HELD):
+                detail = detail or f"revision {part.revision} of {path} is deleted when running downloads have ended"
+            elif keeper is not None:
+                is_named = is_permitted(self._db, self._meta.token, "reader", paths.ROOT)
+                snapshot = f"snapshot {keeper!r}" if is_named else "a snapshot"
+                detail = f"{snapshot} shows revision {part.revision} of {path} until it is deleted"
         return detail
 
     def _snapshot_in(self, since: int, until: int) -> str | None:
         """Return the name of a snapshot of a revision in [since, until), None if there is none."""
         row = self._db.execute(
-            "SELECT name FROM snapshot WHERE revision >= ? AND revision < ? ORDER BY name LIMIT 1", (since, until)
+            "SELECT name FROM snapshot WHERE revision >= ? AND revision < ? ORDER BY name GLOB ?, name LIMIT 1",
+            (since, until, f"{HELD}*"),
         ).fetchone()
         return None if row is None else row[0]
 

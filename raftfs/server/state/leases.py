@@ -19,6 +19,10 @@ from raftfs.server.state.commands import Code, LeaseAcquire, LeaseRelease, Lease
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.schema import Meta
+from raftfs.server.state.tokens import is_permitted
+
+ANOTHER_CLIENT: Final = "another client"
+"""Replaces the holder of a lease for callers that may not read the lease's name."""
 
 _COLUMNS: Final = "name, token, holder, acquired_ms, expires_at_ms"
 
@@ -55,6 +59,11 @@ class Leases:
             now = "it is free now" if found is None else f"{found.holder} has it now, with token {found.token}"
             raise Refused(Code.LEASE_LOST, f"lease {claim.name} with token {claim.token} is over; {now}")
         return found
+
+    def holder_of(self, token: int) -> str:
+        """Return the holder of the lease with this fencing token, as an error message may show it to the caller."""
+        name, holder = self._db.execute("SELECT name, holder FROM lease WHERE token = ?", (token,)).fetchone()
+        return str(holder) if is_permitted(self._db, self._meta.token, "reader", name) else ANOTHER_CLIENT
 
     def acquire(self, command: LeaseAcquire) -> Result:
         now_ms, rules = self._meta.clock_ms, self._meta.rules

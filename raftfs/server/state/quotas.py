@@ -18,6 +18,7 @@ from raftfs.server.state.commands import Code, Quota, Result, SetQuota
 from raftfs.server.state.namespace import Version
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.schema import Meta
+from raftfs.server.state.tokens import is_permitted
 
 
 class Amount(NamedTuple):
@@ -120,6 +121,11 @@ class Quotas:
             for what, most, now, more in numbers:
                 if most is not None and more > 0 and now + more > most:
                     directory = "/" + "/".join(paths.components(path)[:depth])
+                    if not is_permitted(self._db, self._meta.token, "reader", directory):
+                        raise Refused(
+                            Code.QUOTA_EXCEEDED, f"the quota of {what} of a directory above {path} would be exceeded. "
+                            "Remove something, or have the quota raised",
+                        )  # fmt: skip
                     raise Refused(
                         Code.QUOTA_EXCEEDED, f"the quota of {directory} is {most} {what}; {now} are there, and {more} "
                         "more were to come. Remove something there, or have the quota raised",

@@ -2,7 +2,7 @@
 
 Of the secret in a link, only the SHA-256 digest is stored, as of a token. A share is about a path, not about the file
 that was there when it was created. Only a share with a ``revision`` ends as soon as that file has other contents.
-Expired shares are deleted when the next one is created.
+A share expires no later than the token that created it. Expired shares are deleted when the next one is created.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from raftfs.server.state.commands import Code, Result, Share, ShareCreate, Share
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.schema import INTEGER_MAX, Meta
-from raftfs.server.state.versions import COMMANDS_SINCE
+from raftfs.server.state.versions import COMMANDS_SINCE, OWNERS_SINCE
 
 SHARES_SINCE: Final = COMMANDS_SINCE[ShareCreate]
 """The data format in which the table was added."""
@@ -45,6 +45,22 @@ def list_shares(db: sqlite3.Connection, now_ms: int) -> list[Share]:
     """Return all shares that hold, by path."""
     rows = db.execute(f"SELECT {_COLUMNS} FROM share ORDER BY path, id").fetchall()
     return [share for row in rows if holds(db, share := Share(*row), now_ms)]
+
+
+def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Share]:
+    """Return the shares that the token with this name created, including expired ones, but not those of earlier tokens
+    with the same name. If no token has the name now, return the shares of all that had it. ``version``: the active
+    format."""
+    token = db.execute("SELECT id, created_ms FROM token WHERE name = ?", (name,)).fetchone()
+    if token is None:
+        condition, values = "maker = ? AND maker != ''", [name]
+    elif version >= OWNERS_SINCE:
+        condition, values = "id IN (SELECT key FROM owner WHERE kind = 'share' AND token = ?)", [token[0]]
+    else:
+        condition, values = "maker = ? AND created_ms >= ?", [name, token[1]]
+    return [
+        Share(*row) for row in db.execute(f"SELECT {_COLUMNS} FROM share WHERE {condition} ORDER BY path, id", values)
+    ]
 
 
 def holds(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
@@ -88,7 +104,7 @@ class Shares:
             self._make_room(rules)
         self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in present])
         self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (now_ms,))
-        ends_ms = None if command.expires_ms is None else now_ms + command.expires_ms
+        ends_ms = self._expiry(command)
         self._db.execute(
             "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode)"
             " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -101,6 +117,14 @@ class Shares:
         if self._db.execute("DELETE FROM share WHERE name = ?", (command.name,)).rowcount == 0:
             raise Refused(Code.NOT_FOUND, f"there is no share {command.name!r}")
         return Result(Code.OK, self._meta.revision)
+
+    def _expiry(self, command: ShareCreate) -> int | None:
+        """Return the time at which a new share expires, None for never."""
+        ends = [] if command.expires_ms is None else [self._meta.clock_ms + command.expires_ms]
+        if self._meta.version >= OWNERS_SINCE:
+            query = "SELECT expires_at_ms FROM token WHERE id = ? AND expires_at_ms IS NOT NULL"
+            ends += [end for (end,) in self._db.execute(query, (self._meta.token,))]
+        return min(ends, default=None)
 
     def _find_alike(self, command: ShareCreate) -> list[Share]:
         """Return the shares that cannot be in the table beside a new one: those with its name, its link or, without a

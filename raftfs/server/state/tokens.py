@@ -7,15 +7,18 @@ Expired tokens are deleted when the next one is created.
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
 
+from raftfs import paths
 from raftfs.server.state.commands import Code, Grant, Result, Token, TokenCreate, TokenRevoke
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.rules import ROLES as ROLES  # for modules that check grants
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.schema import Meta
+from raftfs.server.state.shares import shares_of_token
 from raftfs.server.state.versions import FIELDS_SINCE
 
 S3_KEYS_SINCE: Final = FIELDS_SINCE[TokenCreate]["s3_secret"]
@@ -51,6 +54,24 @@ def is_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
     return row is not None and (row[0] is None or now_ms < row[0])
 
 
+def allows(grants: Sequence[Grant], role: str, path: str) -> bool:
+    """Return True if the grants include ``role`` at the normal path and everywhere below it."""
+    needed = ROLES.index(role)
+    return any(ROLES.index(one.role) >= needed and paths.is_inside(path, one.prefix) for one in grants)
+
+
+def grants_of(db: sqlite3.Connection, token: int) -> list[Grant]:
+    """Return the grants of the token with this id; none if it was revoked."""
+    row = db.execute("SELECT grants FROM token WHERE id = ?", (token,)).fetchone()
+    return [] if row is None else _decode(row[0])
+
+
+def is_permitted(db: sqlite3.Connection, token: int, role: str, path: str) -> bool:
+    """Return True if the token with this id has ``role`` at the path. 0 stands for callers that may do everything: root
+    tokens, members, and clients of a cluster without access control."""
+    return not token or allows(grants_of(db, token), role, path)
+
+
 def _token(row: tuple[int, str, bytes, bytes | None, int, int | None, int]) -> Token:
     token, name, grants, digest, created_ms, expires_at_ms, requests_per_s = row
     return Token(token, name, _decode(grants), digest, created_ms, expires_at_ms, requests_per_s)
@@ -79,7 +100,7 @@ class Tokens:
         if command.digest is not None:
             other = find_token(self._db, digest=command.digest)
             if other is not None and self._is_unexpired(other):
-                raise Refused(Code.ALREADY_EXISTS, f"this is the token {other.name!r} already")
+                raise Refused(Code.ALREADY_EXISTS, "this token is already registered under another name")
         count, expired = self._db.execute(
             "SELECT count(*), count(*) FILTER (WHERE expires_at_ms <= ?) FROM token", (self._meta.clock_ms,)
         ).fetchone()
@@ -99,8 +120,13 @@ class Tokens:
         return Result(Code.CREATED, self._meta.revision)
 
     def revoke(self, command: TokenRevoke) -> Result:
-        if self._db.execute("DELETE FROM token WHERE name = ?", (command.name,)).rowcount == 0:
+        shares = shares_of_token(self._db, command.name, self._meta.version) if command.shares else []
+        grants = grants_of(self._db, self._meta.token)
+        ended = [(one.id,) for one in shares if not self._meta.token or allows(grants, "writer", one.path)]
+        if self._db.execute("DELETE FROM token WHERE name = ?", (command.name,)).rowcount == 0 and not ended:
             raise Refused(Code.NOT_FOUND, f"there is no token {command.name!r}")
+        if ended:
+            self._db.executemany("DELETE FROM share WHERE id = ?", ended)
         self._forget_s3_keys()
         return Result(Code.OK, self._meta.revision)
 

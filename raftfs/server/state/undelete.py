@@ -2,7 +2,9 @@
 
 The rows of a file or directory that was removed stay live until they are pruned, so it only gets a name again, whatever
 its size, and is the same as before. Everything else is copied from history, as ``Copy`` does: an older revision, a part
-of a directory that was removed as a whole, or a file that was moved away or has already been brought back.
+of a directory that was removed as a whole, or a file that was moved away or has already been brought back. So is
+a file that the client may not change at its old path, as forgetting its versions at the new path would otherwise remove
+them from the history of the old one.
 """
 
 from __future__ import annotations
@@ -11,6 +13,7 @@ from raftfs import paths
 from raftfs.errors import Pruned
 from raftfs.server.state import namespace
 from raftfs.server.state.commands import Code, Result, Undelete
+from raftfs.server.state.following import is_replicated
 from raftfs.server.state.forgotten import FORGOTTEN_SINCE, has_forgotten, load_forgotten
 from raftfs.server.state.moves import Moves, check_target
 from raftfs.server.state.namespace import PRUNED_INODE, Version
@@ -19,7 +22,9 @@ from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.revisionspans import last_shown_before, visible_revision
 from raftfs.server.state.schema import INTEGER_MAX
 from raftfs.server.state.snapshots import check_kept
+from raftfs.server.state.tokens import is_permitted
 from raftfs.server.state.tree import ResolvedPath, Tree, require
+from raftfs.server.state.versions import OWNERS_SINCE
 
 
 class Restoring:
@@ -50,13 +55,18 @@ class Restoring:
         found = require(f"{command.path} at revision {revision}", namespace.find(self._db, command.path, revision))
         resolved = self._tree.resolve(target, command.parents)
         check_target(command.path, found, target, resolved.present, replace=command.replace)
-        place = self._place_of_removed(command.path, revision)
+        place = self._place_of_removed(command.path, revision) if self._may_change(command.path) else None
         if place is None:
             restored = self._moves.add_copy(target, found, resolved, revision)
         else:
             self._tree.check_room(target, resolved, self._tree.quotas.of(found))
             restored = self._restore_name(found, place, resolved)
         return Result(resolved.done, self._meta.revision, namespace.to_stat(target, restored))
+
+    def _may_change(self, path: str) -> bool:
+        if self._meta.version < OWNERS_SINCE:
+            return True
+        return is_permitted(self._db, self._meta.token, "writer", path) and not is_replicated(self._db, path)
 
     def _last_revision(self, path: str) -> int:
         """Return the last revision at which the path had a file or directory that was removed or replaced since. Raises

@@ -29,6 +29,7 @@ from raftfs.server.state.commands import (
     ShareRevoke,
     SwitchVersion,
     TokenCreate,
+    TokenRevoke,
     Transaction,
     UploadChunk,
     UploadCopy,
@@ -52,6 +53,9 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
 }
 """Command → the format that added it; 1 for those that are not listed."""
 
+OWNERS_SINCE: Final = 5
+"""The first format that records which token created an object (see ``owners``), and checks the grants of tokens."""
+
 FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     CommitFile: {"sources": 2},
     UploadChunk: {"held_by": 4},
@@ -61,6 +65,8 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     LockSet: {"inode": 5},
     Delegate: {"inode": 5},
     GiveBack: {"inode": 5},
+    TokenRevoke: {"shares": OWNERS_SINCE},
+    Forget: {"as_replicator": OWNERS_SINCE},
 }
 """Command → its later fields → the format that added each."""
 
@@ -124,6 +130,17 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
     5: (
         # Which history each revision belongs to, see ``timelines``.
         "CREATE TABLE timeline (first_revision INTEGER PRIMARY KEY, term INTEGER NOT NULL, id BLOB NOT NULL)",
+        # Which token created an object, and whose limits it counts towards, see ``owners``. 0: no token of the state.
+        """CREATE TABLE owner (
+            kind TEXT NOT NULL, key BLOB NOT NULL, token INTEGER NOT NULL, account INTEGER NOT NULL,
+            PRIMARY KEY (kind, key)) WITHOUT ROWID""",
+        # A token that is younger than a share only reuses the name of its maker.
+        """INSERT INTO owner SELECT 'share', share.id, token.id, token.id
+            FROM share JOIN token ON token.name = share.maker AND token.created_ms <= share.created_ms""",
+        """UPDATE share SET expires_at_ms = (
+            SELECT coalesce(min(token.expires_at_ms, share.expires_at_ms), token.expires_at_ms, share.expires_at_ms)
+            FROM owner JOIN token ON token.id = owner.token WHERE kind = 'share' AND key = +share.id)
+            WHERE id IN (SELECT key FROM owner WHERE kind = 'share')""",
     ),
 }
 """Format → the SQL statements that change the tables of the format before it into its own. Every node runs them in one
