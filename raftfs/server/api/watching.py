@@ -43,6 +43,7 @@ class WatchRoute(Routes):
         await self.service.freshness.authorize_and_sync(None, ReadOptions(timeout_s=request.remaining_s()))
         reader = self.service.reader
         with reader.snapshot():
+            self.service.access.confirm(reader)
             if since is not None:
                 reader.check_bookmark(since, timeline)
             revision = reader.revision()
