@@ -59,7 +59,7 @@ async def expand(client: AsyncClient, words: Iterable[str], **freshness: Any) ->
 async def _pattern(client: AsyncClient, word: str, options: dict[str, Any]) -> str | None:
     """Return the pattern for a word, in which existing names are escaped; None if the word is the name of an existing
     file."""
-    parts = word.rstrip("/").split("/")
+    parts = word.split("/")
     for number, part in enumerate(parts):
         if _WILD.search(part) and not await _exists(client, "/".join(parts[: number + 1]), options):
             return "/".join([*map(escape, parts[:number]), *_escape_names(parts[number:])])

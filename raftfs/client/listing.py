@@ -205,8 +205,11 @@ class ListingCalls(Calls):
         revision.
 
         ``*``, ``?`` and ``[ab]`` match characters of one name, ``**`` matches any number of directories. If nothing
-        matches, the iterator is empty. ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest.
+        matches, the iterator is empty. With a slash at its end, a wildcard pattern matches only directories.
+        ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest.
         """
+        if "//" in pattern:  # /users/$NAME/* with an empty NAME must not match all users
+            raise InvalidPath(f"pattern {pattern!r} has an empty component (two slashes in a row)")
         revision = await self._find_revision(revision, at, timeout)
         names = pattern.strip("/").split("/")
         fixed = next((index for index, name in enumerate(names) if _WILD.search(name)), len(names) - 1)
@@ -221,7 +224,7 @@ class ListingCalls(Calls):
                 self, folder, recursive=len(below) > 1 or below == ["**"], glob="/".join(below),
                 consistency=consistency, revision=revision, timeout=timeout,
             ):  # fmt: skip
-                yield page.entries
+                yield [entry for entry in page.entries if entry.type == "directory" or not pattern.endswith("/")]
         except (NotFound, NotADirectory):
             return
 

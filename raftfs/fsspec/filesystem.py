@@ -10,6 +10,7 @@ import re
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from datetime import UTC, datetime
+from glob import has_magic
 from pathlib import Path
 from typing import IO, Any, Final, Literal
 
@@ -166,10 +167,7 @@ class RaftfsFileSystem(NamesFirst):
     def _strip_protocol(cls, path: Any) -> Any:
         if isinstance(path, list):
             return [cls._strip_protocol(one) for one in path]
-        text = stringify_path(path).removeprefix("raftfs::")
-        if text.startswith(SCHEME):
-            text = text.removeprefix(SCHEME).partition("/")[2]
-        return paths.ROOT + text.strip("/")
+        return paths.ROOT + _without_host(path).strip("/")
 
     @staticmethod
     def _get_kwargs_from_urls(path: str) -> dict[str, str]:
@@ -364,6 +362,7 @@ class RaftfsFileSystem(NamesFirst):
         await self._change("rmdir", self._strip_protocol(path))
 
     async def _rm_file(self, path: str, **_: Any) -> None:
+        _reject_empty_components(path)
         await self._change("remove", self._strip_protocol(path))
 
     async def _rm(
@@ -376,6 +375,7 @@ class RaftfsFileSystem(NamesFirst):
     ) -> None:
         """Remove each path in one step, with everything below it. With ``maxdepth``, remove what is within that depth,
         one by one."""
+        _reject_empty_components(path)
         found = await self._expand_path(path, recursive=recursive and maxdepth is not None, maxdepth=maxdepth)
         if maxdepth is None:
 
@@ -403,6 +403,7 @@ class RaftfsFileSystem(NamesFirst):
     async def _mv(self, path1: str | list[str], path2: str | list[str], **_: Any) -> None:
         """Move each file or directory in one step, and replace what is at its target; into ``path2`` if that is a
         directory."""
+        _reject_empty_components(path1)
         if isinstance(path1, str) and isinstance(path2, str) and await self.is_name(path1):
             await self._rename(path1, path2)
         elif isinstance(path1, list) and isinstance(path2, list):
@@ -477,6 +478,19 @@ class RaftfsFileSystem(NamesFirst):
 
     def modified(self, path: str) -> datetime:
         return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
+
+
+def _without_host(path: Any) -> str:
+    text: str = stringify_path(path).removeprefix("raftfs::")
+    return "".join(text.removeprefix(SCHEME).partition("/")[1:]) if text.startswith(SCHEME) else text
+
+
+def _reject_empty_components(given: Any) -> None:
+    """Raise InvalidPath for paths to remove or move that would cover more once their slashes are stripped: with an
+    empty name, ``/users/{name}/`` would be all users, and ``/{name}/*`` everything."""
+    for text in map(_without_host, [given] if isinstance(given, (str, os.PathLike)) else given):
+        if text.endswith("//") or ("//" in text and has_magic(text)):
+            raise InvalidPath(f"path {text!r} has an empty component (two slashes in a row)")
 
 
 def _as_info(entry: Entry) -> dict[str, Any]:

@@ -1,0 +1,21 @@
+"""A path that was built from an empty variable does not remove or move the directory above it."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftfs.errors import InvalidPath
+from raftfs.fsspec import RaftfsFileSystem
+
+
+@pytest.mark.parametrize("form", ["{}/users//", "raftfs://{}/users//", "{}/users//*", "{}/users/*//", "/{}/*"])
+def test_nothing_is_removed_or_moved(fs: RaftfsFileSystem, folder: str, form: str) -> None:
+    fs.pipe_file(f"{folder}/users/1/photo", b"kept")
+    path = form.format(folder)
+    for given in (path, [path]):
+        with pytest.raises(InvalidPath, match="empty component"):
+            fs.rm(given, recursive=True)
+    with pytest.raises(InvalidPath, match="empty component"):
+        fs.mv(path, f"{folder}/moved", recursive=True)
+    assert fs.find(folder) == [f"{folder}/users/1/photo"]
+    assert fs.glob(f"{folder}/users//*") == []
