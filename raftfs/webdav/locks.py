@@ -210,7 +210,7 @@ class LockKeeper:
         known = {lease.name: lease for lease in (*more, *leases)}
         seen = {lease.name for lease in leases}
         locks = [lock for lease in known.values() if (lock := _lock_of(lease)) is not None]
-        return [lock._replace(is_hidden=lock.lease not in seen) for lock in locks]
+        return [lock if lock.lease in seen else lock._replace(is_hidden=True, owner="") for lock in locks]
 
     async def _list_hidden(self) -> list[LeaseEntry]:
         try:
