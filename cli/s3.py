@@ -70,7 +70,10 @@ def _receivers(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
     from raftfs.s3.notify.rules import RECEIVER
 
     if bool(pairs) != (secret is not None):
-        raise typer.BadParameter("--notify and --notify-secret go together; `openssl rand -hex 32` makes a secret")
+        raise typer.BadParameter(
+            "--notify and --notify-secret go together; create a secret with "
+            '`echo "whsec_$(openssl rand -base64 32)" > FILE`'
+        )
     found = dict[str, Webhook]()
     for name, is_pair, url in (pair.partition("=") for pair in pairs):
         if not is_pair or RECEIVER.fullmatch(name) is None:

@@ -43,7 +43,7 @@ async def prepare(call: Call) -> bool:
     """Check the ACL that a new object is to have, before it is written. Return True if it has to be published
     afterwards. Raises S3Error."""
     asked = asked_acl(call)
-    if asked == PRIVATE:
+    if asked == PRIVATE and await is_open(call, call.path) and not await _belongs_to_other_key(call):
         await hide(call, call.path)
     if asked != PUBLIC:
         return False
@@ -51,6 +51,15 @@ async def prepare(call: Call) -> bool:
     if call.is_folder:
         raise not_implemented(f"{PUBLIC} for a key that ends with / (but for its bucket)")
     return True
+
+
+async def _belongs_to_other_key(call: Call) -> bool:
+    """Return True if the key is ``a`` and its path holds ``a/``, or the other way round. The write will then fail, and
+    must leave the ACL of the other key alone."""
+    try:
+        return ((await call.store.stat(call.path)).type == "directory") != call.is_folder
+    except (errors.NotFound, errors.NotADirectory):
+        return False
 
 
 async def publish(call: Call, path: str, revision: int | None = None) -> None:

@@ -20,9 +20,9 @@ from raftfs.models import Entry
 from raftfs.s3 import checksums, xml
 from raftfs.s3.buckets import Buckets, BucketSettings
 from raftfs.s3.content import Content
+from raftfs.s3.documents import DOCUMENTS
 from raftfs.s3.errors import S3Error, from_store
 from raftfs.s3.notify.position import PositionFile
-from raftfs.s3.parameters import DOCUMENTS
 from raftfs.s3.request import Request
 from raftfs.s3.signature import Signer
 
@@ -145,7 +145,9 @@ class Call:
             is_there = (await self.store.stat(bucket_path(bucket))).type == "directory"
         except errors.NotFound:
             is_there = False
-        except RaftfsError:  # a client that may read only a part of a bucket gets no answer about the bucket itself
+        except RaftfsError as error:  # a client that may read only a part of a bucket cannot check the bucket itself
+            if isinstance(error, errors.Unauthorized) and self.store is not self.everybody:
+                raise from_store(error) from None
             is_there = True
         if not is_there:
             return S3Error("NoSuchBucket", BucketName=bucket)
@@ -202,20 +204,21 @@ def bucket_path(bucket: str) -> str:
 
 
 def object_path(bucket: str, key: str) -> str:
-    """Return the path of an object. Raises S3Error for a key that cannot be a path."""
-    above = bucket_path(bucket)
-    if paths.is_usual(path := f"{above}/{key}"):
+    """Return the path of an object. One leading slash of the key is dropped, as MinIO drops it. Raises S3Error for a
+    key that cannot be a path."""
+    above, relative = bucket_path(bucket), key.removeprefix("/")
+    if paths.is_usual(path := f"{above}/{relative}"):
         return path
     if len(key.encode()) > KEY_BYTES_MAX:
         raise S3Error("KeyTooLongError", Size=str(len(key.encode())), MaxSizeAllowed=str(KEY_BYTES_MAX))
-    names = key.removesuffix("/").split("/")
+    names = relative.removesuffix("/").split("/")
     if any(len(name.encode()) > COMPONENT_BYTES_MAX for name in names):
         raise S3Error(
             "KeyTooLongError", f"What is between two slashes of a key has at most {COMPONENT_BYTES_MAX} bytes"
         )
     if any(name in ("", ".", "..") for name in names):
         raise S3Error(
-            "InvalidArgument", "A key is a path here: no part of it is empty, as in a//b or /a, or is . or ..", Key=key
+            "InvalidArgument", "A key is a path here: no part of it is empty, as in a//b, or is . or ..", Key=key
         )  # fmt: skip
     try:
         return paths.normalize(path)
@@ -223,13 +226,16 @@ def object_path(bucket: str, key: str) -> str:
         raise S3Error("InvalidArgument", error.detail, Key=key) from None
 
 
-def is_key(bucket: str, key: str) -> bool:
-    """Return True if an object could have this key."""
+def directory_of(bucket: str, prefix: str) -> str | None:
+    """Return the deepest directory that contains all keys with this prefix; None if no key can have it. A prefix is
+    compared byte for byte, so nothing is dropped from it: no key starts with ``users//`` or ``/``. Raises S3Error."""
+    above = bucket_path(bucket)
+    folder, slash, _ = prefix.rpartition("/")
+    path = above + slash + folder
     try:
-        object_path(bucket, key)
-    except S3Error:
-        return False
-    return True
+        return path if paths.normalize(path) == path else None
+    except InvalidPath:
+        return None
 
 
 @contextmanager

@@ -72,11 +72,16 @@ def start(algorithm: str) -> Sum:
     return _KINDS[algorithm]()
 
 
+def is_checksum(header: str) -> bool:
+    """Return True if a header, in lower case, contains a checksum of any algorithm."""
+    return header.startswith(HEADER) and header[len(HEADER) :] not in _OTHERS
+
+
 def algorithm_of(header: str) -> str | None:
     """Return the algorithm of a header that contains a checksum, None for other headers. Raises S3Error for an
     algorithm that is not supported."""
     name = header.lower()
-    if not name.startswith(HEADER) or name[len(HEADER) :] in _OTHERS:
+    if not is_checksum(name):
         return None
     if name[len(HEADER) :] not in _KINDS:
         raise not_implemented(f"the header {name}")
@@ -85,8 +90,8 @@ def algorithm_of(header: str) -> str | None:
 
 def is_of_empty_body(header: str, text: str) -> bool:
     """Return True if a header contains the checksum of an empty body."""
-    algorithm = algorithm_of(header)
-    return algorithm is not None and text == encode(start(algorithm).digest())
+    before, _, algorithm = header.lower().partition(HEADER)
+    return not before and algorithm in _KINDS and text == encode(start(algorithm).digest())
 
 
 def encode(digest: bytes) -> str:

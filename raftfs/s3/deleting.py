@@ -60,8 +60,11 @@ async def _forget(call: Call, key: str, versions: Sequence[str]) -> dict[str, bo
         path = object_path(call.bucket, key)
     except S3Error:
         return {}  # no object can have such a key
-    if NULL in versions and key.endswith("/"):
-        await _delete_folder(call, path)
+    if key.endswith("/"):  # it has only the null version: others at its path belong to the key without the slash
+        if NULL not in versions:
+            return {}
+        with translated(key), suppress(errors.NotFound, errors.NotADirectory):
+            await _delete_folder(call, path)
         return {NULL: False}
     found: dict[str, bool] = {}
     while True:
@@ -117,6 +120,7 @@ async def _delete(call: Call, key: str, if_match: int | None = None) -> str | No
     except S3Error as error:
         if error.code != "InvalidArgument":
             raise
+        await call.require_bucket()
         return None  # no object can have such a key
     settings = await call.settings_of(call.bucket_path)
     with translated(key):
@@ -186,9 +190,8 @@ async def delete_objects(call: Call) -> Response:
         wanted = DeleteCondition.read(
             one.stripped_text("ETag"), one.stripped_text("Size"), one.stripped_text("LastModifiedTime")
         )
-        by_key[one.required_text("Key")].append(
-            _Named(one.required_text("Key"), one.stripped_text("VersionId"), wanted)
-        )
+        key = one.required_text("Key")
+        by_key[key.removeprefix("/")].append(_Named(key, one.stripped_text("VersionId"), wanted))
     turns = asyncio.Semaphore(_AT_ONCE)
 
     async def delete(named: list[_Named]) -> list[tuple[_Named, str | S3Error | None]]:

@@ -18,8 +18,10 @@ from raftfs import limits
 from raftfs.errors import IncompleteBody
 from raftfs.http import Body, Response
 from raftfs.s3 import parameters, xml
-from raftfs.s3.call import Call, answer
+from raftfs.s3.call import PUBLIC, Call, answer
+from raftfs.s3.documents import DOCUMENTS
 from raftfs.s3.errors import S3Error
+from raftfs.s3.ignored import log_ignored
 from raftfs.s3.objects import put_content, read_tags
 from raftfs.s3.request import Request, as_text
 
@@ -27,9 +29,12 @@ _FIELDS_BYTES_MAX: Final = limits.S3_FORM_BYTES_MAX
 _UNCHECKED: Final = ("file", "policy", "x-amz-signature", "awsaccesskeyid", "signature")
 _AS_HEADERS: Final = (
     "cache-control", "content-disposition", "content-encoding", "content-language", "content-md5", "content-type",
-    "expires", "if-match", "if-none-match",
+    "content-range", "expires", *parameters.CONDITIONS,
 )  # fmt: skip
 """Fields with the meaning of the header of the same name, as have those that begin with ``x-amz-``."""
+_OF_FORMS: Final = (
+    *_UNCHECKED, "acl", "bucket", "key", "redirect", "success_action_redirect", "success_action_status", "tagging",
+)  # fmt: skip
 _FILENAME: Final = "${filename}"
 _PARAMETER: Final = re.compile(r'(?<!\w)(\w+)=(?:"((?:[^"\\]|\\.)*)"|([^\s;"]+))')
 
@@ -215,13 +220,18 @@ def as_request(request: Request, form: Form) -> Request:
     request.key = form.fields["key"]
     headers = CIMultiDict(request.headers)
     headers.popall("Content-Type", None)
+    if headers.get("x-amz-acl") == PUBLIC:  # the policy covers only fields, so a header must not publish the object
+        del headers["x-amz-acl"]
+        log_ignored("header", "x-amz-acl", "PostObject")
     for name, value in form.fields.items():
         if name in _AS_HEADERS or name.startswith("x-amz-"):
             headers[name] = value
+        elif name not in _OF_FORMS:
+            log_ignored("form field", name, "PostObject")
     if "acl" in form.fields:
         headers["x-amz-acl"] = form.fields["acl"]
     if "tagging" in form.fields:
-        document = xml.parse(form.fields["tagging"].encode(), "Tagging", parameters.DOCUMENTS["Tagging"])
+        document = xml.parse(form.fields["tagging"].encode(), "Tagging", DOCUMENTS["Tagging"])
         headers["x-amz-tagging"] = urlencode(read_tags(document))
     request.headers = headers
     return request

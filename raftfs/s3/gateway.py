@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, TypeVar
 
 from raftfs import http
 from raftfs.client.begunread import BegunRead
@@ -22,12 +22,14 @@ from raftfs.s3.lane import ObjectLane
 from raftfs.s3.notify.position import PositionFile
 from raftfs.s3.operations import find
 from raftfs.s3.request import Request, new_id
-from raftfs.s3.signature import NOBODY, UNSIGNED, Signer
+from raftfs.s3.signature import NOBODY, UNSIGNED, SecretOf, Signer
 
 log = logging.getLogger(__name__)
 
+_T = TypeVar("_T")
 _LATER_MAX: Final = 100
-_HEALTH: Final = ("/livez", "/readyz")
+_LIVENESS: Final = ("/livez", "/minio/health/live")
+_HEALTH: Final = (*_LIVENESS, "/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
 _READY_S_MAX: Final = 1.0
 _FOR_EVERYBODY: Final = ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2", "HeadBucket", "GetBucketLocation")
 """The operations that need no signature where everybody may read."""
@@ -72,7 +74,7 @@ class Gateway:
 
     async def _answer(self, request: Request) -> Response:
         now = datetime.now(UTC)
-        if request.path in _HEALTH and request.method in ("GET", "HEAD") and not _is_signed(request):
+        if request.path in _HEALTH and _is_health_check(request):
             return await self._answer_health(request.path)
         if request.method == "OPTIONS":
             return await self._answer_preflight(request)
@@ -81,12 +83,21 @@ class Gateway:
         is_old = oldsignature.is_presigned(request)
         if not is_old and not _is_signed(request) and request.method in ("GET", "HEAD"):
             return await self._answer_everybody(request)
-        signer, payload = await (oldsignature if is_old else signature).authenticate(request, self._keys.secret_of, now)
-        if "Authorization" not in request.headers:
-            request.restore_headers()
+        how = oldsignature if is_old else signature
+        signer, payload = await self._authenticate(lambda secret_of: how.authenticate(request, secret_of, now))
+        request.restore_headers()
         operation, call = find(request), self._call(request, signer, payload)
         call.check()
         return await operation.answer(call)
+
+    async def _authenticate(self, verify: Callable[[SecretOf], Awaitable[_T]]) -> _T:
+        """Verify a signature. If the cached secret does not match, the key may have been replaced: read it again."""
+        try:
+            return await verify(self._keys.secret_of)
+        except S3Error as error:
+            if error.code != "SignatureDoesNotMatch":
+                raise
+        return await verify(self._keys.current_secret)
 
     async def _answer_everybody(self, request: Request) -> Response:
         """Answer a request without a signature: the nodes decide whether everybody may read what it asks for."""
@@ -115,9 +126,8 @@ class Gateway:
         )
 
     async def _answer_health(self, path: str) -> Response:
-        """Answer a health check of a load balancer or monitor. A signed request to the same path is one to a bucket of
-        that name."""
-        if path == "/readyz":
+        """Answer a health check of a load balancer or monitor. Readiness takes a linearizable read, and so a quorum."""
+        if path not in _LIVENESS:
             try:
                 await self._keys.own.stat("/", timeout=_READY_S_MAX)
             except RaftfsError as error:
@@ -128,7 +138,7 @@ class Gateway:
         form = forms.Form(request)
         await form.read()
         how = oldsignature if "awsaccesskeyid" in form.fields else signature
-        signer = await how.authenticate_form(form.fields, self._keys.secret_of)
+        signer = await self._authenticate(lambda secret_of: how.authenticate_form(form.fields, secret_of))
         return await forms.post_object(self._call(forms.as_request(request, form), signer, UNSIGNED), form, now)
 
     async def _answer_preflight(self, request: Request) -> Response:
@@ -168,6 +178,12 @@ class Gateway:
         for task in list(self._later):
             task.cancel()
         await asyncio.gather(*self._later, return_exceptions=True)
+
+
+def _is_health_check(request: Request) -> bool:
+    """Return False if a request to the path of a health check means a bucket or an object of that name."""
+    is_object = not request.in_path and request.path.startswith("/minio/")
+    return request.method in ("GET", "HEAD") and not _is_signed(request) and not is_object
 
 
 def _has_form(request: Request) -> bool:

@@ -8,6 +8,7 @@ leader if it is anything but a whole small file.
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime
@@ -29,7 +30,7 @@ from raftfs.http.sentheaders import SentHeaders
 from raftfs.http.waitingcalls import WaitingCalls
 from raftfs.lateness import Lateness
 from raftfs.outgoing.links import split_whole
-from raftfs.s3 import signature
+from raftfs.s3 import parameters, signature
 from raftfs.s3.buckets import Buckets, BucketSettings
 from raftfs.s3.call import bucket_path, object_path
 from raftfs.s3.errors import S3Error
@@ -40,7 +41,7 @@ from raftfs.s3.request import Request, new_id
 Answer: TypeAlias = Callable[[http.Request, BegunRead], Awaitable[Response]]
 _HEADERS: Final = frozenset({
     "host", "user-agent", "accept", "accept-encoding", "connection", "content-length",  # change no answer here
-    "amz-sdk-invocation-id", "amz-sdk-request", "x-amz-user-agent",
+    "amz-sdk-invocation-id", "amz-sdk-request",
     "authorization", "date", "x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode",
 })  # fmt: skip
 _QUERIES: Final = ("", "x-id=GetObject")  # some SDKs name the operation in each request
@@ -87,6 +88,8 @@ class ObjectLane:
         if begun is None:
             return None
         get.sent_s = begun.sent_s
+        if not self._keys.nodes_check_tokens:
+            get.secret = self._keys.begin_read(wanted.access_key)
         self.waiting.add(call, begun.sent_s)
         return partial(self._answer, asked, begun)
 
@@ -103,6 +106,7 @@ class ObjectLane:
             if secret is None:
                 return None
             claim.verify(request, secret)
+            parameters.check(request, "GetObject")  # logs the ignored names
         except S3Error:  # the general way finds it, too
             return None
         found = _Wanted(
@@ -119,23 +123,32 @@ class ObjectLane:
 class _Get:
     """The GET of an object that the leader was asked for."""
 
-    __slots__ = ("_call", "_lane", "_wanted", "sent_s")
+    __slots__ = ("_call", "_lane", "_wanted", "secret", "sent_s")
 
     def __init__(self, lane: ObjectLane, call: Call, wanted: _Wanted) -> None:
         self._lane, self._call, self._wanted = lane, call, wanted
         self.sent_s = 0.0  # by the clock of the event loop
+        self.secret: asyncio.Task[str | None] | None = None  # shows that the key is still valid, if the nodes do not
 
     def tell(self, found: FramedAnswer | Exception) -> None:
         """Answer the client, or leave it to the general way."""
+        if self.secret is not None and not self.secret.done():
+            self.secret.add_done_callback(lambda _: self.tell(found))
+            return
         self._lane.waiting.discard(self._call)
         data = None
-        if not isinstance(found, Exception) and found.whole and found.status == 200:
+        if not isinstance(found, Exception) and found.whole and found.status == 200 and self._is_key_valid():
             data = self._response(found.body)
         if data is None:
             self._call.leave()
         else:
             self._lane.lateness.note(self._call.request.clock() - self.sent_s)
             self._call.relay(200, data)
+
+    def _is_key_valid(self) -> bool:
+        if (read := self.secret) is None:
+            return True
+        return not read.cancelled() and read.exception() is None and read.result() == self._wanted.secret
 
     def _response(self, found: bytes) -> bytes | None:
         """Return the response as HTTP has it, from that of the leader; None if the general way has to make it."""
@@ -153,9 +166,10 @@ class _Get:
 
 @lru_cache(1024)
 def _are_plain(headers: tuple[str, ...]) -> bool:
-    """Return True if all headers are known here, and each is there once."""
+    """Return True if all headers are known here or ignored, and each is there once."""
     found = set(map(str.lower, headers))
-    return found <= _HEADERS and len(found) == len(headers)
+    are_ignored = all(parameters.judge_header("GetObject", name, True) == "ignore" for name in found - _HEADERS)
+    return are_ignored and len(found) == len(headers)
 
 
 def _is_plain(request: Request) -> bool:

@@ -8,14 +8,13 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from raftfs import errors, limits
-from raftfs.errors import InvalidPath, RaftfsError
+from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
-from raftfs.paths import normalize
 from raftfs.s3 import attributes
-from raftfs.s3.call import OWNER_ELEMENT, Call, answer
+from raftfs.s3.call import OWNER_ELEMENT, Call, answer, directory_of
 from raftfs.s3.errors import S3Error, from_store
-from raftfs.s3.xml import Value, from_ms
+from raftfs.s3.xml import ListedKey, Value, from_ms
 
 KEYS_MAX: Final = limits.S3_KEYS_MAX
 LAST: Final = "\U0010ffff"
@@ -38,12 +37,7 @@ class _Keys:
         self._call, self._recursive = call, recursive
         folder, slash, self._name = prefix.rpartition("/")
         self._folder = folder + slash
-        self._path: str | None = call.bucket_path
-        if slash:
-            try:
-                self._path = normalize(f"{call.bucket_path}/{folder}") if folder else None
-            except InvalidPath:
-                self._path = None  # no object can have such a key
+        self._path = directory_of(call.bucket, prefix)
 
     async def page(self, after: str, limit: int) -> tuple[list[tuple[str, Entry]], str | None]:
         """Return up to ``limit`` objects from after the key ``after``, and the last key if there are more."""
@@ -51,9 +45,7 @@ class _Keys:
         if after.startswith(self._folder):
             below = after[len(self._folder) :] or below
             below = "" if after == self._folder else below
-        elif after > self._folder:
-            return [], None
-        if self._path is None:
+        if self._path is None or (after > self._folder and not after.startswith(self._folder)):
             await self._call.require_bucket()
             return [], None
         try:
@@ -117,15 +109,16 @@ async def _grouped(call: Call, prefix: str, delimiter: str, after: str, limit: i
 
 class KeyEncoder:
     """The encoding of keys in an answer. With ``encoding-type=url``, they may have characters that XML cannot
-    contain."""
+    contain. ``exact``: without it, such characters are not replaced either, although strict parsers then fail."""
 
-    def __init__(self, call: Call) -> None:
+    def __init__(self, call: Call, *, exact: bool = True) -> None:
+        self._plain = ListedKey if exact else str
         self.encoding = call.request.query.get("encoding-type")
         if self.encoding not in (None, "", "url"):
             raise S3Error("InvalidArgument", "Invalid Encoding Method specified in Request")
 
     def encode(self, text: str) -> str:
-        return quote(text, safe="/-_.~") if self.encoding else text
+        return quote(text, safe="/-_.~") if self.encoding else self._plain(text)
 
 
 def object_element(key: str, entry: Entry, owner: bool) -> dict[str, Value]:

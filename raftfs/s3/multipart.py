@@ -31,7 +31,7 @@ from raftfs.models import UploadEntry
 from raftfs.net.tokens import make_upload_name
 from raftfs.s3 import access, attributes, checksums
 from raftfs.s3.attributes import Sums
-from raftfs.s3.call import OWNER_ELEMENT, PARTS_MAX, Call, answer, is_key, object_path, translated
+from raftfs.s3.call import OWNER_ELEMENT, PARTS_MAX, Call, answer, directory_of, translated
 from raftfs.s3.conditions import condition_of_write, read_date
 from raftfs.s3.copying import Source, read_sums
 from raftfs.s3.errors import S3Error, from_store
@@ -95,9 +95,11 @@ def _upload(entry: UploadEntry) -> Upload:
 async def _find(call: Call) -> Upload:
     """Return the upload that the request names. Raises S3Error."""
     name = call.request.query.text("uploadId")
-    if _ID.fullmatch(name):
+    if _ID.fullmatch(name) and not call.is_folder:
         async for entry in _list_uploads(call, f"s3u-{name}"):
-            return _upload(entry)
+            if entry.path == call.path:  # the list also has the uploads below the path
+                return _upload(entry)
+    await call.require_bucket()
     raise S3Error("NoSuchUpload", UploadId=name)
 
 
@@ -236,7 +238,7 @@ async def _sums_of(call: Call, part: FilePart, algorithm: str) -> Sums:
 
 
 async def list_parts(call: Call) -> Response:
-    query, encoder, upload = call.request.query, KeyEncoder(call), await _find(call)
+    query, encoder, upload = call.request.query, KeyEncoder(call, exact=False), await _find(call)
     limit, marker = query.number("max-parts", 1000, 1000), query.number("part-number-marker", 0, PARTS_MAX)
     following = [part for part in (await _parts(call, upload.id)).values() if part.number > marker]
     shown = following[:limit]
@@ -254,17 +256,16 @@ async def list_parts(call: Call) -> Response:
 
 
 async def list_uploads(call: Call) -> Response:
-    query, encoder = call.request.query, KeyEncoder(call)
+    query, encoder = call.request.query, KeyEncoder(call, exact=False)
     prefix, delimiter = query.text("prefix"), query.text("delimiter")
     key_marker, id_marker = query.text("key-marker"), query.text("upload-id-marker")
     limit = query.number("max-uploads", _UPLOADS_MAX, _UPLOADS_MAX)
     await call.require_bucket()
     above = len(call.bucket_path) + 1
-    folder = prefix.rpartition("/")[0]  # a client that may read only a part of the bucket can list that part
+    folder = directory_of(call.bucket, prefix)  # a client that may read only a part of the bucket can list that part
     found = []
-    if not folder or is_key(call.bucket, folder):
-        above_all = object_path(call.bucket, folder) if folder else call.bucket_path
-        found = [(entry.path[above:], _upload(entry), entry) async for entry in _list_uploads(call, "s3u-", above_all)]
+    if folder is not None:
+        found = [(entry.path[above:], _upload(entry), entry) async for entry in _list_uploads(call, "s3u-", folder)]
     found.sort(key=lambda each: (each[0], each[2].expires_ms, each[1].id))
     shown: list[Value] = []
     prefixes: list[str] = []

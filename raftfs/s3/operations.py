@@ -69,27 +69,21 @@ _OBJECT: Final[dict[tuple[str, str], Operation]] = {
     ("DELETE", "uploadId"): Operation("AbortMultipartUpload", multipart.abort),
     ("DELETE", "tagging"): Operation("DeleteObjectTagging", objects.delete_tagging),
 }
-_PARTS: Final = frozenset({
-    "abac", "accelerate", "acl", "analytics", "annotation", "attributes", "cors", "default-storage-class", "delete",
-    "encryption", "intelligent-tiering", "inventory", "legal-hold", "lifecycle", "list-type", "location", "logging",
-    "metadataAnnotationTable", "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable",
-    "metadataTable", "metrics", "notification", "object-lock", "ownershipControls", "policy", "policyStatus",
-    "publicAccessBlock", "renameObject", "replication", "requestPayment", "restore", "retention", "select", "session",
-    "tagging", "torrent", "uploadId", "uploads", "versioning", "versions", "website",
-})  # fmt: skip
-"""Query parameters that choose an operation."""
 
 
 def find(request: Request) -> Operation:
-    """Return the operation of a request. Raises S3Error if there is none, or if the request has a parameter that the
-    operation does not support."""
+    """Return the operation of a request. Raises S3Error if there is none, or if the request asks for something that the
+    operation does not provide."""
     table = _OBJECT if request.key else _BUCKET if request.bucket else _SERVICE
-    part = next((name for name in request.query if name in _PARTS), "")
+    subresource = next((name for name in request.query if name in parameters.SUBRESOURCES), "")
+    if table is _BUCKET and request.method == "GET" and request.query.get("list-type") not in (None, "1"):
+        subresource = subresource or "list-type"
     is_copy = table is _OBJECT and request.method == "PUT" and "x-amz-copy-source" in request.headers
-    found = table.get((request.method, f"{part} copy".strip() if is_copy else part))
+    is_copy = is_copy and subresource in ("", "uploadId")
+    found = table.get((request.method, f"{subresource} copy".strip() if is_copy else subresource))
     if found is not None:
-        parameters.check(request, found.name, part)
+        parameters.check(request, found.name, subresource)
         return found
-    if part and request.method in ("GET", "HEAD", "PUT", "POST", "DELETE"):
-        raise not_implemented(f"{request.method} ?{part}")
+    if subresource and request.method in ("GET", "HEAD", "PUT", "POST", "DELETE"):
+        raise not_implemented(f"{request.method} ?{subresource}")
     raise S3Error("MethodNotAllowed", Method=request.method)

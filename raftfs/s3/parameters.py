@@ -1,45 +1,33 @@
-"""The parameters that each operation supports: headers, query parameters, and elements of XML documents.
+"""Which headers and query parameters each operation supports, rejects or ignores.
 
-A request with any other parameter on which S3 might act is refused, and the answer names it: a client whose request
-succeeds relies on its parameters. The names are those of the API reference of AWS.
+A request that asks for a guarantee or an operation that raftfs does not provide is rejected by name, because a client
+whose request succeeds relies on it. Names outside the S3 model, and names that do not apply to the operation, are
+ignored as AWS ignores them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cache, lru_cache
-from typing import Final
+from typing import Final, Literal
+
+from multidict import CIMultiDict
 
 from raftfs.s3 import checksums
 from raftfs.s3.errors import S3Error, not_implemented
-from raftfs.s3.request import Request
-from raftfs.s3.xml import Elements
+from raftfs.s3.ignored import log_ignored
+from raftfs.s3.request import SIGNING, Request
 
-IGNORED: Final[Mapping[str, str]] = {
-    "x-amz-bypass-governance-retention": "no object is locked",
-    "x-amz-cf-id": "a CDN's number of the request",
-    "x-amz-content-sha256": "belongs to the signature, which is verified before",
-    "x-amz-date": "belongs to the signature, which is verified before",
-    "x-amz-decoded-content-length": "belongs to the encoding of the body, which is decoded where it is read",
-    "x-amz-mfa": "no bucket asks for a second factor",
-    "x-amz-optional-object-attributes": "asks how objects come back from an archive, and none is in one",
-    "x-amz-request-payer": "no request costs anything",
-    "x-amz-security-token": "keys are no temporary ones, and the signature is made with the secret alone",
-    "x-amz-te": "offers to take a checksum behind the answer, which says so if there is one",
-    "x-amz-trailer": "belongs to the encoding of the body, which is decoded where it is read",
-    "x-amz-user-agent": "names the program",
-}
-"""Header → why it can be ignored. Also ignored are headers that begin with ``x-amz-sdk-``, which describe the client
-program, and query parameters that begin with ``x-``, which S3 only writes into its access log."""
-_OFF: Final = ("", "false", "off")
+Verdict = Literal["accept", "ignore", "reject"]
+
+_COMMON: Final = frozenset({
+    "x-amz-content-sha256", "x-amz-date", "x-amz-decoded-content-length", "x-amz-expected-bucket-owner",
+    "x-amz-sdk-checksum-algorithm", "x-amz-trailer",
+})  # fmt: skip
+"""Headers that all operations support."""
+_DEFAULTS: Final = ("", "false", "off")
 """Values that mean the same as no header."""
-VALUES: Final[Mapping[str, tuple[str, ...]]] = {
-    "?fetch-owner": ("true", "false"), "?list-type": ("2",), "x-amz-checksum-mode": ("enabled",),
-    "x-amz-optional-object-attributes": ("restorestatus",), "x-amz-request-payer": ("requester",),
-}  # fmt: skip
-"""Parameter → all its valid values in lower case, for those that have only a few."""
-_CONDITIONS: Final = frozenset({"if-match", "if-none-match", "if-modified-since", "if-unmodified-since"})
-_OWNER: Final = "x-amz-expected-bucket-owner"
+CONDITIONS: Final = ("if-match", "if-none-match", "if-modified-since", "if-unmodified-since")
 _OLD_SIGNATURE: Final = frozenset({"AWSAccessKeyId", "Signature", "Expires"})
 
 _ACL: Final = "x-amz-acl x-amz-grant-full-control"
@@ -76,7 +64,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "ListObjects": f"{_PAGE} ?marker ?max-keys",
     "ListObjectsV2": f"{_PAGE} ?continuation-token ?fetch-owner ?max-keys ?start-after",
     "ListParts": "?encoding-type ?max-parts ?part-number-marker",
-    "PostObject": f"{_NEW} {_BODY} x-amz-algorithm x-amz-credential x-amz-signature",
+    "PostObject": f"{_NEW} {_BODY} x-amz-checksum-algorithm x-amz-algorithm x-amz-credential x-amz-signature",
     "PutBucketAccelerateConfiguration": _BODY,
     "PutBucketAcl": f"{_ACL} {_BODY}",
     "PutBucketCors": _BODY,
@@ -92,102 +80,114 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "UploadPart": f"?partNumber {_BODY} x-amz-checksum-algorithm",
     "UploadPartCopy": f"?partNumber {_SOURCE} x-amz-copy-source-range",
 }
-"""Operation → its headers, and its query parameters with a ``?`` before them. Operations that are not listed have none.
+"""Operation → its supported headers and query parameters (with a leading ``?``). Unlisted operations have none.
 ``x-amz-checksum`` stands for the checksum headers of all algorithms, ``x-amz-meta-`` for all headers that begin with
-it. All operations support ``x-amz-expected-bucket-owner``."""
+it."""
 
-_TEXT: Final[Elements] = {}
-_TAGS: Final[Elements] = {"Tag*": {"Key": _TEXT, "Value": _TEXT}}
-_PERSON: Final[Elements] = {"ID": _TEXT, "DisplayName": _TEXT}
-_NOTIFIED: Final[Elements] = {
-    "Id": _TEXT, "Event*": _TEXT, "Filter": {"S3Key": {"FilterRule*": {"Name": _TEXT, "Value": _TEXT}}},
-}  # fmt: skip
-DOCUMENTS: Final[Elements] = {
-    "AccelerateConfiguration": {},
-    "AccessControlPolicy": {
-        "Owner": _PERSON, "AccessControlList": {"Grant*": {
-            "Grantee": {**_PERSON, "EmailAddress": _TEXT, "URI": _TEXT}, "Permission": _TEXT,
-        }},
-    },
-    "BucketLoggingStatus": {},
-    "CORSConfiguration": {"CORSRule*": {
-        "ID": _TEXT, "AllowedHeader*": _TEXT, "AllowedMethod*": _TEXT, "AllowedOrigin*": _TEXT, "ExposeHeader*": _TEXT,
-        "MaxAgeSeconds": _TEXT,
-    }},
-    "CompleteMultipartUpload": {"Part*": {
-        "ETag": _TEXT, "PartNumber": _TEXT, **{checksums.element(name): _TEXT for name in checksums.ALGORITHMS},
-    }},
-    "CreateBucketConfiguration": {"LocationConstraint": _TEXT, "Tags": _TAGS},
-    "Delete": {"Quiet": _TEXT, "Object*": {
-        "ETag": _TEXT, "Key": _TEXT, "LastModifiedTime": _TEXT, "Size": _TEXT, "VersionId": _TEXT,
-    }},
-    "NotificationConfiguration": {
-        "QueueConfiguration*": {**_NOTIFIED, "Queue": _TEXT}, "TopicConfiguration*": {**_NOTIFIED, "Topic": _TEXT},
-    },
-    "OwnershipControls": {"Rule": {"ObjectOwnership": _TEXT}},
-    "RequestPaymentConfiguration": {"Payer": _TEXT},
-    "Tagging": {"TagSet": _TAGS},
-    "VersioningConfiguration": {"MfaDelete": _TEXT, "Status": _TEXT},
-}  # fmt: skip
-"""Root element of a request's document → the elements that it may contain."""
+_ENCRYPTION: Final = "x-amz-server-side-encryption"
+_CUSTOMER_KEY: Final = f"{_ENCRYPTION}-customer-"
+_SOURCE_GUARANTEES: Final = "x-amz-copy-source-"
+_GRANTS: Final = "x-amz-grant-"
+_PROTECTION: Final = f"{_ENCRYPTION} {_GRANTS} x-amz-object-lock-"
+_OTHER_WRITES: Final = "content-range x-amz-write-offset-bytes x-amz-rename-source"
+_UNSUPPORTED: Final[Mapping[str, str]] = {
+    "CompleteMultipartUpload": _ENCRYPTION,
+    "CopyObject": f"{_PROTECTION} {_OTHER_WRITES} {_SOURCE_GUARANTEES}",
+    "CreateBucket": f"{_GRANTS} x-amz-bucket-object-lock-enabled x-amz-bucket-namespace",
+    "CreateMultipartUpload": _PROTECTION,
+    "GetObject": _CUSTOMER_KEY,
+    "GetObjectAttributes": _CUSTOMER_KEY,
+    "HeadObject": _CUSTOMER_KEY,
+    "ListParts": _CUSTOMER_KEY,
+    "PostObject": f"{_PROTECTION} {_OTHER_WRITES}",
+    "PutBucketAcl": _GRANTS,
+    "PutObject": f"{_PROTECTION} {_OTHER_WRITES}",
+    "PutObjectAcl": _GRANTS,
+    "UploadPart": f"{_ENCRYPTION} content-range",
+    "UploadPartCopy": f"{_ENCRYPTION} {_SOURCE_GUARANTEES}",
+}
+"""Operation → prefixes of the headers that it rejects, unless ``OPERATIONS`` lists them. Prefixes also cover the
+headers that AWS will add to these families. Every write also rejects conditions and checksums that it cannot verify."""
+
+SUBRESOURCES: Final = frozenset({
+    "abac", "accelerate", "acl", "analytics", "annotation", "attributes", "cors", "default-storage-class", "delete",
+    "encryption", "intelligent-tiering", "inventory", "legal-hold", "lifecycle", "location", "logging",
+    "metadataAnnotationTable", "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable",
+    "metadataTable", "metrics", "notification", "object-lock", "ownershipControls", "part", "policy", "policyStatus",
+    "publicAccessBlock", "renameObject", "replication", "requestPayment", "restore", "retention", "select", "session",
+    "tagging", "torrent", "uploadId", "uploads", "versioning", "versions", "website",
+})  # fmt: skip
+"""Query parameters that select an operation."""
+_SELECTORS: Final = frozenset({*map(str.lower, SUBRESOURCES), "annotationname", "partnumber", "versionid"})
+"""In lower case, the query parameters that address something other than the current object or the bucket itself."""
+_ORDINARY: Final = frozenset(name[1:] for names in OPERATIONS.values() for name in names.split() if name[0] == "?")
+"""Query parameters that are known not to be subresources."""
 
 
 @cache
-def _understood(operation: str) -> frozenset[str]:
-    return frozenset(OPERATIONS.get(operation, "").split())
+def _supported(operation: str) -> frozenset[str]:
+    return _COMMON.union(OPERATIONS.get(operation, "").split())
 
 
 @lru_cache(4096)
-def _understands(operation: str, header: str, reads: bool) -> bool:
-    """Return True if an operation supports a header, or may ignore it. ``reads``: its method is GET or HEAD; conditions
-    have no effect on most of those. Raises S3Error."""
-    known, lower = _understood(operation), header.lower()
-    if lower.startswith("x-amz-meta-"):
-        return "x-amz-meta-" in known
-    if lower.startswith("x-amz-"):
-        is_known = lower in known or lower in IGNORED or lower.startswith("x-amz-sdk-")
-        return is_known or lower == _OWNER or (_BODY in known and checksums.algorithm_of(lower) is not None)
-    return lower != "content-range" and (reads or lower not in _CONDITIONS or lower in known)
+def judge_header(operation: str, header: str, reads: bool) -> Verdict:
+    """Return what an operation does with a header. ``reads``: its method is GET or HEAD."""
+    supported, name = _supported(operation), header.lower()
+    if name in supported or (name.startswith("x-amz-meta-") and "x-amz-meta-" in supported):
+        return "accept"
+    if name.startswith(tuple(_UNSUPPORTED.get(operation, "").split())):
+        return "reject"
+    if not reads and (name in CONDITIONS or name.startswith("x-amz-if-")):
+        return "reject"
+    if _BODY in supported and checksums.is_checksum(name):
+        return "accept" if name.removeprefix(checksums.HEADER) in checksums.ALGORITHMS else "reject"
+    return "ignore" if name.startswith(("x-amz-", "x-minio-")) else "accept"
 
 
 @lru_cache(4096)
-def _takes_all(operation: str, header: str, reads: bool) -> bool:
-    """Return True if an operation supports a header with any value. Raises S3Error."""
-    return _understands(operation, header, reads) and header.lower() not in VALUES
-
-
-@lru_cache(4096)
-def _knows(operation: str, name: str, part: str, is_signed_url: bool) -> bool:
-    """Return True if an operation supports a query parameter, or may ignore it. ``part``: as for ``check``;
-    ``is_signed_url``: the query also has headers, which are checked by themselves."""
+def _judge_parameter(operation: str, name: str, subresource: str, reads: bool, has_value: bool) -> Verdict:
+    """Return what an operation does with a query parameter."""
     lower = name.lower()
-    if name == part or f"?{name}" in _understood(operation) or (lower.startswith("x-") and lower[:6] != "x-amz-"):
-        return True
-    return is_signed_url and (lower.startswith(("x-amz-", "content-")) or name in _OLD_SIGNATURE)
+    if name == subresource or f"?{name}" in _supported(operation) or name in _OLD_SIGNATURE or lower in SIGNING:
+        return "accept"
+    if lower.startswith(("x-amz-", "content-")):  # ``Request.restore_headers`` has made headers of those that count
+        return "accept"
+    if name in SUBRESOURCES:
+        return "reject"
+    if reads:
+        return "ignore"
+    if lower in CONDITIONS or lower == "versionid":
+        return "reject"
+    # Without a subresource, the request replaces or deletes the object or bucket itself. Subresources have no value,
+    # so an unknown name without one may be a subresource that is newer than this code.
+    may_be_subresource = not has_value and name not in _ORDINARY and not lower.startswith("x-")
+    return "reject" if not subresource and (lower in _SELECTORS or may_be_subresource) else "ignore"
 
 
-def check(request: Request, operation: str, part: str = "") -> None:
-    """Raises S3Error for a parameter that the operation does not support. ``part``: the query parameter that has chosen
-    the operation."""
+def check(request: Request, operation: str, subresource: str = "") -> None:
+    """Raise S3Error if the request asks for something that the operation does not provide. Log ignored names, and
+    remove ignored headers from the request. ``subresource``: the query parameter that selected the operation."""
     reads = request.method in ("GET", "HEAD")
-    for name, value in request.headers.items():
-        if _takes_all(operation, name, reads):
-            continue
-        if not _understands(operation, name, reads) and value.strip().lower() not in _OFF:
-            raise not_implemented(f"the header {name} with {operation}")
-        _check_value(name.lower(), value)
-    is_signed_url = "Authorization" not in request.headers
-    seen = set[str]()
     for name, value in request.query.pairs:
-        if name in seen:
-            raise S3Error("InvalidArgument", f"The query has {name} several times", ArgumentName=name)
-        seen.add(name)
-        _check_value(f"?{name}", value)
-        if not _knows(operation, name, part, is_signed_url):
-            raise S3Error("InvalidArgument", f"{operation} does not know the parameter {name}", ArgumentName=name)
+        verdict = _judge_parameter(operation, name, subresource, reads, bool(value))
+        if verdict == "reject":
+            raise not_implemented(f"{operation} with the subresource or parameter ?{name}")
+        if verdict == "ignore":
+            log_ignored("query parameter", name, operation)
+        elif value != request.query.get(name):
+            raise S3Error("InvalidArgument", f"The query has different values for {name}", ArgumentName=name)
+    ignored = set[str]()
+    for name, value in request.headers.items():
+        verdict = judge_header(operation, name, reads)
+        if verdict == "reject" and not _is_default(name.lower(), value.strip().lower()):
+            raise not_implemented(f"the header {name} with {operation}")
+        if verdict != "accept":
+            ignored.add(name)
+            log_ignored("header", name.lower(), operation)
+    if ignored:
+        request.headers = CIMultiDict((name, value) for name, value in request.headers.items() if name not in ignored)
 
 
-def _check_value(name: str, value: str) -> None:
-    """Raises S3Error if a parameter cannot have this value."""
-    if name in VALUES and value.strip().lower() not in (*VALUES[name], ""):
-        raise S3Error("InvalidArgument", f"{name.removeprefix('?')} cannot be {value}", ArgumentValue=value)
+def _is_default(name: str, value: str) -> bool:
+    """Return True if a header asks for what happens without it."""
+    return value in _DEFAULTS or (name, value) == ("x-amz-bucket-namespace", "global")

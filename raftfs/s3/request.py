@@ -18,7 +18,7 @@ from raftfs.limits import QUERY_PARAMETERS_MAX
 from raftfs.s3 import checksums
 from raftfs.s3.errors import S3Error
 
-_SIGNING: Final = frozenset({
+SIGNING: Final = frozenset({
     "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-signedheaders", "x-amz-signature",
     "x-amz-content-sha256", "x-amz-security-token",
 })  # fmt: skip
@@ -94,7 +94,7 @@ class Request:
             self.bucket, _, self.key = self.path[1:].partition("/")
 
     def restore_headers(self) -> None:
-        """Copy headers that were put into the query of a signed URL back to the headers. The checksum of an empty body
+        """Copy headers that were put into the query, as presigned URLs do, to the headers. An empty body's checksum
         is left out: SDKs add it when they sign a URL before there is a body."""
         found = [
             (name, value) for name, value in self.query.pairs
@@ -126,7 +126,7 @@ class Request:
 def _is_header(parameter: str) -> bool:
     """Return True if a parameter of a signed URL stands for a header that has another purpose than the signature."""
     lower = parameter.lower()
-    if lower in _SIGNING or lower.startswith("x-amz-sdk-"):
+    if lower in SIGNING or lower.startswith("x-amz-sdk-"):
         return False
     return lower.startswith("x-amz-") or lower in ("content-type", "content-md5")
 

@@ -35,8 +35,8 @@ async def list_buckets(call: Call) -> Response:
     limit, prefix, token = query.number("max-buckets", _BUCKETS_MAX, _BUCKETS_MAX), query.text("prefix"), None
     after = "" if query.get("continuation-token") is None else from_token(query.text("continuation-token"))
     region = call.settings.region
-    everything = await _buckets(call) if query.get("bucket-region") in (None, region) else []
-    found = [each for each in everything if each.name.startswith(prefix) and each.name > after]
+    in_region = query.get("bucket-region") in (None, region)
+    found = [each for each in await _buckets(call) if in_region and each.name.startswith(prefix) and each.name > after]
     if len(found) > limit:
         found = found[:limit]
         token = to_token(found[-1].name) if found else None

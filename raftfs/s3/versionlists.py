@@ -6,13 +6,12 @@ import re
 from itertools import groupby
 from typing import Final, NamedTuple
 
-from raftfs import errors
+from raftfs import errors, paths
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Removal, Version, VersionList
-from raftfs.paths import normalize
 from raftfs.s3.buckets import NULL
-from raftfs.s3.call import OWNER_ELEMENT, Call, answer, object_path
+from raftfs.s3.call import OWNER_ELEMENT, Call, answer, directory_of
 from raftfs.s3.errors import S3Error, from_store
 from raftfs.s3.listing import KEYS_MAX, LAST, KeyEncoder, find, object_element
 from raftfs.s3.versions import HistoryEntry, in_order, revision_of, versions_of, with_ids
@@ -109,7 +108,10 @@ async def _place(call: Call, key: str) -> _Place:
     if marker != NULL:
         revision_of(marker)
         return _Place(key)
-    async for one in versions_of(call, object_path(call.bucket, key)):
+    folder, name = directory_of(call.bucket, key), key.rpartition("/")[2]
+    if folder is None or name in (".", ".."):
+        return _Place(key)
+    async for one in versions_of(call, paths.join(folder, name)):
         if one.id == NULL:
             return _Place(key, one.since, True)
     return _Place(key)
@@ -121,6 +123,7 @@ async def _versions(call: Call, prefix: str, delimiter: str, last: _Place, limit
     settings, pages = await call.settings_of(call.bucket_path), 0
     shown, prefixes = list[_Shown](), list[str]()
     if not limit:
+        await call.require_bucket()
         return _Page(shown, prefixes, None)
     if prefix.endswith("/") and last.key < prefix and (folder := await _folder(call, prefix)) is not None:
         shown.append(folder)
@@ -179,12 +182,12 @@ async def _history(call: Call, prefix: str, after: str, before: int | None) -> V
     """Read a page of the store's history: of keys that begin with ``prefix``, from after the key ``after``, and before
     them the versions of that key from before the revision ``before``."""
     folder, slash, name = prefix.rpartition("/")
-    above = folder + slash
-    if after > above and not after.startswith(above):
+    above, path = folder + slash, directory_of(call.bucket, prefix)
+    if path is None or (after > above and not after.startswith(above)):
+        await call.require_bucket()
         return VersionList(versions=[], next=None, revision=0)
     below = after[len(above) :] if after.startswith(above) else ""
     try:
-        path = normalize(f"{call.bucket_path}/{folder}") if slash else call.bucket_path
         page = await call.store.key_history(path, prefix=name, after=below, before=before)
     except errors.InvalidPath:
         return VersionList(versions=[], next=None, revision=0)

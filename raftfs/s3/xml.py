@@ -14,6 +14,7 @@ from xml.etree import ElementTree
 from xml.parsers.expat import ExpatError
 
 from raftfs.s3.errors import S3Error, not_implemented
+from raftfs.s3.ignored import log_ignored
 
 NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 _DECLARATION: Final = '<?xml version="1.0" encoding="UTF-8"?>\n'
@@ -21,11 +22,20 @@ _ESCAPED: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", "\r": "&#13;"}
 _SPECIAL: Final = re.compile("[&<>\x00-\x08\x0b-\x1f\ufffe\uffff]")
 """Markup, and characters that XML 1.0 cannot contain; clients get those with ``encoding-type=url``."""
 
-Elements: TypeAlias = "Mapping[str, Elements]"
+Elements: TypeAlias = "Mapping[str, Elements | None]"
 """Name → content of the elements that an element of a request may contain. With a ``*`` after the name, the element may
 occur several times."""
+TEXT: Final[Elements] = {}
+"""The content of an element that has only text."""
+UNSUPPORTED: Final = None
+"""The content of an element that asks for something that raftfs does not provide."""
 
 Value: TypeAlias = "str | int | bool | datetime | Mapping[str, Value] | Sequence[Value] | None"
+
+
+class ListedKey(str):
+    """A key in a listing. Characters that XML 1.0 forbids are written as character references, as AWS writes them:
+    with a replacement character it would be the name of another object."""
 
 
 def render(name: str, content: Value, *, namespace: bool = True) -> bytes:
@@ -58,6 +68,8 @@ def _text(value: str | int | datetime) -> str:
         return "true" if value else "false"
     if isinstance(value, datetime):
         return format_time(value)
+    if isinstance(value, ListedKey):
+        return _SPECIAL.sub(lambda found: _ESCAPED.get(found[0]) or f"&#x{ord(found[0]):x};", value)
     return _SPECIAL.sub(lambda found: _ESCAPED.get(found[0], "\ufffd"), str(value))
 
 
@@ -114,28 +126,41 @@ class Element:
 
 
 def parse(body: bytes, root: str, known: Elements) -> Element:
-    """Parse the document of a request and return its root element, which must have the name ``root``. ``known``: the
-    elements that it may contain. Raises S3Error, also for other elements."""
+    """Parse the document of a request and return its root element, which must have the name ``root``. Elements that are
+    not ``known`` are logged and removed. Raises S3Error."""
     if b"<!DOCTYPE" in body or b"<!ENTITY" in body:  # no client needs them, and entities can expand to any size
         raise S3Error("MalformedXML")
     try:
-        found = Element(ElementTree.fromstring(body))
+        tree = ElementTree.fromstring(body)
     except (ElementTree.ParseError, ExpatError, ValueError, LookupError):
         raise S3Error("MalformedXML") from None
+    found = Element(tree)
     if found.name != root:
         raise S3Error("MalformedXML", f"The document is a {found.name}, and has to be a {root}")
-    _check(found, known)
+    _check(tree, known)
     return found
 
 
-def _check(found: Element, known: Elements) -> None:
-    seen = set[str]()
-    for child in found.children:
-        content = known.get(f"{child.name}*")
-        if content is None:
-            if (content := known.get(child.name)) is None:
-                raise not_implemented(f"the element {child.name} in {found.name}")
-            if child.name in seen:
-                raise S3Error("MalformedXML", f"{found.name} has {child.name} several times")
-            seen.add(child.name)
+def _check(parent: ElementTree.Element, known: Elements) -> None:
+    if not len(parent):
+        return
+    where = Element(parent).name
+    if not known:  # the text would end at the child, and a truncated key names another object
+        raise S3Error("MalformedXML", f"{where} must contain only text")
+    # Case is ignored, so that <VersionID> does not turn the deletion of a version into that of the object.
+    spellings = {name.removesuffix("*").lower(): name for name in known}
+    kept, seen = list[ElementTree.Element](), set[str]()
+    for child in parent:
+        name = Element(child).name
+        if (spelling := spellings.get(name.lower())) is None:
+            log_ignored("XML element", name, where)
+            continue
+        if (content := known[spelling]) is UNSUPPORTED:
+            raise not_implemented(f"the element {name} in {where}")
+        if spelling in seen and not spelling.endswith("*"):
+            raise S3Error("MalformedXML", f"{where} has {name} several times")
+        seen.add(spelling)
+        child.tag = spelling.removesuffix("*")
         _check(child, content)
+        kept.append(child)
+    parent[:] = kept

@@ -174,7 +174,7 @@ def test_the_lane_answers_what_sdks_send(ways: Ways, filled: str) -> None:
     sdk = {"User_Agent": "Boto3/1", "amz_sdk_invocation_id": "1", "amz_sdk_request": "attempt=1"}
     plain: list[dict[str, Any]] = [
         {}, sdk, sdk | {"x_amz_checksum_mode": "ENABLED"}, {"url": True}, {"host": f"{filled}.localhost"},
-        {"query": "?x-id=GetObject"},
+        {"query": "?x-id=GetObject"}, {"x_amz_api_version": "2006-03-01"}, {"x_amz_acl": "ignored"},
     ]  # fmt: skip
     for key in KEYS:
         for how in plain:
@@ -195,13 +195,15 @@ def test_all_else_is_answered_alike(ways: Ways, filled: str) -> None:
             at, f"/{filled}/long", f"/{filled}/appended", f"/{filled}/missing", f"/{filled}/plain/below",
             f"/{filled}/folder/", f"/{filled}/a", f"/{filled}", "/no-bucket/plain", f"/{filled}/a//b",
             f"/{filled}/../x", f"{at}?partNumber=1", f"{at}?versionId=null", f"{at}?response-content-type=a%2Fb",
-            f"{at}?tagging", f"{at}?x-id=Other", "/readyz",
+            f"{at}?tagging", f"{at}?x-id=Other", "/readyz", f"/{filled}//plain", f"/{filled}///plain", f"/{filled}//",
+            f"{at}?tomorrow", f"{at}?retention",
         )
     ]  # fmt: skip
     for headers in (
         {"Range": "bytes=1-3"}, {"Range": "bytes=9999-"}, {"If_None_Match": "*"}, {"If_Match": '"no"'},
         {"Origin": "http://a"}, {"x_amz_checksum_mode": "enabled"}, {"x_amz_checksum_mode": "x"}, {"x_amz_acl": "x"},
         {"x_amz_expected_bucket_owner": "x"}, {"x_amz_meta_a": "b"}, {"Connection": "keep-alive"}, {"Accept": "a  b"},
+        {"x_amz_server_side_encryption_customer_algorithm": "AES256"},
     ):  # fmt: skip
         asked += [signed(endpoint, at, url=url, **headers) for url in (False, True)]
     year, end = str(datetime.now().year).encode(), b"\r\n\r\n"

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from aws_lambda_powertools.utilities.parser.models import S3Model
 from botocore.exceptions import ClientError
 from minio import Minio
 from minio.notificationconfig import NotificationConfig, PrefixFilterRule, QueueConfig, SuffixFilterRule
@@ -51,6 +52,7 @@ class Receiver:
         headers, body = self.got.get(timeout=30)
         signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
         assert headers["webhook-signature"] == f"v1,{base64.b64encode(hmac.digest(KEY, signed, 'sha256')).decode()}"
+        S3Model.model_validate_json(body)  # AWS's own parser accepts every record
         (record,) = json.loads(body)["Records"]
         return {**record, **record["s3"]["object"], "id": headers["webhook-id"]}
 

@@ -1,4 +1,4 @@
-"""What a request asks for is understood or refused by its name, for each operation of botocore's model of S3."""
+"""What a request asks for is supported, rejected by name or ignored, for each operation of botocore's model of S3."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from multidict import CIMultiDict
 
 from raftfs import http
 from raftfs.s3 import parameters, xml
+from raftfs.s3.documents import DOCUMENTS
 from raftfs.s3.errors import S3Error
 from raftfs.s3.operations import find
 from raftfs.s3.request import Request
@@ -24,6 +25,7 @@ HARMLESS = {
     "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-user-agent": "aws-sdk-js/3.9", "x-amz-sdk-invocation-id": "6c",
     "x-amz-request-payer": "requester", "X-Amzn-Trace-Id": "Root=1", "User-Agent": "x", "Accept-Encoding": "identity",
     "x-amz-server-side-encryption-bucket-key-enabled": "false", "x-amz-expected-bucket-owner": "raftfs",
+    "x-amz-api-version": "2006-03-01",
 }  # fmt: skip
 """Headers that programs send without asking for anything that is not so."""
 
@@ -59,18 +61,78 @@ def refused(asked: Request) -> str:
     return caught.value.message
 
 
+HEADERS = {name.lower() for operation in MODEL.operation_names for name in members(operation, "header")}
+ASK_FOR_NOTHING = {
+    "x-amz-bypass-governance-retention",  # no object is locked
+    "x-amz-mfa",  # no bucket requires a second factor
+    "x-amz-object-annotation-directive",  # no object has annotations
+    "x-amz-optional-object-attributes",  # no object is archived
+    "x-amz-request-payer",  # no request costs anything
+    "x-amz-skip-destination-validation",  # no test event is sent
+}
+"""Headers that the model has for an operation, and that can be ignored all the same."""
+
+
+def outcome(operation: str, header: str) -> str:
+    asked = request(operation, {header: "1"})
+    try:
+        assert find(asked).name == operation
+    except S3Error as error:
+        assert (error.code, header in error.message) == ("NotImplemented", True)  # noqa: PT017
+        return "rejected"
+    return "supported" if header in asked.headers else "ignored"
+
+
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_headers_and_queries(operation: str) -> None:
-    assert find(request(operation, HARMLESS, "x-id=1&x-anything=2")).name == operation
-    assert "X-Amz-Of-Tomorrow" in refused(request(operation, {"X-Amz-Of-Tomorrow": "1"}))
-    assert "tomorrow" in refused(request(operation, query="tomorrow=1"))
-    understood = set(parameters.OPERATIONS[operation].split())
-    for name in members(operation, "header"):
-        if (lower := name.lower()).startswith("x-amz-") and lower not in {"x-amz-copy-source"}:
-            is_sum = lower.startswith("x-amz-checksum-") and "x-amz-checksum" in understood
-            is_known = lower in understood | parameters.IGNORED.keys() | HARMLESS.keys()
-            if not (is_sum or is_known or lower.startswith("x-amz-sdk-")):
-                assert name in refused(request(operation, {name: "1"}))
+def test_names_outside_the_model_are_ignored(operation: str) -> None:
+    query = "x-id=1&x-flag&tomorrow=1&tomorrow=2&metadata=true&fetch-owner=maybe&x-id=1"
+    assert find(request(operation, HARMLESS, query)).name == operation
+    assert outcome(operation, "X-Amz-Of-Tomorrow") == "ignored"
+
+
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_no_header_of_an_operation_is_ignored_by_accident(operation: str) -> None:
+    """Fails when a new botocore adds a header: decide whether it asks for a guarantee."""
+    headers = {name.lower() for name in members(operation, "header")}
+    assert {name for name in headers if outcome(operation, name) == "ignored"} <= ASK_FOR_NOTHING
+
+
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_headers_of_other_operations_are_ignored(operation: str) -> None:
+    """Except those without which a write would do something else than its client expects."""
+    others = HEADERS - {name.lower() for name in members(operation, "header")} - {"x-amz-copy-source"}
+    rejected = {name for name in others if outcome(operation, name) == "rejected"}
+    if MODEL.operation_model(operation).http["method"] in ("GET", "HEAD"):
+        assert not rejected
+    changes_the_write = (
+        "if-", "x-amz-if-", "x-amz-checksum-xxhash", "x-amz-server-side-encryption", "x-amz-grant-write",
+        "x-amz-copy-source-range", "x-amz-rename-source", "x-amz-write-offset-bytes",
+    )  # fmt: skip
+    assert [name for name in rejected if not name.startswith(changes_the_write)] == []
+
+
+@pytest.mark.parametrize("name", ["x-amz-checksum-new", "x-amz-object-lock-new", "x-amz-grant-new", "x-amz-if-new"])
+def test_new_members_of_a_family_of_guarantees_are_rejected(name: str) -> None:
+    assert outcome("PutObject", name) == "rejected"
+
+
+def test_every_subresource_of_the_model_is_known() -> None:
+    queries = [MODEL.operation_model(name).http["requestUri"].partition("?")[2] for name in MODEL.operation_names]
+    assert {query.partition("&")[0] for query in queries} - {"", "list-type=2"} <= parameters.SUBRESOURCES
+
+
+@pytest.mark.parametrize("operation", ["PutObject", "CopyObject", "DeleteObject", "CreateBucket", "DeleteBucket"])
+@pytest.mark.parametrize(
+    "query", ["tomorrow", "tomorrow=", "a=1&tomorrow", "retention", "Tagging=1", "uploadid=1", "partNumber=1",
+              "versionid=1", "If-Match=1"],
+)  # fmt: skip
+def test_no_subresource_becomes_a_plain_write(operation: str, query: str) -> None:
+    assert query.rpartition("&")[2].partition("=")[0] in refused(request(operation, query=query))
+
+
+def test_a_second_subresource_is_rejected() -> None:
+    assert "retention" in refused(request("PutObjectTagging", query="retention"))
+    assert find(request("ListObjectVersions", query="list-type=2")).name == "ListObjectVersions"
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
@@ -87,21 +149,60 @@ def test_the_table_has_no_names_that_s3_does_not_have(operation: str) -> None:
 
 def elements(known: xml.Elements, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
     for name, content in known.items():
-        yield (*path, name.removesuffix("*"))
-        yield from elements(content, (*path, name.removesuffix("*")))
+        if content is not None:
+            yield (*path, name.removesuffix("*"))
+            yield from elements(content, (*path, name.removesuffix("*")))
 
 
 def document(path: tuple[str, ...], text: str = "") -> bytes:
     return ("".join(f"<{name}>" for name in path) + text + "".join(f"</{name}>" for name in reversed(path))).encode()
 
 
-@pytest.mark.parametrize("path", list(elements(parameters.DOCUMENTS)), ids="/".join)
+@pytest.mark.parametrize("path", list(elements(DOCUMENTS)), ids="/".join)
 def test_elements(path: tuple[str, ...]) -> None:
     root = path[0]
-    xml.parse(document(path), root, parameters.DOCUMENTS[root])
-    with pytest.raises(S3Error, match="Tomorrow") as caught:
-        xml.parse(document((*path, "Tomorrow")), root, parameters.DOCUMENTS[root])
-    assert caught.value.code == "NotImplemented"
+    xml.parse(document(path), root, DOCUMENTS[root])
+    content: Any = DOCUMENTS
+    for name in path:
+        content = content.get(name, content.get(f"{name}*"))
+    extended = document((*path, "Tomorrow"))
+    if not content:
+        with pytest.raises(S3Error, match="only text"):
+            xml.parse(extended, root, DOCUMENTS[root])
+        return
+    found = xml.parse(extended, root, DOCUMENTS[root])
+    for _ in path[1:]:
+        (found,) = found.children
+    assert found.children == []
+
+
+def modelled(shape: Any, path: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
+    """Yield the paths of all elements that the model has in a document."""
+    if shape.type_name == "list":
+        wrapper = () if shape.serialization.get("flattened") else (shape.member.serialization["name"],)
+        yield from modelled(shape.member, (*path, *wrapper))
+        return
+    yield path
+    for name, member in getattr(shape, "members", {}).items():
+        if not member.serialization.get("xmlAttribute") and name != "Type":
+            yield from modelled(member, (*path, member.serialization.get("name", name)))
+
+
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_no_element_of_the_model_is_ignored(operation: str) -> None:
+    shape = MODEL.operation_model(operation).input_shape
+    payload = shape.members.get(shape.serialization.get("payload"))
+    if payload is None or payload.type_name != "structure":
+        return
+    root, supported = payload.serialization["name"], set(elements(DOCUMENTS))
+    for path in set(modelled(payload, (root,))) - supported:
+        with pytest.raises(S3Error, match="is not supported"):
+            xml.parse(document(path), root, DOCUMENTS[root])
+
+
+def test_a_misspelled_version_is_not_dropped() -> None:
+    found = xml.parse(document(("Delete", "Object", "VersionID"), "7"), "Delete", DOCUMENTS["Delete"])
+    assert found.all("Object")[0].text("VersionId") == "7"
 
 
 @pytest.mark.parametrize("text", ["report ", " a", "a\tb", "a\r", "\n", "<&>'\"", "ü\u00a0\u2028", "]]>", "  "])
@@ -111,14 +212,9 @@ def test_a_text_keeps_its_spaces(text: str) -> None:
     assert (found.text("Key"), found.stripped_text("Key")) == (text, text.strip())
 
 
-def test_values_that_mean_nothing() -> None:
-    for operation, name in (("ListObjectsV2", "fetch-owner"), ("GetObject", "x-amz-checksum-mode")):
-        headers, query = ({name: "maybe"}, "") if name.startswith("x-amz-") else (None, f"{name}=maybe")
-        assert "maybe" in refused(request(operation, headers, query))
-
-
 def test_a_parameter_that_is_there_twice() -> None:
     assert "prefix" in refused(request("ListObjects", query="prefix=a&prefix=b"))
+    assert find(request("ListObjects", query="prefix=a&prefix=a")).name == "ListObjects"
     with pytest.raises(S3Error, match="several times"):
         xml.parse(b"<Tag><Key>a</Key><Key>b</Key></Tag>", "Tag", {"Key": {}})
 

@@ -111,9 +111,9 @@ def test_what_the_fields_of_a_form_ask_for(s3: Any, bucket: str) -> None:
     right, wrong = (base64.b64encode(hashlib.sha256(data).digest()).decode() for data in (b"hello", b"other"))
     for fields, status in (
         ({"x-amz-checksum-sha256": right}, 204), ({"x-amz-checksum-sha256": wrong}, 400), ({"If-None-Match": "*"}, 412),
-        ({"x-amz-server-side-encryption": "AES256"}, 501), ({"x-amz-of-tomorrow": "1"}, 501),
+        ({"x-amz-server-side-encryption": "AES256"}, 501), ({"If-Unmodified-Since": "1"}, 501),
         ({"acl": "public-read-write"}, 400), ({"acl": "public-read"}, 204),
-        ({"name": "a field of the page"}, 204),
+        ({"name": "a field of the page"}, 204), ({"x-amz-of-tomorrow": "1"}, 204),
     ):  # fmt: skip
         conditions = [{name: value} for name, value in fields.items()]
         form = s3.generate_presigned_post(bucket, "k", Fields=dict(fields), Conditions=conditions)

@@ -139,6 +139,9 @@ class Records:
         record = {
             "eventVersion": "2.1", "eventSource": "aws:s3", "awsRegion": self._region,
             "eventTime": xml.format_time(xml.from_ms(event.time_ms)), "eventName": kind,
+            # A watch does not know the request behind a change, but parsers require these fields.
+            "userIdentity": {"principalId": OWNER}, "requestParameters": {"sourceIPAddress": "0.0.0.0"},
+            "responseElements": {"x-amz-request-id": f"{event.revision:016X}", "x-amz-id-2": OWNER},
             "s3": {
                 "s3SchemaVersion": "1.0", "configurationId": rule.id,
                 "bucket": {"name": bucket, "ownerIdentity": {"principalId": OWNER}, "arn": f"arn:aws:s3:::{bucket}"},
@@ -149,8 +152,8 @@ class Records:
 
 
 def _made(change: ObjectChange, settings: BucketSettings) -> dict[str, str | int]:
-    """Return what a record says of a new object."""
-    found: dict[str, str | int] = {"size": change.size}
+    """Return what a record says of a new object. Parsers require an ETag, so it is empty if the version is gone."""
+    found: dict[str, str | int] = {"size": change.size, "eTag": ""}
     if (entry := change.entry) is not None:
         found["eTag"] = attributes.sums(entry).etag
         if settings.versioning:

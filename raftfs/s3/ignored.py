@@ -1,0 +1,26 @@
+"""The log of names in requests that the endpoint has ignored."""
+
+from __future__ import annotations
+
+import logging
+from collections import defaultdict
+from typing import Final, Literal
+
+log = logging.getLogger(__name__)
+
+Kind = Literal["header", "query parameter", "form field", "XML element"]
+
+S3_IGNORED_NAMES_MAX: Final = 256  # names of each kind that a process logs; clients choose them, so there is no end
+_NAME_LENGTH_MAX: Final = 100
+_logged: Final = defaultdict[Kind, set[str]](set)
+
+
+def log_ignored(kind: Kind, name: str, where: str) -> None:
+    """Log an ignored name, unless this process has logged it before. ``where``: the operation or parent element."""
+    logged, name = _logged[kind], name[:_NAME_LENGTH_MAX]
+    if name in logged or len(logged) >= S3_IGNORED_NAMES_MAX:
+        return
+    logged.add(name)
+    log.info("ignoring the %s %r in %s; each name is logged only once", kind, name, where)
+    if len(logged) == S3_IGNORED_NAMES_MAX:
+        log.warning("%d ignored %ss have been logged; further ones are not", S3_IGNORED_NAMES_MAX, kind)
