@@ -79,8 +79,8 @@ class Uploads:
         self._waiting = 0  # requests that wait for one of the ``slots``
         # upload's name → the body that its last request sends, and an event that is set when that request ends
         self._requests: dict[str, tuple[Body | None, asyncio.Event]] = {}
-        # upload's name → offset, and the SHA-256 of the bytes before it
-        self._hashes: dict[str, tuple[int, hashlib._Hash]] = {}
+        # upload's id → offset, and the SHA-256 of the bytes before it
+        self._hashes: dict[int, tuple[int, hashlib._Hash]] = {}
 
     def __repr__(self) -> str:
         return f"<Uploads, {len(self._requests)} under way, {self._waiting} waiting>"
@@ -199,7 +199,7 @@ class Uploads:
                 ).run(head)
                 if name is not None and more:
                     if sum is not None:
-                        remember(self._hashes, name, (body.total, sum), limits.UPLOADS_AT_ONCE_MAX)
+                        remember(self._hashes, found, (body.total, sum), limits.UPLOADS_AT_ONCE_MAX)
                     return Result(Code.OK, 0, upload=self._find(name))
                 if sum is not None and sha256 is not None:
                     check_digest("sha-256", sum.digest(), sha256)
@@ -211,14 +211,19 @@ class Uploads:
 
     async def _hash_received(self, present: UploadState | None) -> hashlib._Hash:
         """Return the SHA-256 of the bytes that the upload has. If another leader received some of them, they are read
-        again."""
+        again; a request that times out meanwhile leaves its progress to the next one."""
         if present is None:
             return hashlib.sha256()
-        offset, sha256 = self._hashes.pop(present.name or "", (0, hashlib.sha256()))
-        if offset != present.offset:
-            sha256 = hashlib.sha256()
-            for _, ref in self._reader.pieces(present.id, 0):
-                await self._sender.add_to(sha256, await self._sender.get(ref))
+        offset, sha256 = self._hashes.get(present.id, (0, hashlib.sha256()))
+        sha256 = sha256.copy()
+        while offset < present.offset:
+            pieces = self._reader.pieces(present.id, offset - limits.CHUNK_BYTES + 1, offset + 1)
+            if not pieces:
+                raise errors.UploadNotFound("the upload was aborted, or has expired", outcome="not_applied")
+            start, ref = pieces[-1]
+            await self._sender.add_to(sha256, (await self._sender.get(ref))[offset - start :])
+            offset = start + ref.length
+            remember(self._hashes, present.id, (offset, sha256.copy()), limits.UPLOADS_AT_ONCE_MAX)
         return sha256
 
     def _tail(self, upload: UploadState | None) -> list[Piece]:
