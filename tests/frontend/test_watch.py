@@ -37,6 +37,8 @@ async def test_a_stream_as_a_browser_sees_it(url: str, http: aiohttp.ClientSessi
         async with http.get(f"{url}/v1/watch?prefix=/a") as answer:
             assert (answer.status, answer.content_type) == (200, "text/event-stream")
             (begin,) = await blocks(answer, 1)
+            timeline = (await fs.bookmark()).timeline
+            assert begin.pop("timeline") == timeline
             assert begin == {"retry": "500", "event": "begin", "id": "1", "data": '{"revision":1}'}
             await fs.write("/elsewhere", b"")
             await fs.rename("/a/b/ü\n", "/a/c")
@@ -44,6 +46,7 @@ async def test_a_stream_as_a_browser_sees_it(url: str, http: aiohttp.ClientSessi
         assert event["id"] == "3"
         data = json.loads(event["data"])
         assert data.pop("time_ms") > 0
+        assert data.pop("timeline") == timeline
         change: dict[str, Any] = {"change": "renamed", "path": "/a/c", "from": "/a/b/ü\n", "replaced": False}
         assert data == {"revision": 3, "changes": [{**change, "type": "file", "size": 2, "revision": 1}]}
         # The header of a reconnection says more than the query of the first connection.
@@ -130,4 +133,4 @@ async def test_a_quiet_watch_stays_open_and_moves_on(url: str, http: aiohttp.Cli
         await blocks(answer, 1)
         await fs.write("/elsewhere", b"")
         async with asyncio.timeout(WATCH_HEARTBEAT_S * 10):
-            assert await blocks(answer, 1) == [{"id": "1"}]
+            assert await blocks(answer, 1) == [{"id": "1", "timeline": (await fs.bookmark()).timeline}]

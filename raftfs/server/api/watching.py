@@ -88,7 +88,7 @@ async def _stream(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncG
     """Yield the stream of events. Closing it closes ``stack``, which ends the watch."""
     async with stack, aclosing(watch.events()) as found:
         timeline = reader.timeline(watch.revision)
-        begin = _encode({"revision": watch.revision, "timeline": timeline})
+        begin = _encode({"revision": watch.revision})
         yield b"retry: %d\nevent: begin\n%sdata: %s\n\n" % (_RETRY_MS, _position(watch.revision, timeline), begin)
         async for events in found:
             before, timeline = timeline, reader.timeline(watch.revision)
