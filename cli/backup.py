@@ -68,9 +68,14 @@ def create(
 
 
 def _show_created(done: Created, *, to_stdout: bool) -> None:
-    info = done.backup
+    info, added = done.backup, {"new_objects": done.new_objects, "new_bytes": done.new_bytes}
+    if done.diverged:
+        output.say(
+            "warning: the store was rolled back or replaced since the last backup. The new backup is complete and "
+            "starts a new history; `raftfs backup prune` keeps the earlier backups separately"
+        )
     output.result(
-        {**dataclasses.asdict(info), "new_objects": done.new_objects, "new_bytes": done.new_bytes},
+        {**dataclasses.asdict(info), **added, "diverged": done.diverged},
         f"{info.name}: revision {info.revision} of cluster {info.cluster_id}, {info.files} files and "
         f"{info.directories} directories, {output.human_bytes(info.size)}; "
         f"new: {output.human_bytes(done.new_bytes)} in {done.new_objects} objects",
@@ -186,23 +191,28 @@ def prune(
     keep_monthly: Annotated[
         int, typer.Option(metavar="N", min=0, help="Also keep the newest of each of N months.")
     ] = 0,
+    across_histories: Annotated[
+        bool, typer.Option("--across-histories", help="Count backups from before and after a rollback together.")
+    ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be removed.")] = False,
     json: output.Json = False,
 ) -> None:
     """Remove old backups, and the data that only they need.
 
-    The newest backup always stays. Days, weeks and months are in UTC.
+    The newest backup always stays. Days, weeks and months are in UTC. If the store was rolled back or replaced, the
+    rules apply separately to the backups from before and after that.
     """
     from raftfs import backup
 
     policy = backup.Policy(keep, keep_daily, keep_weekly, keep_monthly)
-    done = backup.prune(directory, policy, dry_run=dry_run)
+    done = backup.prune(directory, policy, dry_run=dry_run, across_histories=across_histories)
+    histories = len({info.history for info in done.kept})
     verb = "would remove" if dry_run else "removed"
     output.result(
         {**dataclasses.asdict(done), "dry_run": dry_run},
         *(f"{verb} {info.name}" for info in done.removed),
         f"{verb} {len(done.removed)} backups and {done.objects} objects, {output.human_bytes(done.size)}; "
-        f"{len(done.kept)} backups stay",
+        f"{len(done.kept)} backups stay" + (f", of {histories} histories (see --across-histories)" * (histories > 1)),
     )
 
 

@@ -16,6 +16,7 @@ import raftfs
 from raftfs import limits
 from raftfs.backup import manifest
 from raftfs.backup.bundlecatalog import BundleCatalog
+from raftfs.backup.lineage import find_base, newest_heads
 from raftfs.backup.manifest import Chunk, Directory, File, Head, Info, Writer
 from raftfs.backup.pin import pinned_revision
 from raftfs.backup.store import BackupDirectory, writing
@@ -26,7 +27,8 @@ from raftfs.client.transfer import each
 from raftfs.client.tree import TreeEntry, TreePage
 from raftfs.disk import fsync
 from raftfs.disk.privatefiles import open_private
-from raftfs.errors import AlreadyExists, BadAnswer, CorruptData
+from raftfs.errors import AlreadyExists, BadAnswer, CorruptData, Diverged, InvalidRequest, NotFound, Pruned
+from raftfs.models import Bookmark
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,8 @@ class Created:
     """How many objects (data files) were added to the directory."""
     new_bytes: int
     """The size of the added objects in bytes."""
+    diverged: bool = False
+    """True if the store no longer has the history of the earlier backups: it was rolled back, or is another one."""
 
 
 async def create(
@@ -59,16 +63,17 @@ async def create(
     - ``concurrency``: how many chunks are fetched at the same time.
 
     Raises Conflict if the directory has backups of another cluster or is in use, InvalidRequest if it has other files,
-    StorageFull, CorruptData if bytes arrive that do not have their digest, OSError, and the errors of reading from the
-    cluster.
+    StorageFull, CorruptData if bytes arrive that do not have their digest, Diverged if the store is rolled back or
+    replaced meanwhile, OSError, and the errors of reading from the cluster.
     """
     cluster_id = (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(BackupDirectory.prepare, directory, cluster_id)
     with closing(target), closing(await asyncio.to_thread(BundleCatalog, target)) as known:
+        earlier = await asyncio.to_thread(newest_heads, target)
         await asyncio.to_thread(target.clear_unfinished)
         # ``writing`` is around the manifest, too, as closing the file writes its buffer.
         with writing(directory), open_private(target.unfinished, "w+b") as file:
-            done = await _BackupRun(client, target, known, report, concurrency).run(cluster_id, file)
+            done = await _BackupRun(client, target, known, report, concurrency).run(cluster_id, file, earlier)
             await asyncio.to_thread(target.finish, file, done.backup.name)
         return done
 
@@ -90,7 +95,7 @@ async def create_tar(
     cluster_id = (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(TarWriter, stream, cluster_id, Path(where))
     with closing(target), closing(BundleCatalog()) as known:
-        done = await _BackupRun(client, target, known, report, concurrency).run(cluster_id, target.manifest)
+        done = await _BackupRun(client, target, known, report, concurrency).run(cluster_id, target.manifest, [])
         await asyncio.to_thread(target.finish, done.backup.name)
         return done
 
@@ -146,20 +151,49 @@ class _BackupRun:
         self._revision = 0
         self._new_objects = self._new_bytes = 0
 
-    async def run(self, cluster_id: str, file: BinaryIO) -> Created:
-        """Write the backup: all data to the target, and the manifest to ``file``."""
+    async def run(self, cluster_id: str, file: BinaryIO, earlier: list[Head]) -> Created:
+        """Write the backup: all data to the target, and the manifest to ``file``. ``earlier``: as ``newest_heads``
+        returns them."""
         async with pinned_revision(self._client) as self._revision:
+            mark = await self._client.bookmark()
+            base = await find_base(self._client, earlier)
+            diverged = bool(earlier) and base is None
             now_ms = time.time_ns() // 1_000_000
-            head = Head(manifest.FORMAT, cluster_id, self._revision, now_ms, f"raftfs {raftfs.__version__}")
+            if earlier and base is not earlier[0] and now_ms // 1000 == earlier[0].created_ms // 1000:
+                await asyncio.sleep(
+                    1
+                )  # the revisions of two histories can neither tell their backups apart nor sort them
+                now_ms += 1000
+            name = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now_ms / 1000))}-r{self._revision}"
+            history = name if diverged else "" if base is None else base.history
+            head = Head(
+                manifest.FORMAT, cluster_id, self._revision, now_ms, f"raftfs {raftfs.__version__}", history,
+                (mark.revision, mark.timeline),
+            )  # fmt: skip
             writer = Writer(file, head)
-            pages = self._client.export_pages(revision=self._revision, data_since=self._catalog.revision)
-            async with aclosing(pages):
-                async for page in pages:
-                    await self._add_page(page, writer)
+            try:
+                await self._add_tree(writer, 0 if base is None else min(base.revision, self._catalog.revision))
+            except (CorruptData, InvalidRequest, NotFound, Pruned):  # a rollback can look like any of these
+                await self._require_history(mark)
+                raise
+            await self._require_history(mark)
             await asyncio.to_thread(writer.end)
-        name = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now_ms / 1000))}-r{self._revision}"
-        info = Info(name, cluster_id, self._revision, now_ms, writer.files, writer.directories, writer.size)
-        return Created(info, self._new_objects, self._new_bytes)
+        info = manifest.describe(name, head, writer.files, writer.directories, writer.size)
+        return Created(info, self._new_objects, self._new_bytes, diverged)
+
+    async def _add_tree(self, writer: Writer, data_since: int) -> None:
+        async with aclosing(self._client.export_pages(revision=self._revision, data_since=data_since)) as pages:
+            async for page in pages:
+                await self._add_page(page, writer)
+
+    async def _require_history(self, mark: Bookmark) -> None:
+        """Raise Diverged if the pages may have come from different histories."""
+        try:
+            await self._client.bookmark(mark)
+        except Diverged:
+            raise Diverged(
+                "the store was rolled back or replaced during the backup, so no backup was added: run it again"
+            ) from None
 
     async def _add_page(self, page: TreePage, writer: Writer) -> None:
         """Add one page of the tree to the backup: first its data, then its lines in the manifest."""

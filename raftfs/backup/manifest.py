@@ -40,13 +40,16 @@ class _Line(msgspec.Struct, frozen=True, tag_field="type", omit_defaults=True):
 
 class Head(_Line, frozen=True, tag="raftfs-backup"):
     """The first line. ``format`` is the version of the manifest's format, and ``created_ms`` the time of the machine
-    that made the backup."""
+    that made the backup. ``history``: as in ``Info``. ``bookmark``: revision and timeline of the store just after
+    ``revision`` was chosen; older releases wrote none."""
 
     format: int
     cluster_id: str
     revision: int
     created_ms: int
     program: str
+    history: str = ""
+    bookmark: tuple[int, str | None] | None = None
 
 
 class Directory(_Line, frozen=True, tag="directory"):
@@ -131,6 +134,13 @@ class Info:
     directories: int
     size: int
     """The size of all files in bytes."""
+    history: str = ""
+    """Backups with the same value continue each other. It is empty until the store is rolled back or replaced; from
+    then on it is the name of the first backup after that."""
+
+
+def describe(name: str, head: Head, files: int, directories: int, size: int) -> Info:
+    return Info(name, head.cluster_id, head.revision, head.created_ms, files, directories, size, head.history)
 
 
 class Writer:
@@ -204,9 +214,7 @@ class Reader:
     def info(self) -> Info:
         """Describe the backup. Call it when the manifest was read to its end."""
         head = self.head
-        return Info(
-            self._name, head.cluster_id, head.revision, head.created_ms, self._files, self._directories, self._size
-        )
+        return describe(self._name, head, self._files, self._directories, self._size)
 
     def lines(self) -> Iterator[Directory | File | More]:
         """Iterate over all lines between the first and the last. At the end, the last line is compared with them."""
@@ -343,7 +351,7 @@ def quick_info(file: BinaryIO, name: str) -> Info:
         tail = msgspec.json.decode(file.read().rstrip(b"\n").rpartition(b"\n")[2], type=Tail)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         raise CorruptData(f"manifest of backup {name} has no end: it is damaged") from None
-    return Info(name, head.cluster_id, head.revision, head.created_ms, tail.files, tail.directories, tail.size)
+    return describe(name, head, tail.files, tail.directories, tail.size)
 
 
 def read_unfinished(file: BinaryIO) -> Iterator[Chunk]:

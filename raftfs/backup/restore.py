@@ -26,6 +26,7 @@ from raftfs.client.body import Body, BytesBody
 from raftfs.client.progress import Report, Tally
 from raftfs.client.transfer import each
 from raftfs.client.tree import TreeEntry
+from raftfs.disk.fileattributes import exact_changes
 from raftfs.errors import AlreadyExists, Conflict, CorruptData, Forbidden, InvalidRequest, NotFound, PreconditionFailed
 
 Existing = Literal["refuse", "replace", "skip"]
@@ -244,10 +245,12 @@ class _Restore:
         if item.size <= limits.BUFFERED_BODY_BYTES_MAX:
             data = b"".join([piece async for piece in FileBody(self._contents, item).chunks()])
         try:
-            await self._client.write(
+            written = await self._client.write(
                 pair.path, data, if_absent=there is None, if_match=None if there is None else there.revision,
                 content_type=item.content_type, metadata=item.metadata, parents=True,
             )  # fmt: skip
+            if changes := exact_changes(item.metadata, written.metadata):  # a replaced file keeps its owner and mode
+                await self._client.set_metadata(pair.path, changes, if_match=written.revision)
         except (AlreadyExists, PreconditionFailed) as error:
             raise Conflict(
                 f"{pair.path} was changed by another client during the restore: {error.detail}", outcome="not_applied"

@@ -61,8 +61,11 @@ def list_backups(directory: Path) -> list[Info]:
         return target.infos()
 
 
-def prune(directory: Path, policy: Policy, *, dry_run: bool = False) -> Pruned:
+def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_histories: bool = False) -> Pruned:
     """Remove the backups that ``policy`` does not keep, and all data that only they need. Blocks until that is done.
+
+    The policy applies to each history (``Info.history``) separately, so that backups of a store that was rolled back
+    or replaced never displace those from before. ``across_histories``: apply it to all backups together.
 
     If the manifest of a kept backup is damaged, it is not known what data it needs, and nothing is removed. After an
     interruption, call it again. ``dry_run``: remove nothing, and return what would be removed.
@@ -74,7 +77,10 @@ def prune(directory: Path, policy: Policy, *, dry_run: bool = False) -> Pruned:
         raise InvalidRequest("say how many backups to keep")
     with closing(BackupDirectory(directory, exclusive=True)) as target, closing(References()) as references:
         infos = target.infos()
-        keep = policy.keep(infos)
+        groups: dict[str, list[Info]] = {}
+        for info in infos:
+            groups.setdefault("" if across_histories else info.history, []).append(info)
+        keep = {name for group in groups.values() for name in policy.keep(group)}
         kept = [info for info in infos if info.name in keep]
         removed = [info for info in infos if info.name not in keep]
         for info in kept:
