@@ -7,38 +7,37 @@ shows the tree at one revision, whatever is written meanwhile.
 from __future__ import annotations
 
 import asyncio
-import struct
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing
-from datetime import UTC, datetime
 from functools import partial
 from typing import Final
-from zipfile import ZipFile, ZipInfo
 
 from raftfs import errors, paths
+from raftfs.disk.fileattributes import modification_ms
 from raftfs.http import Request, Response
-from raftfs.limits import ARCHIVE_ENTRIES_MAX, PAGE_ENTRIES_DEFAULT
+from raftfs.limits import ARCHIVE_ENTRIES_MAX, PAGE_ENTRIES_DEFAULT, WRITE_SLICE_BYTES
 from raftfs.server.api.fields import disposition
 from raftfs.server.api.operations import Answer, Parameter, Routes, operation
 from raftfs.server.api.options import read_options
 from raftfs.server.api.parameters import READ, SHOWN
 from raftfs.server.api.reading import add_info
+from raftfs.server.api.zip_writer import Entry, ZipWriter
+from raftfs.server.service.access import current_caller
+from raftfs.server.service.download_slots import ARCHIVES_MAX
 from raftfs.server.service.files import Files
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Page, Reader, Stat
 
 _TYPE: Final = "application/zip"
 _SEPARATOR: Final = "//"  # not part of any path
-_OLDEST: Final = datetime(1980, 1, 1, tzinfo=UTC)  # the first date of the ZIP format
-_NEWEST: Final = datetime(2107, 12, 31, tzinfo=UTC)
-# external attributes by "is a directory": Unix modes, and the directory flag of Windows
-_MODES: Final = {False: 0o100644 << 16, True: 0o040755 << 16 | 0x10}
+_SEND_BYTES_MIN: Final = 8 * 1024  # smaller pieces are joined; other requests run after each send
 
 
 class ArchiveRoute(Routes):
     @operation(
         "GET /v1/archive/{path}", "Download files and directories as one ZIP file.",
-        text=f"At most {ARCHIVE_ENTRIES_MAX:,} files.",
+        text=f"At most {ARCHIVE_ENTRIES_MAX:,} files. A node sends {ARCHIVES_MAX} ZIP files at a time, and rejects "
+        "further requests with 503.",
         query=(
             *READ, Parameter("names", "Only these paths, relative to that of the request, with `//` between them."),
         ),
@@ -52,7 +51,7 @@ class ArchiveRoute(Routes):
 
 async def archive_response(files: Files, path: str, names: str | None, read: ReadOptions, *, is_head: bool) -> Response:
     """Return a ZIP file of what is at the normal path; ``names``: only of these paths below it. Raises NotFound,
-    InvalidPath, TooLarge, and the errors of reads."""
+    InvalidPath, TooLarge, and the errors of reads; its body raises Overloaded before the first piece."""
     chosen = [path] if names is None else [_below(path, name) for name in names.split(_SEPARATOR)]
     number, info = await files.query(path, read, partial(_count, chosen, read.revision))
     if number > ARCHIVE_ENTRIES_MAX:
@@ -67,8 +66,9 @@ async def archive_response(files: Files, path: str, names: str | None, read: Rea
     })  # fmt: skip
     add_info(response.headers, info)
     if not is_head:
-        shown = ReadOptions("stale", revision=info.revision if read.revision is None else read.revision)
-        response.body = _zip(files, chosen, base, shown)
+        revision, caller = info.revision if read.revision is None else read.revision, current_caller()
+        pieces = _zip(files, _outermost(chosen), base, ReadOptions("stale", revision=revision))
+        response.body = _download(files, pieces, revision, shared=caller is not None and caller.share is not None)
     return response
 
 
@@ -91,51 +91,62 @@ def _count(chosen: Sequence[str], revision: int | None, reader: Reader) -> int:
     return number
 
 
-class _Pipe:
-    """A file object for ``ZipFile``, whose bytes are taken out as soon as they are written."""
+def _outermost(chosen: Sequence[str]) -> list[str]:
+    """Return each of the paths once, without those that are below another one."""
+    found: list[str] = []
+    for path in sorted(chosen, key=paths.components):
+        if not (found and paths.is_inside(path, found[-1])):
+            found.append(path)
+    return found
 
-    def __init__(self) -> None:
-        self._pieces: list[bytes] = []
 
-    def write(self, data: bytes) -> int:
-        self._pieces.append(bytes(data))
-        return len(data)
-
-    def flush(self) -> None:
-        pass
-
-    def take(self) -> bytes:
-        data = b"".join(self._pieces)
-        self._pieces.clear()
-        return data
+async def _download(
+    files: Files, pieces: AsyncGenerator[bytes, None], revision: int, *, shared: bool
+) -> AsyncGenerator[bytes, None]:
+    """Yield the pieces of a ZIP file while holding a slot and the revision. Raises Overloaded."""
+    clock, ready = asyncio.get_running_loop().time, b""
+    with files.archive_slots.take(shared=shared) as slot, files.holds.download(revision, "archive"):
+        async with aclosing(pieces):
+            async for piece in pieces:
+                ready += piece
+                if len(ready) >= _SEND_BYTES_MIN:
+                    slot.waiting_since_s = clock()
+                    yield ready
+                    slot.waiting_since_s, ready = None, b""
+                    await asyncio.sleep(0)  # neither small files nor a fast client ever make this task wait
+    if ready:
+        yield ready
 
 
 async def _zip(files: Files, chosen: Sequence[str], base: str, read: ReadOptions) -> AsyncGenerator[bytes, None]:
-    """Yield the pieces of the ZIP file. The caller has checked the rights to ``chosen``."""
-    pipe = _Pipe()
-    archive = ZipFile(pipe, "w")  # type: ignore[call-overload]  # ZipFile uses only write and flush
-    number = 0
+    """Yield the ZIP file in pieces of at most about WRITE_SLICE_BYTES. The caller has checked the permissions for
+    ``chosen``."""
+    writer, number = ZipWriter(), 0
     async for stat in _entries(files, chosen, read):
         number += 1
         if number > 2 * ARCHIVE_ENTRIES_MAX:
             raise errors.TooLarge("there are too many directories for a ZIP")
-        with archive.open(_describe(stat, base), "w") as target:
-            if not stat.is_directory:
-                opened = await files.open(stat.path, read)
-                async with aclosing(opened.read(0, stat.size)) as pieces:
-                    async for piece in pieces:
-                        await asyncio.to_thread(target.write, piece)  # in a thread, as it computes a checksum
-                        yield pipe.take()
-        yield pipe.take()
-    archive.close()
-    yield pipe.take()
+        entry = _describe(stat, base)
+        if not entry.size:
+            yield writer.whole(entry, b"")
+            continue
+        opened = await files.open(stat.path, read)
+        async with aclosing(opened.read(0, entry.size)) as pieces:
+            if entry.size <= WRITE_SLICE_BYTES:
+                yield writer.whole(entry, b"".join([piece async for piece in pieces]))
+                continue
+            yield writer.begin(entry)
+            async for piece in pieces:
+                for at in range(0, len(piece), WRITE_SLICE_BYTES):
+                    yield writer.data(memoryview(piece)[at : at + WRITE_SLICE_BYTES])
+            yield writer.end()
+    for piece in writer.finish():
+        yield piece
 
 
 async def _entries(files: Files, chosen: Sequence[str], read: ReadOptions) -> AsyncIterator[Stat]:
-    """Yield the chosen files and directories, and everything below them, each once."""
+    """Yield the chosen files and directories, and everything below them."""
     for path in chosen:
-        if any(other != path and paths.is_inside(path, other) for other in chosen):
-            continue
         stat, _ = await files.stat(path, read)
         if path != paths.ROOT:
             yield stat
@@ -151,12 +162,6 @@ def _page(path: str, revision: int | None, cursor: str | None, reader: Reader) -
     return reader.list(path, limit=PAGE_ENTRIES_DEFAULT, cursor=cursor, recursive=True, revision=revision)
 
 
-def _describe(stat: Stat, base: str) -> ZipInfo:
-    modified = datetime.fromtimestamp(stat.modified_ms / 1000, UTC)
-    name = stat.path[len(base.rstrip("/")) + 1 :]
-    info = ZipInfo(f"{name}/" if stat.is_directory else name, min(max(modified, _OLDEST), _NEWEST).timetuple()[:6])
-    info.file_size, info.external_attr = stat.size, _MODES[stat.is_directory]
-    seconds = stat.modified_ms // 1000
-    if seconds < 2**31:  # extended timestamp, in UTC; the other times of a ZIP file have no time zone
-        info.extra = struct.pack("<HHBi", 0x5455, 5, 1, seconds)
-    return info
+def _describe(stat: Stat, base: str) -> Entry:
+    name, modified_s = stat.path[len(base.rstrip("/")) + 1 :], modification_ms(stat.metadata, stat.modified_ms) // 1000
+    return Entry(f"{name}/", 0, modified_s) if stat.is_directory else Entry(name, stat.size, modified_s)

@@ -3,6 +3,7 @@ kept."""
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 from raftfs import models
@@ -18,6 +19,7 @@ from raftfs.errors import (
     SnapshotNotFound,
 )
 from raftfs.http import Request, Response, json_response
+from raftfs.limits import PAGE_ENTRIES_DEFAULT
 from raftfs.paths import normalize
 from raftfs.server.api.changes import change
 from raftfs.server.api.fields import entry
@@ -25,7 +27,8 @@ from raftfs.server.api.operations import Answer, Parameter, Routes, operation
 from raftfs.server.api.options import read_options
 from raftfs.server.api.parameters import FLAG, FRESHNESS, LIMIT, RECURSIVE, SHOWN, whole
 from raftfs.server.api.reading import tree_response
-from raftfs.server.service.options import WriteOptions
+from raftfs.server.service.access import visible_snapshots
+from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.state import (
     Code,
     Forget,
@@ -86,10 +89,13 @@ class HistoryRoutes(Routes):
             return page.entries, page.removals, page.before, page.after
 
         (found, ends, following, after_key), info = await self.service.files.query(path, read_options(request), get)
-        versions = list(map(_version, found))
-        removals = [{"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms} for one in ends]
-        rest = {"next": following, "revision": info.revision, "after": after_key}
-        return tree_response({"versions": versions, **rest, "removals": removals}, info)
+
+        def show() -> Response:
+            removals = [{"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms} for one in ends]
+            rest = {"next": following, "revision": info.revision, "after": after_key}
+            return tree_response({"versions": list(map(_version, found)), **rest, "removals": removals}, info)
+
+        return await asyncio.to_thread(show) if len(found) > PAGE_ENTRIES_DEFAULT else show()
 
     @change(
         "POST /v1/forget", "Delete single versions of a file, whatever the settings keep.",
@@ -99,7 +105,7 @@ class HistoryRoutes(Routes):
         answers={200: Answer("The versions and removals that were deleted.", models.Forgotten)},
     )  # fmt: skip
     async def forget(self, request: Request, write: WriteOptions, asked: models.ForgetRequest) -> Response:
-        command = Forget(normalize(asked.path), asked.revisions, asked.if_match)
+        command = Forget(normalize(asked.path), asked.revisions, asked.if_match, bool(asked.as_replicator))
         result = await self.service.proposer.write(command, write)
         versions = [done.revision for done in result.done if done.inode]
         removals = [done.revision for done in result.done if not done.inode]
@@ -107,10 +113,13 @@ class HistoryRoutes(Routes):
             {"versions": versions, "removals": removals, "detail": result.detail, "revision": result.revision}
         )
 
-    @operation("GET /v1/snapshots", "List the snapshots.", answers={200: Answer("All of them.", models.SnapshotList)})
+    @operation(
+        "GET /v1/snapshots", "List the snapshots.",
+        answers={200: Answer("Those that contain something that you may read.", models.SnapshotList)},
+    )  # fmt: skip
     async def snapshots(self, request: Request) -> Response:
-        await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response({"snapshots": [_snapshot(one) for one in self.service.reader.snapshots()]})
+        found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)
+        return json_response({"snapshots": [_snapshot(one) for one in found]})
 
     @change(
         "POST /v1/snapshots", "Take a snapshot of the whole tree, as it is now or was at a revision.",

@@ -48,6 +48,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     chunk_grace_s: float = 0.0  # by its configuration; 0 from releases that do not tell it
     placement: int = 0  # number of the table by which complete_index, missing_chunks and lost_chunks hold
     complete: bool = False  # it lacks none of the chunks that it looked for, but for those that came last
+    held_revisions: tuple[int, ...] = ()  # revisions that slow reads on it still need
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -70,7 +71,7 @@ class Cluster:
         self._reader, self._clock, self._space = context.reader, context.clock, context.space
         self._backfill, self._certificates, self._hashes = backfill, certificates, hashes
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
-        self.traffic = Traffic()
+        self.traffic, self._holds = Traffic(), context.holds
         context.transport.handle("status", self._on_status)
 
     @property
@@ -191,6 +192,7 @@ class Cluster:
             hashes=self._hashes() if self._consensus.rejoining is None else (), peer=self._config.me.peer,
             clock_ahead_ms=self._consensus.clocks.ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
             placement=self._backfill.placement, complete=self._backfill.is_complete,
+            held_revisions=self._holds.revisions(),
         )  # fmt: skip
 
     async def _on_status(self, peer: str, payload: memoryview) -> bytes:

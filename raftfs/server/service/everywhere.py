@@ -46,8 +46,11 @@ class Everywhere:
             await self._pause(behind, ends_s, limits.EVERYWHERE_POLL_S)
         written = _chunks_written(self._reader, result)
         try:
-            while digests := list(islice(written, limits.BACKFILL_PAGE_CHUNKS)):
-                while behind := await self._lacking_chunks(digests):
+            while step := list(islice(written, limits.BACKFILL_PAGE_CHUNKS)):
+                if len(step) == limits.BACKFILL_PAGE_CHUNKS:
+                    await asyncio.sleep(0)  # a copied tree can have many small files, for which nobody is asked
+                digests = [digest for digest in step if digest is not None]
+                while digests and (behind := await self._lacking_chunks(digests)):
                     await self._pause(behind, ends_s, limits.MEMBERS_POLL_S)
         except errors.Pruned:  # a repetition that comes very late
             raise errors.Unavailable(
@@ -79,8 +82,9 @@ class Everywhere:
         await asyncio.sleep(poll_s)
 
 
-def _chunks_written(reader: Reader, result: Result) -> Iterator[bytes]:
-    """Yield the digests of all chunks in the files that a command has made."""
+def _chunks_written(reader: Reader, result: Result) -> Iterator[bytes | None]:
+    """Yield the digests of all chunks in the files that a command has made, and None for each entry of a directory, so
+    that the caller can work in bounded steps."""
     if not result.revision or (result.stat is None and not result.done):
         return
     revision = result.revision
@@ -93,9 +97,10 @@ def _chunks_written(reader: Reader, result: Result) -> Iterator[bytes]:
         cursor: str | None = None
         while True:
             page = reader.list(
-                change.path, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=revision, cursor=cursor
+                change.path, limit=limits.PAGE_ENTRIES_DEFAULT, recursive=True, revision=revision, cursor=cursor
             )
             for entry in page.entries:
+                yield None
                 if not entry.is_directory:
                     yield from _chunks(reader, entry.path, revision)
             cursor = page.next

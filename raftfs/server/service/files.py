@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
+from functools import partial
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -12,16 +13,19 @@ from raftfs.errors import DeadlineExceeded, NotFound
 from raftfs.paths import normalize
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.access import refuse_past, require_present, tops_below
+from raftfs.server.service.download_slots import DownloadSlots
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.reads import Freshness, OpenFile, ReadMemory
+from raftfs.server.service.recent import remember
 from raftfs.server.service.replicas import Replicas
 from raftfs.server.service.workers import ReaderThread
-from raftfs.server.state import ChunkRef, Exported, ExportPage, Reader, cursor_revision
-from raftfs.server.state.commands import Remove, Result, Stat
+from raftfs.server.state import ChunkRef, Exported, ExportPage, Page, Reader, cursor_revision
+from raftfs.server.state.commands import FileVersion, Remove, Result, Stat
 
 T = TypeVar("T")
+_DIGESTS_CACHED: Final = 16_384
 
 
 class Files:
@@ -36,7 +40,9 @@ class Files:
     ) -> None:
         self._reader, self._lists, self._freshness = context.reader, lists, freshness
         self._proposer, self._replicas = proposer, replicas
-        self._read_memory = ReadMemory()
+        self._read_memory, self._workers = ReadMemory(), context.workers
+        self.holds, self.archive_slots = context.holds, DownloadSlots()
+        self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``Exported``) → its digest
 
     async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
         """Return what is at the path. A directory above the paths that the caller may read is shown without its
@@ -47,7 +53,7 @@ class Files:
     async def open(self, path: str, read: ReadOptions) -> OpenFile:
         """Return the file's version, ready to be read. Raises NotFound, IsADirectory."""
         version, info = await self._find(path, read, self._reader.open)
-        return OpenFile(version, info, self._reader, self._replicas, self._read_memory)
+        return self._opened(version, info, read.revision)
 
     def open_now(self, path: str, info: ReadInfo) -> OpenFile:
         """Open the file that is at a normal path in the present state, which ``info`` describes. Raises as ``open``.
@@ -55,7 +61,11 @@ class Files:
         version = self._reader.open(path)
         if version is None:
             raise NotFound(f"nothing is at {path}")
-        return OpenFile(version, info, self._reader, self._replicas, self._read_memory)
+        return self._opened(version, info, None)
+
+    def _opened(self, version: FileVersion, info: ReadInfo, revision: int | None) -> OpenFile:
+        hold = partial(self.holds.download, info.revision if revision is None else revision, "file")
+        return OpenFile(version, info, self._reader, self._replicas, self._read_memory, hold)
 
     async def _find(
         self, path: str, read: ReadOptions, get: Callable[[str, int | None], T | None]
@@ -81,7 +91,7 @@ class Files:
         # A cursor stands for the revision of its first page, which this node may not have reached.
         begun = None if cursor is None else cursor_revision(cursor)
         shown = read if begun is None else msgspec.structs.replace(read, revision=begun)
-        if begun is None and read.revision is not None:
+        if shown.revision is not None:
             refuse_past()
         ends_s = asyncio.get_running_loop().time() + self._freshness.timeout_s(read)
         age_ms = await self._freshness.authorize_and_sync(path, read)
@@ -89,15 +99,16 @@ class Files:
         def work(reader: Reader) -> tuple[T, ReadInfo]:
             with reader.snapshot():
                 info = self._freshness.info(reader, shown, age_ms)
-                if begun is not None:
-                    self._freshness.check_cursor(reader, begun)
                 return get(reader), info
 
         try:
             async with asyncio.timeout_at(ends_s):
-                return await self._lists.call(work)
+                found, info = await self._lists.call(work)
         except TimeoutError:
             raise DeadlineExceeded(f"the list of {path or 'all'} was not ready in time; others are before it") from None
+        if begun is not None and isinstance(found, Page | ExportPage):
+            self.holds.note_page(begun, is_last=found.next is None)
+        return found, info
 
     async def export(
         self, path: str, read: ReadOptions, *, limit: int, cursor: str | None, since: int | None
@@ -110,13 +121,8 @@ class Files:
             lambda reader: reader.export(path, limit=limit, cursor=cursor, revision=read.revision, since=since),
             cursor=cursor,
         )  # fmt: skip
-        if all(chunk.digest for entry in page.entries for chunk in entry.chunks):
-            return page, info
         entries = [
-            entry
-            if all(chunk.digest for chunk in entry.chunks)
-            else await self._with_digests(entry, page.revision, info)
-            for entry in page.entries
+            await self._with_digests(entry, page.revision, info) if entry.recipes else entry for entry in page.entries
         ]
         return msgspec.structs.replace(page, entries=entries), info
 
@@ -126,15 +132,19 @@ class Files:
         version = self._reader.open(entry.stat.path, revision)
         if version is None:
             raise NotFound(f"nothing is at {entry.stat.path}")
-        opened = OpenFile(version, info, self._reader, self._replicas, self._read_memory)
+        opened, recipes = self._opened(version, info, revision), iter(entry.recipes)
         chunks, at = [], entry.offset
         for chunk in entry.chunks:
             if not chunk.digest:
-                data = b"".join([piece async for piece in opened.read(at, at + chunk.length)])
-                chunk = ChunkRef(hash_chunk(data), chunk.length)
+                recipe = next(recipes)
+                if (digest := self._digests.get(recipe)) is None:
+                    data = b"".join([piece async for piece in opened.read(at, at + chunk.length)])
+                    digest = await self._workers.run(hash_chunk, data)
+                remember(self._digests, recipe, digest, _DIGESTS_CACHED)
+                chunk = ChunkRef(digest, chunk.length)
             chunks.append(chunk)
             at += chunk.length
-        return msgspec.structs.replace(entry, chunks=tuple(chunks))
+        return msgspec.structs.replace(entry, chunks=tuple(chunks), recipes=())
 
     async def remove(
         self, path: str, *, kind: str, recursive: bool, if_match: int | None, write: WriteOptions

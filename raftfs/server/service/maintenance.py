@@ -6,16 +6,22 @@ import asyncio
 import logging
 import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final
 
 from raftfs import limits
-from raftfs.errors import RaftfsError, Unavailable
+from raftfs.errors import InvalidRequest, Pruned, RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore, CollectReport
 from raftfs.server.service.cluster import Cluster
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
-from raftfs.server.state.commands import Prune, UploadExpire
+from raftfs.server.state.commands import Prune, SnapshotCreate, SnapshotDelete, UploadExpire
+from raftfs.server.state.snapshots import HELD, HOLDS_SINCE
 
 _log = logging.getLogger(__name__)
+
+HOLD_GRACE_S: Final = 15.0  # the revisions that an unreachable member may be reading stay protected for this long
+_HOLDS_FRESH_S: Final = 1.0  # during a long run of pruning, the members are asked for their holds this often
 
 
 async def periodically(period_s: float, work: Callable[[], Awaitable[object]], name: str) -> None:
@@ -61,6 +67,37 @@ class GarbageCollector:
         )
 
 
+class HoldKeeper:
+    """Turns the holds of all members (``revision_holds``) into snapshots, and deletes those that no member needs. Only
+    the leader prunes, and it does this first, so a read that ends before the next pruning costs no write."""
+
+    def __init__(self, context: Context, proposer: Proposer, cluster: Cluster) -> None:
+        self._reader, self._clock, self._space = context.reader, context.clock, context.space
+        self._consensus, self._proposer, self._cluster = context.consensus, proposer, cluster
+        self._silent_since_s: dict[tuple[int, str], float] = {}  # by term and member
+
+    async def update(self, *, will_prune: bool) -> None:
+        """Raises the errors of proposals."""
+        present = self._reader.held_snapshots()
+        if not (present or will_prune) or self._reader.applied().version < HOLDS_SINCE:
+            return
+        answers = await self._cluster.ask_all()
+        now_s = self._clock.monotonic()
+        silent = [(self._consensus.term, member) for member, answer in answers.items() if answer is None]
+        known = self._silent_since_s if present else {}  # without snapshots, there may have been no rounds for long
+        self._silent_since_s = {key: known.get(key, now_s) for key in silent}
+        wanted = {f"{HELD}{one}": one for answer in answers.values() if answer for one in answer.held_revisions}
+        if self._space.full:  # no reader may keep a full cluster from freeing space
+            wanted = {}
+        elif any(now_s - since_s < HOLD_GRACE_S for since_s in self._silent_since_s.values()):
+            present &= wanted.keys()  # the others may be those of a silent member
+        for name in sorted(wanted.keys() - present) if will_prune else ():
+            with suppress(Pruned, InvalidRequest):  # it is too late for that read; the others still count
+                await self._proposer.propose(SnapshotCreate(name, wanted[name], None))
+        for name in sorted(present - wanted.keys()):
+            await self._proposer.propose(SnapshotDelete(name))
+
+
 class Expiry:
     """Ends uploads and history that are past their time. Works on the leader, and only while the cluster's time is
     reliable."""
@@ -68,6 +105,7 @@ class Expiry:
     def __init__(self, context: Context, proposer: Proposer, cluster: Cluster) -> None:
         self._proposer, self._reader, self._cluster = proposer, context.reader, cluster
         self._consensus, self._clock, self._clocks = context.consensus, context.clock, context.consensus.clocks
+        self._holds = HoldKeeper(context, proposer, cluster)
 
     @property
     def _may_end(self) -> bool:
@@ -81,12 +119,17 @@ class Expiry:
     async def prune_history(self) -> None:
         """Delete the history that the settings do not keep: all that is due now, in bounded steps with pauses, in which
         other requests go on."""
-        spare_before = math.inf
+        spare_before, holds_until_s = math.inf, -math.inf
+        if self._may_end and not self._reader.prune_is_due(self._clocks.time_ms()):
+            await self._holds.update(will_prune=False)
         while self._may_end:
             is_due, spare = self._reader.prune_is_due(self._clocks.time_ms()), self._reader.spare_bytes()
             if not is_due and not 0 < spare < spare_before:  # on a full disk, the database may be unable to shrink
                 return
             spare_before = math.inf if is_due else spare
+            if self._clock.monotonic() >= holds_until_s:
+                await self._holds.update(will_prune=True)
+                holds_until_s = self._clock.monotonic() + _HOLDS_FRESH_S
             began_s = self._clock.monotonic()
             await self._proposer.propose(Prune())
             await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - began_s))

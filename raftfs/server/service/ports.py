@@ -17,6 +17,7 @@ import msgspec
 
 from raftfs.disk.space import Space
 from raftfs.server.consensus import Clocks, Configuration, ConsensusStatus, wall_ms
+from raftfs.server.service.revision_holds import RevisionHolds
 from raftfs.server.service.workers import Background, ReaderThread, Workers
 from raftfs.server.state import Reader
 
@@ -129,3 +130,4 @@ class Context(msgspec.Struct, frozen=True, eq=False):
     workers: Workers
     background: Background
     verify_pages: Callable[[int, int], int]  # as StateMachine.verify_pages
+    holds: RevisionHolds = msgspec.field(default_factory=RevisionHolds)

@@ -1,13 +1,15 @@
 """The export for backups: a list of the tree with the chunks of each file, page by page, all as of one revision.
 
 Order and cursor are those of a recursive list (see ``listing``), but the exported directory itself comes first. A file
-with more chunks than fit on a page is continued on the next page.
+with more chunks than fit on a page is continued on the next page. A page also ends when the node would have to hash
+too many bytes for it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
+from typing import Final
 
 import msgspec
 from blake3 import blake3
@@ -19,9 +21,11 @@ from raftfs.server.state.commands import ChunkRef, Stat
 from raftfs.server.state.listing import Query, Tree, Walk, decode_place, encode_place
 from raftfs.server.state.namespace import Version
 from raftfs.server.state.packs import Database
-from raftfs.server.state.patches import read_content
+from raftfs.server.state.patches import find_patched, read_content
 from raftfs.server.state.pieces import Piece
 
+EXPORT_HASHED_BYTES_MAX: Final = 64 * 1024 * 1024  # a page ends when this many bytes have to be hashed for it
+_PATCHED_CHUNKS_MAX = 256  # of one patched file on a page, as the bytes of their patches are read with them
 _ENTRY_BYTES = 300  # estimated size of an entry in the response, without path, metadata, chunks and data
 _CHUNK_REF_BYTES = 80  # the same for a chunk
 _GROUP = 100  # the contents of so many small files are read with one query
@@ -46,6 +50,7 @@ class Exported(msgspec.Struct, frozen=True):
 
     Inline bytes are listed as chunks, too. ``data``: the bytes of a small file, if they were asked for. Where a file
     has only a part of a chunk, or patches over it, its digest is empty: a client that needs one has to read the bytes.
+    ``recipes`` has a key for each of these chunks; chunks with the same key have the same bytes.
     """
 
     stat: Stat
@@ -53,6 +58,7 @@ class Exported(msgspec.Struct, frozen=True):
     chunks: tuple[ChunkRef, ...] = ()
     more: bool = False
     data: bytes | None = None
+    recipes: tuple[bytes, ...] = ()
 
 
 class ExportPage(msgspec.Struct, frozen=True):
@@ -81,19 +87,21 @@ class Export(msgspec.Struct, frozen=True):
         """Return the page after ``cursor`` (None: the first), of up to ``limit`` entries. ``top``: what is at ``path``.
         Raises InvalidRequest if the cursor belongs to another export."""
         entries: list[Exported] = []
-        size, last = 0, list[str]()
+        size, hashed, last = 0, 0, list[str]()
         found = self._from(db, top, None if cursor is None else self._place(cursor))
         while group := list(islice(found, min(_GROUP, limit + 1 - len(entries)))):
             small = _small_contents(db, group)
             for names, version, offset in group:
-                if len(entries) >= limit or size >= self.page_bytes:
+                if len(entries) >= limit or size >= self.page_bytes or hashed >= EXPORT_HASHED_BYTES_MAX:
                     return ExportPage(entries, self._cursor(last, 0), self.shown)
                 data = small.get(version.content)
                 if data is not None and len(data) >= version.size and not offset:
                     entry = self._small_file(names, version, data[: version.size])
+                    hashed += version.size
                 else:
                     room = max(1, (self.page_bytes - size) // _CHUNK_REF_BYTES)
-                    entry = self._entry(db, names, version, offset, room)
+                    entry, cost = self._entry(db, names, version, offset, room, EXPORT_HASHED_BYTES_MAX - hashed)
+                    hashed += cost
                 entries.append(entry)
                 size += _ENTRY_BYTES + len(entry.stat.path) + len(version.metadata or b"")
                 size += len(entry.chunks) * _CHUNK_REF_BYTES + len(entry.data or b"") * 4 // 3
@@ -123,18 +131,30 @@ class Export(msgspec.Struct, frozen=True):
         wanted = self.since is not None and version.rev_from > self.since
         return Exported(namespace.to_stat(self._path(names), version), 0, chunks, False, data if wanted else None)
 
-    def _entry(self, db: Database, names: list[str], version: Version, offset: int, room: int) -> Exported:
-        """Return a directory, or a file with up to about ``room`` chunks from byte ``offset`` on."""
+    def _entry(
+        self, db: Database, names: list[str], version: Version, offset: int, room: int, budget: int
+    ) -> tuple[Exported, int]:
+        """Return a directory, or a file with up to about ``room`` chunks from byte ``offset`` on, and how many bytes
+        have to be hashed for it: about ``budget`` at most."""
         stat = namespace.to_stat(self._path(names), version)
         if version.content is None:
-            return Exported(stat)
+            return Exported(stat), 0
+        if find_patched(db, version.content) is not None:
+            room = min(room, _PATCHED_CHUNKS_MAX)
         pieces = read_content(db, version.content, offset, version.size, room + 1)
-        chunks = tuple(_described(db, pieces[:room], offset, version.size))
+        chunks, recipes, hashed = list[ChunkRef](), list[bytes](), 0
+        for piece in pieces[:room]:
+            if hashed >= budget:
+                break
+            described = list(_described(db, piece, offset, version.size))
+            chunks += described
+            recipes += [_recipe(piece, max(offset, piece.offset), one.length) for one in described if not one.digest]
+            hashed += sum(one.length for one in described if one.digest != piece.digest)
         more = offset + sum(chunk.length for chunk in chunks) < version.size
         wanted = self.since is not None and version.rev_from > self.since and version.size <= limits.INLINE_BYTES_MAX
         whole = not more and offset == 0 and all(piece.data is not None for piece in pieces)
         data = b"".join(piece.data or b"" for piece in pieces)[: version.size] if wanted and whole else None
-        return Exported(stat, offset, chunks, more, data)
+        return Exported(stat, offset, tuple(chunks), more, data, tuple(recipes)), hashed
 
     def _path(self, names: list[str]) -> str:
         return paths.join(self.path, "/".join(names)) if names else self.path
@@ -164,18 +184,22 @@ def _small_contents(db: Database, group: list[tuple[list[str], Version, int]]) -
     return {content: db.packs.read(content, stored) for content, stored in rows}
 
 
-def _described(db: Database, pieces: list[Piece], begin: int, size: int) -> Iterator[ChunkRef]:
-    """Yield the pieces of a file of ``size`` bytes as chunks, from byte ``begin`` on. ``begin`` may lie inside a piece:
+def _described(db: Database, piece: Piece, begin: int, size: int) -> Iterator[ChunkRef]:
+    """Yield a piece of a file of ``size`` bytes as chunks, from byte ``begin`` on. ``begin`` may lie inside the piece:
     since the last page, appended inline bytes may have been replaced by a chunk."""
-    for piece in pieces:
-        length = min(piece.length, size - piece.offset)
-        if piece.offset < begin:
-            yield ChunkRef(b"", piece.offset + length - begin)
-            continue
-        if piece.digest is not None:
-            whole = db.execute("SELECT length FROM chunk WHERE digest = ?", (piece.digest,)).fetchone()[0]
-            yield ChunkRef(piece.digest if length == whole and not piece.patches else b"", length)
-            continue
+    length = min(piece.length, size - piece.offset)
+    if piece.offset < begin:
+        yield ChunkRef(b"", piece.offset + length - begin)
+    elif piece.digest is not None:
+        whole = db.execute("SELECT length FROM chunk WHERE digest = ?", (piece.digest,)).fetchone()[0]
+        yield ChunkRef(piece.digest if length == whole and not piece.patches else b"", length)
+    else:
         for at in range(0, length, limits.CHUNK_BYTES):
             part = (piece.data or b"")[at : min(at + limits.CHUNK_BYTES, length)]
             yield ChunkRef(blake3(part).digest(), len(part))
+
+
+def _recipe(piece: Piece, start: int, length: int) -> bytes:
+    """Return a digest of everything that determines ``length`` bytes of a piece, from byte ``start`` of the file on."""
+    patches = [(patch.offset - piece.offset, patch.data) for patch in piece.patches]
+    return blake3(msgspec.msgpack.encode((piece.digest, piece.data, start - piece.offset, length, patches))).digest()

@@ -227,7 +227,7 @@ class Walk:
                 break
             inode = self._tree.lookup(level.inode, name)
             if inode is None:
-                raise InvalidRequest("the cursor names an entry that is not in the list")
+                break  # removed since: pages of a public directory continue at the current revision
             positions, _ = self._match(level.positions, name)
             is_directory = self._tree.version(inode).is_directory
             if not is_directory or (self._glob is not None and not positions):

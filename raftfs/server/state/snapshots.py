@@ -87,7 +87,7 @@ class Snapshots:
         if count >= most and not command.name.startswith(HELD):
             raise Refused(Code.INVALID, f"there are {most} snapshots already, which is the limit")
         try:
-            check_kept(self._db, revision, whole=True)
+            check_kept(self._db, revision, whole=not command.name.startswith(HELD))
         except Pruned as error:
             raise Refused(Code.PRUNED, error.detail) from None
         made = Snapshot(command.name, revision, self._meta.clock_ms, expires_at_ms)

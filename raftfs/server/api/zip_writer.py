@@ -1,0 +1,149 @@
+"""Encodes a ZIP file piece by piece, in a form that streaming readers accept.
+
+A reader that unpacks while the file arrives must find the end of each entry without the central directory. So an entry
+is either stored, with its size and CRC in front, or, if the CRC is known only afterwards, written as a deflate stream,
+which marks its own end. That stream consists of uncompressed blocks, so it costs almost no CPU time.
+"""
+
+from __future__ import annotations
+
+import struct
+import time
+import zlib
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+_STORED, _DEFLATED = 0, 8
+_UTF8, _HAS_DESCRIPTOR = 0x800, 0x8  # flags
+_VERSION, _VERSION_ZIP64, _UNIX = 20, 45, 3 << 8
+_IN_ZIP64: Final = 0xFFFF_FFFF  # in a field of 32 bits: the value is in a ZIP64 field
+_ENTRIES_IN_ZIP64: Final = 0xFFFF
+_BLOCK_BYTES: Final = 0xFFFF  # the longest uncompressed deflate block
+_BLOCK_HEADER: Final = struct.Struct("<BHH")
+_DIRECTORY_PIECE_BYTES: Final = 64 * 1024
+_OLDEST_S, _NEWEST_S = 315_532_800, 4_354_819_198  # the format has dates from 1980 to 2107
+_FILE_MODE, _DIRECTORY_MODE = 0o100644 << 16, 0o040755 << 16 | 0x10  # Unix mode, and the directory flag of Windows
+
+
+class Entry(NamedTuple):
+    """A file or directory. The name of a directory ends with a slash."""
+
+    name: str
+    size: int
+    modified_s: int
+
+
+class ZipWriter:
+    """Each method returns the next bytes of the ZIP file. For each entry, call either ``whole``, or ``begin``, ``data``
+    as often as needed, and ``end``. Call ``finish`` last."""
+
+    def __init__(self) -> None:
+        self._offset = self._entries = 0
+        # The central directory is kept compressed, as long paths share most of their bytes.
+        self._directory: list[bytes] = []
+        self._records = bytearray()  # its last piece
+        self._entry = Entry("", 0, 0)  # the one between ``begin`` and ``end``
+        self._entry_offset = self._written = self._crc = 0
+
+    def whole(self, entry: Entry, data: bytes) -> bytes:
+        """Return an entry with all its bytes, of which there are less than 4 GiB."""
+        crc = zlib.crc32(data)
+        self._record(entry, _STORED, crc, entry.size, self._offset)
+        return self._count(_local_header(entry, _STORED, crc, entry.size, b"") + data)
+
+    def begin(self, entry: Entry) -> bytes:
+        """Return the header of an entry that is not empty."""
+        self._entry, self._entry_offset, self._written, self._crc = entry, self._offset, 0, 0
+        if _deflated_size(entry.size) < _IN_ZIP64:
+            return self._count(_local_header(entry, _DEFLATED, 0, 0, b""))
+        return self._count(_local_header(entry, _DEFLATED, 0, _IN_ZIP64, _zip64_field([0, 0])))
+
+    def data(self, data: bytes | memoryview) -> bytes:
+        """Return the next bytes of the entry, as deflate blocks."""
+        self._crc = zlib.crc32(data, self._crc)
+        rest, parts = memoryview(data), list[bytes | memoryview]()
+        while rest:
+            within = self._written % _BLOCK_BYTES
+            if not within:
+                left = self._entry.size - self._written
+                length = min(left, _BLOCK_BYTES)
+                parts.append(_BLOCK_HEADER.pack(left == length, length, length ^ 0xFFFF))
+            parts.append(rest[: _BLOCK_BYTES - within])
+            self._written += len(parts[-1])
+            rest = rest[_BLOCK_BYTES - within :]
+        return self._count(b"".join(parts))
+
+    def end(self) -> bytes:
+        """Return the data descriptor of the entry."""
+        entry, deflated = self._entry, _deflated_size(self._entry.size)
+        assert self._written == entry.size, "the reader of a file delivers all bytes or raises"
+        self._record(entry, _DEFLATED, self._crc, deflated, self._entry_offset)
+        layout = "<4sIII" if deflated < _IN_ZIP64 else "<4sIQQ"
+        return self._count(struct.pack(layout, b"PK\7\x08", self._crc, deflated, entry.size))
+
+    def finish(self) -> Iterator[bytes]:
+        """Yield the central directory in small pieces, and the end of the file."""
+        start = self._offset
+        for piece in self._directory:
+            yield self._count(zlib.decompress(piece))
+        last = self._count(bytes(self._records))
+        entries, size = self._entries, self._offset - start
+        if entries >= _ENTRIES_IN_ZIP64 or max(size, start) >= _IN_ZIP64:
+            versions = _UNIX | _VERSION_ZIP64, _VERSION_ZIP64
+            last += struct.pack("<4sQHHIIQQQQ", b"PK\6\6", 44, *versions, 0, 0, entries, entries, size, start)
+            last += struct.pack("<4sIQI", b"PK\6\7", 0, self._offset, 1)
+        entries, size, start = min(entries, _ENTRIES_IN_ZIP64), min(size, _IN_ZIP64), min(start, _IN_ZIP64)
+        yield last + struct.pack("<4sHHHHIIH", b"PK\5\6", 0, 0, entries, entries, size, start, 0)
+
+    def _count(self, data: bytes) -> bytes:
+        self._offset += len(data)
+        return data
+
+    def _record(self, entry: Entry, method: int, crc: int, stored_size: int, offset: int) -> None:
+        """Add an entry to the central directory."""
+        size, large = entry.size, []
+        if stored_size >= _IN_ZIP64:
+            large, size, stored_size = [size, stored_size], _IN_ZIP64, _IN_ZIP64
+        if offset >= _IN_ZIP64:
+            large, offset = [*large, offset], _IN_ZIP64
+        name, extra = entry.name.encode(), _zip64_field(large) + _time_field(entry)
+        version = _VERSION_ZIP64 if large else _VERSION
+        mode = _DIRECTORY_MODE if entry.name.endswith("/") else _FILE_MODE
+        self._records += struct.pack(
+            "<4sHHHHIIIIHHHHHII", b"PK\1\2", _UNIX | version, version, _flags(method), method, _dos_time(entry), crc,
+            stored_size, size, len(name), len(extra), 0, 0, 0, mode, offset,
+        ) + name + extra  # fmt: skip
+        self._entries += 1
+        if len(self._records) >= _DIRECTORY_PIECE_BYTES:
+            self._directory.append(zlib.compress(self._records, 1))
+            self._records.clear()
+
+
+def _deflated_size(size: int) -> int:
+    return size + _BLOCK_HEADER.size * -(-size // _BLOCK_BYTES)
+
+
+def _local_header(entry: Entry, method: int, crc: int, size: int, zip64: bytes) -> bytes:
+    name, extra = entry.name.encode(), zip64 + _time_field(entry)
+    return struct.pack(
+        "<4sHHHIIIIHH", b"PK\3\4", _VERSION_ZIP64 if zip64 else _VERSION, _flags(method), method, _dos_time(entry),
+        crc, size, size, len(name), len(extra),
+    ) + name + extra  # fmt: skip
+
+
+def _flags(method: int) -> int:
+    return _UTF8 if method == _STORED else _UTF8 | _HAS_DESCRIPTOR
+
+
+def _dos_time(entry: Entry) -> int:
+    year, month, day, hour, minute, second = time.gmtime(min(max(entry.modified_s, _OLDEST_S), _NEWEST_S))[:6]
+    return (year - 1980) << 25 | month << 21 | day << 16 | hour << 11 | minute << 5 | second // 2
+
+
+def _time_field(entry: Entry) -> bytes:
+    """Return the extended timestamp, which is in UTC; the other times of a ZIP file have no time zone."""
+    return struct.pack("<HHBi", 0x5455, 5, 1, entry.modified_s) if 0 <= entry.modified_s < 2**31 else b""
+
+
+def _zip64_field(values: list[int]) -> bytes:
+    return struct.pack(f"<HH{len(values)}Q", 1, 8 * len(values), *values) if values else b""

@@ -1,0 +1,66 @@
+"""Limits the ZIP downloads that a node serves at a time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, Final
+
+from raftfs.errors import Overloaded
+
+ARCHIVES_MAX: Final = 16  # ZIP downloads in progress on one node
+ARCHIVES_SHARED_MAX: Final = 8  # those of them that come through shares
+ARCHIVE_STALL_S: Final = 15.0  # a ZIP whose client has not taken the next piece for this long gives way to a new one
+
+
+@dataclass(eq=False, slots=True)
+class Slot:
+    """A download in progress. ``waiting_since_s``: since when its client has not taken the next piece, by the clock of
+    the event loop; None while the node produces that piece."""
+
+    shared: bool
+    task: asyncio.Task[Any]
+    waiting_since_s: float | None = None
+
+
+class DownloadSlots:
+    """Visitors of shares get only a part of the slots, and a stalled download loses its slot when another one needs it.
+    So neither can lock out the others."""
+
+    def __init__(self) -> None:
+        self.stall_s = ARCHIVE_STALL_S
+        self._slots: set[Slot] = set()
+
+    def __repr__(self) -> str:
+        return f"<DownloadSlots, {len(self._slots)} in use>"
+
+    @contextmanager
+    def take(self, *, shared: bool) -> Iterator[Slot]:
+        """Hold a slot for the current task, which is cancelled if it loses the slot. Raises Overloaded."""
+        if shared:
+            self._make_room([slot for slot in self._slots if slot.shared], ARCHIVES_SHARED_MAX, " through shares")
+        self._make_room(list(self._slots), ARCHIVES_MAX, "")
+        task = asyncio.current_task()
+        assert task is not None
+        slot = Slot(shared, task)
+        self._slots.add(slot)
+        try:
+            yield slot
+        finally:
+            self._slots.discard(slot)
+
+    def _make_room(self, rivals: list[Slot], limit: int, which: str) -> None:
+        if len(rivals) < limit:
+            return
+        now_s = asyncio.get_running_loop().time()
+        waited_s = {slot: now_s - slot.waiting_since_s for slot in rivals if slot.waiting_since_s is not None}
+        slowest = max(waited_s, key=waited_s.__getitem__, default=None)
+        if slowest is None or waited_s[slowest] < self.stall_s:
+            raise Overloaded(
+                f"this node is sending {limit} ZIP files{which}, which is the limit: try again later, or download "
+                "single files", retry_after_s=self.stall_s,
+            )  # fmt: skip
+        self._slots.remove(slowest)
+        slowest.task.cancel()
