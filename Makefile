@@ -36,7 +36,7 @@ TOGETHER := $(MAKE) --no-print-directory --jobs --keep-going --output-sync=targe
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev test test-cluster test-deep test-deploy lint docs package bench clean
+.PHONY: help run dev test test-cluster test-clients test-deep test-deploy lint docs package bench clean
 
 help:  ## list the targets
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 22
@@ -55,6 +55,11 @@ test:  ## lint, types, import rules, quick tests and one real cluster: 4 minutes
 test-cluster:  ## all else that needs real processes, playbook lint and the documentation: 13 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
 	@$(TOGETHER) pytest-cluster check-more
+
+test-clients:  ## real S3 clients of each SDK family do their everyday job: 1 minute
+	@$(ENVIRONMENT) test clients
+	@scripts/clients.sh
+	@$(BIN)/python -m pytest tests/clients --numprocesses 2 --dist worksteal $(PYTEST)
 
 test-deep:  ## long searches, planted faults, power cuts, machines that boot, other Pythons and libraries: hours, and root
 	@$(ENVIRONMENT) test deploy tox

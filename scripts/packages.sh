@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
-# Install the Debian packages that tests need and that are missing here. Needs root. Everything else is on PyPI.
+# Install the Debian packages that tests need and that are missing here. Needs root.
 set -euo pipefail
 
 missing=()
 need() { command -v "$1" >/dev/null || missing+=("$2"); }
+need bsdtar libarchive-tools
 need caddy caddy
 need chromedriver chromium-driver
 need chromium chromium
+need curl curl
 need debootstrap debootstrap
 need faketime faketime
 need fish fish
@@ -14,6 +16,7 @@ need fusermount3 fuse3
 need gcc gcc
 need git git
 need ip iproute2
+need jar default-jdk-headless
 need litmus litmus
 need make make
 need mount mount
@@ -24,8 +27,10 @@ need promtool prometheus
 need rclone rclone
 need restic restic
 need rsync rsync
+need s3fs s3fs
 need ssh openssh-client
 need systemd-nspawn systemd-container
+need unzip unzip
 need vim vim
 need zsh zsh
 ldconfig -p | grep -q libfuse3 || missing+=(fuse3)

@@ -72,9 +72,9 @@ class Form:
             size += len(head) + len(value)
             if size > _FIELDS_BYTES_MAX:
                 raise S3Error("MalformedPOSTRequest", "the fields of the form are too long")
-            if name.lower() in self.fields:
-                raise S3Error("InvalidArgument", f"The form has the field {name} several times")
-            self.fields[name.lower()] = as_text(value.decode("utf-8", "surrogateescape"))
+            lower, text = name.lower(), as_text(value.decode("utf-8", "surrogateescape"))
+            if self.fields.setdefault(lower, text) != text and (_is_header(lower) or lower in _OF_FORMS):
+                raise S3Error("InvalidArgument", f"The form has different values for the field {name}")
 
     async def _until(self, mark: bytes, most: int) -> bytes:
         """Return all bytes before ``mark``, and skip it. Raises S3Error if it does not come after about ``most``
@@ -102,6 +102,10 @@ class Form:
             yield self._held[:end]
         async for _ in self._source:  # fields after the file are ignored
             pass
+
+
+def _is_header(field: str) -> bool:
+    return field in _AS_HEADERS or field.startswith("x-amz-")
 
 
 async def _read(body: Body) -> AsyncIterator[bytes]:
@@ -224,7 +228,7 @@ def as_request(request: Request, form: Form) -> Request:
         del headers["x-amz-acl"]
         log_ignored("header", "x-amz-acl", "PostObject")
     for name, value in form.fields.items():
-        if name in _AS_HEADERS or name.startswith("x-amz-"):
+        if _is_header(name):
             headers[name] = value
         elif name not in _OF_FORMS:
             log_ignored("form field", name, "PostObject")

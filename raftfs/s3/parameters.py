@@ -156,7 +156,7 @@ def _judge_parameter(operation: str, name: str, subresource: str, reads: bool, h
         return "reject"
     if reads:
         return "ignore"
-    if lower in CONDITIONS or lower == "versionid":
+    if lower in CONDITIONS or (lower == "versionid" and "?versionId" in _supported(operation)):
         return "reject"
     # Without a subresource, the request replaces or deletes the object or bucket itself. Subresources have no value,
     # so an unknown name without one may be a subresource that is newer than this code.

@@ -68,6 +68,13 @@ def test_rejected_requests_change_nothing(endpoint: Endpoint, s3: Any, bucket: s
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"x"
 
 
+def test_repeated_form_fields(s3: Any, bucket: str) -> None:
+    form = s3.generate_presigned_post(bucket, "k", Conditions=[["starts-with", "$key", ""]])
+    for more, status in (([("key", "k"), ("x-ignore-a", "1"), ("x-ignore-a", "2")], 204), ([("key", "other")], 400)):
+        fields = [*form["fields"].items(), *more, ("file", ("f", b"x"))]
+        assert urllib3.request("POST", form["url"], fields=fields).status == status
+
+
 def test_a_header_does_not_get_around_the_policy_of_a_form(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     form = s3.generate_presigned_post(bucket, "k")
     fields = {**form["fields"], "file": ("f", b"x")}

@@ -23,6 +23,7 @@ from tests.api.test_lane import open_lane
 
 from .conftest import Endpoint
 from .test_lane import WatchedServer, Ways, exchange, signed
+from .test_notify import wait_for
 from .test_scope import call_all
 
 
@@ -81,6 +82,11 @@ def test_the_fast_path(ways: Ways, url: bool) -> None:
         key.fs.token_revoke("fast")
         assert b"InvalidAccessKeyId" in exchange(key.url, request)
     assert {one.result().split()[1] for one in earlier} <= {b"200", b"403"}
+
+
+def test_an_expired_key(ways: Ways) -> None:
+    key = new_key(ways, "expiring", expires_s=0.001)
+    wait_for(lambda: b"InvalidAccessKeyId" in exchange(key.url, signed(key, "/bucket/k")))
 
 
 def test_a_replaced_key_works_at_once(ways: Ways) -> None:
