@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterable
 from dataclasses import asdict, replace
 from pathlib import Path
@@ -36,32 +37,64 @@ class Place(NamedTuple):
     url: str | None = None
 
 
+def _percentage(text: str) -> float:
+    number = text.removesuffix("%").strip()
+    if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", number) or float(number) > 100:
+        raise typer.BadParameter(f"{text!r} is not a percentage from 0 to 100")
+    return float(number)
+
+
+_Source = Annotated[
+    str,
+    typer.Argument(
+        metavar="SRC", help="A local directory, or raftfs:/PATH in the store.", autocompletion=paths_of_both
+    ),
+]
+_Target = Annotated[
+    str,
+    typer.Argument(metavar="DST", help="The directory to change, named in the same way.", autocompletion=paths_of_both),
+]
+_Exclude = Annotated[
+    list[str] | None, typer.Option(metavar="PATTERN", help="Skip matching paths on both sides, as rsync does.")
+]
+_Include = Annotated[
+    list[str] | None, typer.Option(metavar="PATTERN", help="Sync matching paths, unless an earlier --exclude matches.")
+]
+_ExcludeFrom = Annotated[
+    list[str] | None, typer.Option(metavar="FILE", help="Read exclude patterns, one per line; - is standard input.")
+]
+_MaxDelete = Annotated[
+    float | None,
+    typer.Option(
+        metavar="PERCENT", parser=_percentage,
+        help="Stop if more of one side's files would be deleted. Default with --both: 50. 100 allows anything.",
+    ),
+]  # fmt: skip
+_Resync = Annotated[
+    bool, typer.Option("--resync", help="With --both: forget the last run and merge both sides, deleting nothing.")
+]
+_TrashDays = Annotated[
+    int | None,
+    typer.Option(metavar="DAYS", min=0, help="With --both: days to keep replaced and deleted local files. Default: 7."),
+]
+
+
 @connection.asking
 def sync(
     context: typer.Context,
-    source: Annotated[
-        str,
-        typer.Argument(
-            metavar="SRC", help="A local directory, or raftfs:/PATH in the store.", autocompletion=paths_of_both
-        ),
-    ],
-    target: Annotated[
-        str,
-        typer.Argument(
-            metavar="DST", help="The directory to change, named in the same way.", autocompletion=paths_of_both
-        ),
-    ],
+    source: _Source,
+    target: _Target,
     delete: Annotated[bool, typer.Option("--delete", help="Remove entries that only DST has.")] = False,
     update: Annotated[bool, typer.Option("--update", "-u", help="Keep files that are newer in DST.")] = False,
     both: Annotated[
         bool, typer.Option("--both", help="Bring the changes of both sides together. One is on this machine.")
     ] = False,
-    exclude: Annotated[
-        list[str] | None, typer.Option(metavar="PATTERN", help="Leave out what fits it, on both sides, as rsync does.")
-    ] = None,
-    include: Annotated[
-        list[str] | None, typer.Option(metavar="PATTERN", help="Take it in, if no --exclude before this fits it.")
-    ] = None,
+    exclude: _Exclude = None,
+    include: _Include = None,
+    exclude_from: _ExcludeFrom = None,
+    max_delete: _MaxDelete = None,
+    resync: _Resync = False,
+    trash_days: _TrashDays = None,
     at: Annotated[
         str | None, typer.Option("--at", metavar="TIME", help="Take SRC as it was then: 2h, yesterday, 2026-12-01.")
     ] = None,
@@ -83,22 +116,30 @@ def sync(
     directories into one, use --update: then the newer version of each file is kept.
 
     With --both, each side gets the changes of the other one since the last run on this machine. A file that has changed
-    on both sides is kept twice: the version of this machine gets another name.
+    on both sides is kept twice: the version of this machine gets another name. Local files that are replaced or deleted
+    are kept in a trash. After a rollback of the store, both sides are merged and nothing is deleted or overwritten.
 
-    The first --exclude or --include that fits a file or directory decides. `*.tmp` fits everywhere, `/cache` only at
-    the top, `cache/` only directories. `*` and `?` fit no slash, `**` does.
+    The first matching pattern of --exclude, --include and --exclude-from wins. `*.tmp` matches everywhere, `/cache`
+    only at the top, `cache/` only directories. `*` and `?` do not match a slash, `**` does.
     """
     places = read_place(source), read_place(target)
     _refuse_wrong_options(places, both=both, changes=delete or update, at=at)
+    if not both and (resync or trash_days is not None):
+        raise InvalidRequest("--resync and --trash-days need --both")
+    if max_delete is not None and not (both or delete):
+        raise InvalidRequest("--max-delete needs --delete or --both")
+    how: dict[str, Any] = {
+        "exclude": _read_patterns(context.meta[WORDS]), "max_delete": max_delete, "dry_run": dry_run,
+        "concurrency": jobs,
+    }  # fmt: skip
     if both:
-        _sync_both(places, _read_patterns(context.meta[WORDS]), other_token, jobs, dry_run=dry_run, quiet=quiet)
+        how |= {"resync": resync} | ({} if trash_days is None else {"trash_days": trash_days})
+        _sync_both(places, other_token, how, dry_run=dry_run, quiet=quiet)
         return
     with metering("sent" if places[1].local is None else "fetched", quiet=quiet) as meter:
         skipped = Skipped()
-        done = connection.run(lambda client: _sync(client, *places, other_token, skipped, {
-            "delete": delete, "update": update, "exclude": _read_patterns(context.meta[WORDS]), "dry_run": dry_run,
-            "concurrency": jobs, "progress": meter.transfer(), **({} if at is None else {"at": at}),
-        }))  # fmt: skip
+        how |= {"delete": delete, "update": update, "progress": meter.transfer()} | ({} if at is None else {"at": at})
+        done = connection.run(lambda client: _sync(client, *places, other_token, skipped, how))
     _report(done, skipped, meter, "fetch" if places[1].local else "send", dry_run=dry_run, quiet=quiet)
     if done.newer and not quiet and not output.json_wanted():
         _say_newer(done.newer, update=update, dry_run=dry_run)
@@ -116,19 +157,16 @@ def _refuse_wrong_options(places: tuple[Place, Place], *, both: bool, changes: b
 
 
 def _sync_both(
-    places: tuple[Place, Place], exclude: list[str], other_token: str | None, jobs: int, *, dry_run: bool, quiet: bool
+    places: tuple[Place, Place], other_token: str | None, how: dict[str, Any], *, dry_run: bool, quiet: bool
 ) -> None:
     here, there = places if places[0].local is not None else places[::-1]
     if here.local is None or there.local is not None:
         raise InvalidRequest("--both needs one directory on this machine, and one in a store")
-    folder, skipped = here.local, Skipped()
+    folder, skipped = here.local, Skipped("synced")
 
     async def bring_together(client: AsyncClient) -> BothSummary:
         async with _connect_to(client, there, other_token, is_alone=True) as store:
-            return await store.sync_both(
-                folder, there.path, exclude=exclude, dry_run=dry_run, progress=meter.transfer(), concurrency=jobs,
-                on_error=skipped.add,
-            )  # fmt: skip
+            return await store.sync_both(folder, there.path, progress=meter.transfer(), on_error=skipped.add, **how)
 
     with metering("", quiet=quiet, to_stdout=True) as meter:  # the lines come at the end
         done = connection.run(bring_together)
@@ -136,16 +174,34 @@ def _sync_both(
     if not quiet and not dry_run:
         lines.append(f"{meter.summary(len(done.sent) + len(done.fetched), done.size)}; {done.unchanged} unchanged")
     output.result({**asdict(done), "skipped": skipped.found, "dry_run": dry_run}, *lines)
-    if done.late and not output.json_wanted():
-        output.say(f"changed at the same time, so run it again for {_some(done.late)}")
+    if not output.json_wanted():
+        _say_notes(done, quiet=quiet)
+    if done.behind_links:
+        raise NotAllSent(
+            f"not changed on this machine, because a symbolic link is on the path: {_some(done.behind_links)}. Replace "
+            "the link by a directory, or exclude it and sync the directory that it leads to separately"
+        )
     if skipped.found:
-        raise NotAllSent(f"{len(skipped.found)} of these could not be sent")
+        raise NotAllSent(f"{len(skipped.found)} of these could not be synced")
+
+
+def _say_notes(done: BothSummary, *, quiet: bool) -> None:
+    if done.diverged:
+        output.say(
+            "raftfs: the store was rolled back or replaced since the last run, so this run merges both sides: it "
+            "deletes and overwrites nothing, and keeps both versions of files that differ"
+        )
+    if done.late:
+        output.say(f"changed at the same time, so run it again for {_some(done.late)}")
+    if done.trash and not quiet:
+        output.say(f"replaced and deleted files are in the trash: {_some(done.trash)}")
 
 
 def _both_lines(done: BothSummary, would: str) -> list[str]:
     send, fetch, remove = ("send", "fetch", "remove") if would else ("sent", "fetched", "removed")
     return [
         *(f"{name} has changed on both sides: yours is {new}" for name, new in done.renamed.items()),
+        *(f"{name} differs on both sides: the store's version is {new}" for name, new in done.renamed_there.items()),
         *(f"{would}{send} {name}" for name in done.sent),
         *(f"{would}{fetch} {name}" for name in done.fetched),
         *(f"{would}{remove} {name} on this machine" for name in done.removed_here),
@@ -154,8 +210,11 @@ def _both_lines(done: BothSummary, would: str) -> list[str]:
 
 
 def _read_patterns(words: Iterable[str]) -> list[str]:
-    """Return the patterns of --exclude and --include in their order, as ``sync_put`` takes them."""
-    patterns, remaining = [], iter(words)
+    """Return the patterns of --exclude, --include and --exclude-from in their order, as ``sync_put`` takes them."""
+    from raftfs.client.excluding import read_patterns
+
+    patterns: list[str] = []
+    remaining = iter(words)
     for word in remaining:
         if word == "--":
             break
@@ -163,6 +222,10 @@ def _read_patterns(words: Iterable[str]) -> list[str]:
         if name in ("--exclude", "--include"):
             pattern = value if equals else next(remaining)
             patterns.append(pattern if name == "--exclude" or pattern[:2] in ("+ ", "- ") else f"+ {pattern}")
+        elif name == "--exclude-from":
+            file = value if equals else next(remaining)
+            data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+            patterns += read_patterns(data, "standard input" if file == "-" else file)
     return patterns
 
 
@@ -212,6 +275,8 @@ def _report(done: SyncSummary, skipped: Skipped, meter: Meter, does: str, *, dry
         output.emit(*(f"would {does} {name}" for name in sorted([*done.added, *done.changed])))
     if dry_run or not quiet:
         output.emit(*(f"{'would remove' if dry_run else 'removed'} {name}" for name in done.removed))
+    if done.refusal is not None:
+        output.say(f"raftfs: the real run would stop: {done.refusal}")
     if not quiet and not dry_run:
         files = len(done.added) + len(done.changed)
         output.emit(f"{meter.summary(files, done.size)}; {done.unchanged} unchanged")

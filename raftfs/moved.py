@@ -16,6 +16,7 @@ _PLACES: Final = {
     "buffers": "net.buffers",
     "certificates": "net.certificates",
     "chunks": "server.chunks",
+    "client.bothways": "client.two_way_sync",
     "consensus": "server.consensus",
     "decoding": "net.decoding",
     "fields": "net.headers",

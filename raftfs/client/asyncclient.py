@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Self
 
 from raftfs import limits, paths
-from raftfs.client import encoding, localnames, transfer
+from raftfs.client import encoding, localnames, symlinks, temporary_files, transfer
 from raftfs.client.answers import helping
 from raftfs.client.body import Body, PathBody, local_body, make_body
 from raftfs.client.calls import Ack, FileCalls
@@ -331,6 +331,7 @@ class AsyncClient(
         delete: bool = False,
         update: bool = False,
         exclude: Iterable[str] = (),
+        max_delete: float | None = None,
         dry_run: bool = False,
         progress: bool | Report | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
@@ -345,16 +346,20 @@ class AsyncClient(
           times of the local files for this comparison.
         - ``exclude``: patterns of rsync for what stays as it is on both sides, such as ``["*.tmp", "/cache/"]``. One
           that begins with ``+`` and a space takes in what fits it; the first that fits decides.
+        - ``max_delete``: stop if ``delete`` would remove more than this percentage of the files in ``remote``. 100 also
+          accepts a source that looks like an unmounted disk.
         - ``dry_run``: change nothing, and return the summary of what would be done.
 
         ``on_error`` and the files that can be sent are as in ``put_tree``, as are the errors. Also raises Conflict,
         before anything is sent, if a file would replace a directory or a directory a file, which only ``delete``
-        allows; and InvalidRequest if ``delete`` would empty ``remote`` because ``local`` is empty.
+        allows; and InvalidRequest if ``delete`` exceeds ``max_delete``, or ``local`` has nothing but stray files.
         """
         from raftfs.client import treesync  # few programs need to hash files
         from raftfs.client.excluding import Excluded
 
-        options = treesync.SyncOptions(delete, update, dry_run, progress, concurrency, Excluded(exclude))
+        options = treesync.SyncOptions(
+            delete, update, dry_run, progress, concurrency, Excluded(exclude), None, max_delete
+        )
         return await treesync.put(self, Path(local), paths.normalize(remote), options, on_error)
 
     async def sync_get(
@@ -365,6 +370,7 @@ class AsyncClient(
         delete: bool = False,
         update: bool = False,
         exclude: Iterable[str] = (),
+        max_delete: float | None = None,
         dry_run: bool = False,
         revision: int | None = None,
         at: Moment | None = None,
@@ -374,15 +380,17 @@ class AsyncClient(
         """Make the local directory ``local`` equal to the directory ``remote``. Only differences are fetched.
 
         With ``revision`` or ``at``, it gets what ``remote`` was then, as in ``read``. The other arguments are those of
-        ``sync_put``, and local files are written as by ``get_tree``. ``delete`` does not
-        remove what the store cannot hold: sockets, devices, broken symbolic links and names that are not UTF-8. Of a
-        symbolic link, it removes the link and not its target.
+        ``sync_put``, and local files are written as by ``get_tree``. ``delete`` does not remove what the store
+        cannot hold: sockets, devices, broken symbolic links and names that are not UTF-8. It removes a symbolic link
+        and not its target, and replaces a link by a real directory if something below it differs.
         """
         from raftfs.client import treesync
         from raftfs.client.excluding import Excluded
 
         shown = await self._find_revision(revision, at)
-        options = treesync.SyncOptions(delete, update, dry_run, progress, concurrency, Excluded(exclude), shown)
+        options = treesync.SyncOptions(
+            delete, update, dry_run, progress, concurrency, Excluded(exclude), shown, max_delete
+        )
         return await treesync.get(self, paths.normalize(remote), Path(local), options)
 
     async def sync_copy(
@@ -394,6 +402,7 @@ class AsyncClient(
         delete: bool = False,
         update: bool = False,
         exclude: Iterable[str] = (),
+        max_delete: float | None = None,
         dry_run: bool = False,
         revision: int | None = None,
         at: Moment | None = None,
@@ -413,7 +422,9 @@ class AsyncClient(
         from raftfs.client.excluding import Excluded
 
         shown = await self._find_revision(revision, at)
-        options = treesync.SyncOptions(delete, update, dry_run, progress, concurrency, Excluded(exclude), shown)
+        options = treesync.SyncOptions(
+            delete, update, dry_run, progress, concurrency, Excluded(exclude), shown, max_delete
+        )
         return await storesync.copy(self, paths.normalize(source), to, paths.normalize(target), options)
 
     async def sync_both(
@@ -422,6 +433,9 @@ class AsyncClient(
         remote: StorePath,
         *,
         exclude: Iterable[str] = (),
+        max_delete: float | None = None,
+        resync: bool = False,
+        trash_days: float = transfer.SYNC_TRASH_DAYS_DEFAULT,
         dry_run: bool = False,
         progress: bool | Report | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
@@ -432,17 +446,26 @@ class AsyncClient(
         This machine remembers what both had after the last call. So a file that was removed on one side since then is
         removed on the other one, too, and a changed file replaces the old one. If it has changed on both sides, the one
         of this machine gets another name, and both are kept; one that was changed here and removed there comes back.
-        The first call removes nothing.
+        The first call deletes and overwrites nothing, and neither does the first after the store was rolled back.
+        Symbolic links are read, but nothing is written or deleted through them.
 
-        The arguments are those of ``sync_put``. Raises InvalidRequest if one side is empty and was not, and Conflict if
-        another process of this machine does the same.
+        - ``max_delete``: stop if more than this percentage of the files would be deleted on one side. None means 50,
+          with an allowance of a few files for small folders. 100 also turns off the check for unmounted disks.
+        - ``resync``: forget the last call, and merge both sides as the first call does.
+        - ``trash_days``: how long the local trash keeps replaced and deleted files. 0 empties and bypasses it.
+
+        The other arguments are those of ``sync_put``. Raises InvalidRequest, before anything is changed, if too many
+        files would be deleted or a disk seems not to be mounted; Diverged if the store is rolled back during the call;
+        Conflict if another process of this machine runs the same sync; and ConfigError on Windows.
         """
-        from raftfs.client.bothways import STAGED, both
         from raftfs.client.excluding import Excluded
+        from raftfs.client.two_way_sync import both
 
+        own = [*temporary_files.private_patterns(Path(local)), *temporary_files.PARTIAL_PATTERNS]
         return await both(
-            self, Path(local), paths.normalize(remote), Excluded([f"/{STAGED}*", *exclude]),
-            dry_run=dry_run, progress=progress, concurrency=concurrency, on_error=on_error,
+            self, Path(local), paths.normalize(remote), Excluded(exclude).after(own), dry_run=dry_run,
+            progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete, resync=resync,
+            trash_days=trash_days,
         )  # fmt: skip
 
     async def get_tree(
@@ -459,6 +482,9 @@ class AsyncClient(
         """Fetch a directory with everything in it, as it is at one revision, into the local directory ``local``.
 
         Local files of the same names are replaced, others stay. The first error stops the transfer and is raised.
+        Nothing is written through a symbolic link that leads out of ``local``: a link in the place of a file is
+        replaced, and one in the place of a directory raises Conflict before anything is written.
+
         Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that this
         machine cannot have, or takes for one, as macOS and Windows do with ``a`` and ``A``.
         """
@@ -474,12 +500,17 @@ class AsyncClient(
         def place(path: str) -> Path:
             return localnames.local_path(Path(local), paths.below(path, top))
 
-        await asyncio.to_thread(localnames.check, Path(local), [paths.below(entry.path, top) for entry in entries])
+        names = {paths.below(entry.path, top): entry.type == "directory" for entry in entries}
+        await asyncio.to_thread(localnames.check, Path(local), names)
+        await asyncio.to_thread(symlinks.remove_outward_links, Path(local), names)
         await asyncio.to_thread(transfer.make_folders, map(place, [top, *folders]))
+        abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(place, [top, *folders]))
         with reporting(progress, top) as report:
             sizes = {entry.path: entry.size for entry in files}
             tally = Tally(report, sum(sizes.values()), len(sizes))
             await self.fetch_files(top, sizes, place, tally, concurrency, revision=revision, consistency=consistency)
+        abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in names]
+        await asyncio.to_thread(temporary_files.remove_abandoned, abandoned)
         return TreeSummary(len(files), len(folders) + 1, sum(sizes.values()))
 
     async def fetch_files(

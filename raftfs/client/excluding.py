@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from raftfs.disk import textfiles
 from raftfs.errors import InvalidRequest
 
 
@@ -22,6 +23,12 @@ class Excluded:
         if isinstance(patterns, str):
             raise TypeError(f"exclude is a list of patterns, such as [{patterns!r}], not a str")
         self._rules = [_parse(pattern) for pattern in patterns]
+
+    def after(self, patterns: Iterable[str]) -> Excluded:
+        """Return these rules preceded by other patterns, which no rule can override."""
+        combined = Excluded(patterns)
+        combined._rules += self._rules
+        return combined
 
     def __bool__(self) -> bool:
         return bool(self._rules)
@@ -45,6 +52,31 @@ class Excluded:
                 if above in found or self.has(name, is_directory=entries[name]):
                     found.add(name)
         return found
+
+
+def read_patterns(data: bytes, source: str) -> list[str]:
+    """Return the patterns of a file with one on each line. Blank lines, lines that start with ``#`` or ``;``, and
+    spaces around a pattern are ignored. Raises InvalidRequest, which names ``source`` and the line."""
+    try:
+        lines = textfiles.decode(data).split("\n")
+    except textfiles.NotText as error:
+        raise InvalidRequest(f"cannot read the patterns in {source}: {error}", outcome="not_applied") from None
+    patterns = []
+    for number, line in enumerate(lines, 1):
+        pattern = line.lstrip("\ufeff").strip()  # files that were concatenated have a byte order mark in the middle
+        if not pattern or pattern[0] in "#;":
+            continue
+        try:
+            if pattern[0] == "!":
+                raise InvalidRequest(
+                    f"{pattern!r} is a negation as in .gitignore. Write '+ {pattern[1:]}' above the pattern that it "
+                    f"overrides, or '- {pattern}' for a name that starts with '!'"
+                )
+            _parse(pattern)
+        except InvalidRequest as error:
+            raise InvalidRequest(f"{source}, line {number}: {error}", outcome="not_applied") from None
+        patterns.append(pattern)
+    return patterns
 
 
 def _parse(pattern: str) -> tuple[re.Pattern[str], bool]:

@@ -25,6 +25,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, Final, Literal, Self
 
+from raftfs.client.temporary_files import mark_in_use
 from raftfs.disk import system
 from raftfs.errors import RaftfsError
 from raftfs.limits import CLIENT_BLOCK_BYTES
@@ -144,6 +145,7 @@ def _new_file(target: Path, folder: Path, mode: int) -> DownloadTarget:
     except OSError as error:
         error.filename = str(target)
         raise
+    mark_in_use(file.fileno())
     usual = stat_flags.S_IMODE(os.fstat(file.fileno()).st_mode)
     system.set_mode(file.fileno(), 0o600)
     return DownloadTarget(target, file, temporary, mode=usual)

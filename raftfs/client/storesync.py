@@ -26,11 +26,12 @@ from raftfs.client.treesync import (
     SyncOptions,
     are_directories,
     changed_ns,
+    files_of,
     list_stored,
     make_plan,
     remove_stored,
 )
-from raftfs.disk.fileattributes import MTIME, TIMES, time_text
+from raftfs.disk.fileattributes import MTIME, TIMES, exact_changes, time_text
 from raftfs.errors import Conflict, DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.models import LeaderStatus
 
@@ -123,7 +124,8 @@ class _Copying:
         )
         self._target_entries, _ = await list_stored(self._other, self._target, may_lack=True, revision=self._since)
         there = are_directories(self._target_entries)
-        plan = make_plan(are_directories(self._source_entries), there, hidden=self._options.excluded.find(there))
+        source, hidden = are_directories(self._source_entries), self._options.excluded.find(there)
+        plan = make_plan(source, there, hidden=hidden)
         files = {name: entry for name, entry in self._source_entries.items() if entry.type == "file"}
 
         async def compare_file(name: str) -> None:
@@ -133,7 +135,7 @@ class _Copying:
             plan.add_file(name, self._options, is_there=known is not None, is_same=is_same, is_newer=is_newer)
 
         await transfer.each(files, compare_file, self._options.concurrency)
-        plan.check(self._options, is_source_empty=not self._source_entries)
+        plan.check(self._options, source, files_of(self._target_entries, hidden))
         sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
         if self._options.dry_run:
             return plan.summary(sizes, plan.in_the_way + plan.extra if self._options.delete else ())
@@ -191,6 +193,8 @@ class _Copying:
             else:
                 parts = [Slice(entry.path, 0, entry.size, self._revision)] if entry.size else []
                 asked.compose(path, parts, **labels)
+            if changes := self._find_inherited(entry):
+                asked.set_metadata(path, changes)
         try:
             await self._other.commit(asked)
         except RaftfsError as error:
@@ -201,6 +205,11 @@ class _Copying:
             tally.add(paths.join(self._target, paths.below(entry.path, self._source)), entry.size, 1)
         return True
 
+    def _find_inherited(self, entry: TreeEntry) -> dict[str, str | None]:
+        """Return the change of metadata that removes the mode and owner which a copy inherits from the old target."""
+        known = self._target_entries.get(paths.below(entry.path, self._source))
+        return exact_changes(_metadata(entry), known.metadata if known else {})
+
     async def _send(self, name: str, entry: TreeEntry, tally: Tally) -> None:
         """Copy one file."""
         path = paths.join(self._target, name)
@@ -210,16 +219,15 @@ class _Copying:
             parts = [Slice(entry.path, 0, entry.size, self._revision)]
         else:
             parts = self._find_parts(entry, self._target_entries.get(name))
+        labels: dict[str, Any] = {"content_type": entry.content_type, "metadata": _metadata(entry), "parents": True}
         if len(parts) == 1 and isinstance(parts[0], _StoredBody):
             parts[0].moved = moved
-            await self._other.write(
-                path, parts[0], content_type=entry.content_type, metadata=_metadata(entry), parents=True
-            )
-            return
-        await self._other.compose(
-            path, parts if entry.size else [], content_type=entry.content_type, metadata=_metadata(entry), parents=True
-        )
-        moved(entry.size)
+            written = await self._other.write(path, parts[0], **labels)
+        else:
+            written = await self._other.compose(path, parts if entry.size else [], **labels)
+            moved(entry.size)
+        if changes := self._find_inherited(entry):
+            await self._other.set_metadata(path, changes, if_match=written.revision)
 
     def _find_parts(self, entry: TreeEntry, known: TreeEntry | None) -> list[Slice | _StoredBody]:
         """Return the parts of which the other store can compose a file: chunks that it has at the same place, and bytes

@@ -39,6 +39,8 @@ T = TypeVar("T")
 LocalFile: TypeAlias = tuple[Path, str, int]
 """A local file, its path in the store, and its size in bytes."""
 
+SYNC_TRASH_DAYS_DEFAULT: Final = 7  # for which sync --both keeps the local files that it replaces or deletes
+
 _ENTRY_BYTES: Final = 400  # size of a file's entry in a page, without the file's bytes
 
 
@@ -74,6 +76,8 @@ class SyncSummary:
     newer: list[str] = field(default_factory=list)
     """Files that differ and were modified later in the target. With ``update`` they stay as they are; otherwise they
     are in ``changed``, too."""
+    refusal: str | None = None
+    """After a dry run: why the real run would stop before it deletes the files in ``kept``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +100,14 @@ class BothSummary:
     """How many files were equal."""
     size: int = 0
     """The size in bytes of the files in ``sent`` and ``fetched``."""
+    renamed_there: dict[str, str] = field(default_factory=dict)
+    """Conflicts in which the store's version got a new name, with that name."""
+    behind_links: list[str] = field(default_factory=list)
+    """Changes of the store that were not applied, because they would be written through a symbolic link."""
+    diverged: bool = False
+    """The store was rolled back or replaced since the last run, so both sides were merged."""
+    trash: list[str] = field(default_factory=list, compare=False)
+    """The local directories that hold the files which this run replaced or deleted on this machine."""
 
 
 Keep: TypeAlias = Callable[[os.stat_result], dict[str, str]]

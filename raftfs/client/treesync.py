@@ -22,12 +22,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 from blake3 import blake3
 
 from raftfs import limits, paths
-from raftfs.client import localnames, transfer
+from raftfs.client import deletion_limit, localnames, symlinks, temporary_files, transfer
 from raftfs.client.excluding import Excluded
 from raftfs.client.progress import Report, Tally, reporting
 from raftfs.client.transactions import Transaction
 from raftfs.client.transfer import OnError, SyncSummary
-from raftfs.disk.fileattributes import MODE, is_executable, kept_of, kept_of_file, read_attributes
+from raftfs.disk.fileattributes import execution_changes, is_executable, kept_of_file, read_attributes
 from raftfs.errors import (
     Conflict,
     DirectoryNotEmpty,
@@ -61,6 +61,7 @@ class SyncOptions(NamedTuple):
     concurrency: int
     excluded: Excluded = Excluded()
     revision: int | None = None  # of the source; None: as it is now
+    max_delete: float | None = None  # percentage of the target's files
 
 
 @dataclass
@@ -74,6 +75,7 @@ class Plan:
     newer: list[str] = field(default_factory=list)  # files that differ and were modified later in the target
     kept: list[str] = field(default_factory=list)  # would be in ``extra``, if the source were not empty
     unchanged: int = 0  # number of equal files
+    refusal: str | None = None  # why a real run would stop; only in a dry run
 
     def add_file(self, name: str, options: SyncOptions, *, is_there: bool, is_same: bool, is_newer: bool) -> None:
         """Add the result of comparing one file. ``is_there``: whether the target has it; ``is_newer``: whether it was
@@ -86,22 +88,37 @@ class Plan:
         if not options.update or name not in self.newer:
             (self.changed if is_there and name not in self.in_the_way else self.added).append(name)
 
-    def check(self, options: SyncOptions, *, is_source_empty: bool, is_readable: bool = True) -> None:
-        """Refuse a plan before anything is changed. Raises Conflict if a file would replace a directory or the other
-        way round without ``delete``, and InvalidRequest if an empty source would empty the target."""
+    def check(
+        self, options: SyncOptions, source: Mapping[str, bool], target_files: Collection[str], *,
+        is_readable: bool = True,
+    ) -> None:  # fmt: skip
+        """Reject a plan before anything is changed. ``source`` says of each path whether it is a directory. Raises
+        Conflict if a file would replace a directory or the reverse without ``delete``, and InvalidRequest if ``delete``
+        would remove too much."""
+        deletion_limit.check_percentage(options.max_delete)
         if self.in_the_way and not (options.delete and is_readable):
             raise Conflict(
                 f"{self.in_the_way[0]} is a file on one side and a directory on the other: only with `delete` is one "
                 "replaced by the other", outcome="not_applied",
             )  # fmt: skip
-        if options.delete and self.extra and is_source_empty:
-            if options.dry_run:
-                self.kept, self.extra = self.extra, []
-                return
-            raise InvalidRequest(
-                "the source is empty, as it is when a disk is not mounted: nothing was removed. To empty the target, "
-                "remove what is in it"
-            )
+        if options.delete and is_readable and (reason := self._find_excess(options.max_delete, source, target_files)):
+            self.refusal = f"{reason}: nothing was changed. To delete the files anyway, {deletion_limit.OVERRIDE}"
+            if not options.dry_run:
+                raise InvalidRequest(self.refusal, outcome="not_applied")
+            self.kept, self.extra = self.extra, []
+
+    def _find_excess(self, limit: float | None, source: Mapping[str, bool], target: Collection[str]) -> str | None:
+        """Return why the deletions of this plan look like an accident, or None."""
+        if limit == deletion_limit.UNLIMITED or not (self.extra or self.in_the_way):
+            return None
+        if not source:
+            return "the source is empty, as it is when a disk is not mounted"
+        gone = {*self.extra, *self.in_the_way}
+        deleted = {name for name in target if not gone.isdisjoint((name, *parents_of(name)))}
+        files = [name for name, is_directory in source.items() if not is_directory]
+        if self.extra and deletion_limit.looks_unmounted(files, target):
+            return "the source has only a few stray files and none of the target's, as when a disk is not mounted"
+        return None if limit is None else deletion_limit.excess(len(deleted), len(target), limit, "the target")
 
     def summary(self, sizes: Mapping[str, int], removed: Iterable[str], kept: Iterable[str] = ()) -> SyncSummary:
         """Return the result of the run. ``sizes``: the sizes of the files that were transferred, by path; ``added`` and
@@ -109,8 +126,9 @@ class Plan:
         added, changed = ([name for name in sorted(names) if name in sizes] for names in (self.added, self.changed))
         size = sum(sizes[name] for name in (*added, *changed))
         return SyncSummary(
-            added, changed, sorted(removed), sorted([*kept, *self.kept]), self.unchanged, size, sorted(self.newer)
-        )
+            added, changed, sorted(removed), sorted([*kept, *self.kept]), self.unchanged, size, sorted(self.newer),
+            self.refusal,
+        )  # fmt: skip
 
 
 def make_plan(
@@ -178,6 +196,11 @@ def are_directories(stored: Stored) -> dict[str, bool]:
     return {name: entry.type == "directory" for name, entry in stored.items()}
 
 
+def files_of(stored: Stored, hidden: Container[str]) -> list[str]:
+    """Return the paths of the files that are not ``hidden``."""
+    return [name for name, entry in stored.items() if entry.type == "file" and name not in hidden]
+
+
 def changed_ns(entry: TreeEntry) -> int:
     """Return when a file was modified: the time that was kept of its original, or else the time of its last change in
     the store."""
@@ -201,7 +224,8 @@ async def put(
             raise error
         on_error(path, error)
 
-    tree = await asyncio.to_thread(transfer.scan, local, top, options.excluded)
+    excluded = options.excluded.after([*temporary_files.private_patterns(local), *temporary_files.PARTIAL_PATTERNS])
+    tree = await asyncio.to_thread(transfer.scan, local, top, excluded)
     for path, error in tree.refused:
         refuse(path, error)
     stored, _ = await list_stored(client, top, may_lack=True)
@@ -211,32 +235,15 @@ async def put(
     source = {above: True for name in (*files, *refused) for above in parents_of(name)}
     for name in (paths.below(empty, top) for empty in tree.empty):
         source |= dict.fromkeys((name, *parents_of(name)), True)
-    plan = make_plan(source | dict.fromkeys(files, False), there, refused, options.excluded.find(there))
-    modes: dict[str, dict[str, str | None]] = {}
-
-    async def compare(name: str) -> None:
-        entry, (path, _, size) = stored.get(name), files[name]
-        is_same = entry is not None and entry.type == "file" and entry.size == size
-        is_newer = False
-        if entry is not None and is_same:
-            is_same = False
-            with suppress(OSError):  # reported when the file is sent
-                is_same = await asyncio.to_thread(has_chunks, path, entry.chunks)
-                kept = kept_of(os.stat(path).st_mode)
-                if is_same and bool(kept) != is_executable(entry.metadata):
-                    modes[name] = {MODE: None} | kept
-        if entry is not None and not is_same:
-            with suppress(OSError):
-                is_newer = changed_ns(entry) > os.stat(path).st_mtime_ns
-        is_same = is_same and name not in modes
-        plan.add_file(name, options, is_there=entry is not None, is_same=is_same, is_newer=is_newer)
-
-    await transfer.each(files, compare, options.concurrency)
-    plan.check(options, is_source_empty=not (source or files or refused), is_readable=not unread)
-    moving = {name: files[name] for name in (*plan.added, *plan.changed) if name not in modes}
+    source |= dict.fromkeys(files, False)
+    hidden = excluded.find(there)
+    plan = make_plan(source, there, refused, hidden)
+    modes, same_bytes = await _compare_local_files(plan, files, stored, options)
+    plan.check(options, dict.fromkeys(refused, False) | source, files_of(stored, hidden), is_readable=not unread)
+    moving = {name: files[name] for name in (*plan.added, *plan.changed) if name not in same_bytes}
     if options.dry_run:
         removed = [] if unread or not options.delete else plan.in_the_way + plan.extra
-        sizes = {name: size for name, (_, _, size) in moving.items()} | dict.fromkeys(modes, 0)
+        sizes = {name: size for name, (_, _, size) in moving.items()} | dict.fromkeys(same_bytes, 0)
         return plan.summary(sizes, removed, plan.extra if options.delete and unread else ())
     for name in plan.in_the_way:
         await client.remove(paths.join(top, name), recursive=True)
@@ -248,14 +255,43 @@ async def put(
         sent = await client.send_files(
             [*moving.values()], empty, report, options.concurrency, "quorum", refuse, kept_of_file
         )
-    for name, changes in modes.items():
-        await client.set_metadata(paths.join(top, name), changes)
-    sizes = {paths.below(path, top): size for path, size in sent.items()} | dict.fromkeys(modes, 0)
+    sizes = {paths.below(path, top): size for path, size in sent.items()} | dict.fromkeys(same_bytes, 0)
+    for name in modes.keys() & sizes.keys():
+        await client.set_metadata(paths.join(top, name), modes[name])
     if not options.delete or unread:
         return plan.summary(sizes, plan.in_the_way, plan.extra if options.delete else ())
     return plan.summary(
         sizes, plan.in_the_way + await remove_stored(client, [stored[name] for name in plan.extra], top)
     )
+
+
+async def _compare_local_files(
+    plan: Plan, files: Mapping[str, transfer.LocalFile], stored: Stored, options: SyncOptions
+) -> tuple[dict[str, dict[str, str | None]], set[str]]:
+    """Add the files of a local source to the plan. Returns the changes of metadata that set or clear the executable bit
+    where a write would not, and the files that differ in nothing else."""
+    modes: dict[str, dict[str, str | None]] = {}
+    same_bytes: set[str] = set()
+
+    async def compare(name: str) -> None:
+        entry, (path, _, size) = stored.get(name), files[name]
+        is_same = is_newer = False
+        if entry is not None:
+            with suppress(OSError):  # reported when the file is sent
+                found = os.stat(path)
+                is_file, executable = entry.type == "file", bool(found.st_mode & stat_flags.S_IXUSR)
+                is_same = is_file and entry.size == size and await asyncio.to_thread(has_chunks, path, entry.chunks)
+                is_newer = not is_same and changed_ns(entry) > found.st_mtime_ns
+                changes = execution_changes(entry.metadata, executable=executable) if is_file else {}
+                if changes and (is_same or not executable):
+                    modes[name] = changes
+                if changes and is_same:
+                    same_bytes.add(name)
+        is_same = is_same and name not in modes
+        plan.add_file(name, options, is_there=entry is not None, is_same=is_same, is_newer=is_newer)
+
+    await transfer.each(files, compare, options.concurrency)
+    return modes, same_bytes
 
 
 def has_chunks(path: Path, chunks: Iterable[tuple[str, int]]) -> bool:
@@ -300,12 +336,13 @@ async def remove_stored(client: AsyncClient, entries: list[TreeEntry], top: str)
 
 async def get(client: AsyncClient, top: str, local: Path, options: SyncOptions) -> SyncSummary:
     """Implements ``AsyncClient.sync_get``."""
-    stored, revision = await list_stored(client, top, revision=options.revision, excluded=options.excluded)
+    excluded = options.excluded.after(temporary_files.private_patterns(local))
+    stored, revision = await list_stored(client, top, revision=options.revision, excluded=excluded)
     here: dict[str, os.stat_result] = {}
     only_here: dict[str, _LocalEntry] = {}
     hidden: set[str] = set()
     if options.delete:
-        only_here, hidden = await asyncio.to_thread(_find_extra_files, local, stored, options.excluded)
+        only_here, hidden = await asyncio.to_thread(_find_extra_files, local, stored, excluded)
 
     def place(path: str) -> Path:
         return localnames.local_path(local, paths.below(path, top))
@@ -331,25 +368,51 @@ async def get(client: AsyncClient, top: str, local: Path, options: SyncOptions) 
         plan.add_file(name, options, is_there=found is not None, is_same=is_same, is_newer=is_newer)
 
     await transfer.each(files, compare, options.concurrency)
-    plan.check(options, is_source_empty=not stored)
+    linked = await asyncio.to_thread(symlinks.find_links, local, stored, only_outward=not options.delete)
+    unlinked = _replace_links(plan, local, linked, stored, here, delete=options.delete)
+    local_files = [name for name in there if not there[name]] + [name for name in only_here if only_here[name].identity]
+    plan.check(options, are_directories(stored), local_files)
     sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
     if options.dry_run:
         return plan.summary(sizes, plan.in_the_way + plan.extra if options.delete else ())
     await asyncio.to_thread(localnames.check, local, stored)
-    for name in plan.in_the_way:
+    for name in (*plan.in_the_way, *unlinked):
         await asyncio.to_thread(_make_room, place(stored[name].path))
-    folders = [place(entry.path) for entry in stored.values() if entry.type == "directory"]
-    await asyncio.to_thread(transfer.make_folders, [local, *folders])
+    linked = {name: link for name, link in linked.items() if symlinks.is_link(local / link)}
+    folders = [local, *(place(one.path) for name, one in stored.items() if name not in files and name not in linked)]
+    await asyncio.to_thread(transfer.make_folders, folders)
+    abandoned = await asyncio.to_thread(temporary_files.find_abandoned, folders)
     with reporting(options.progress, top) as report:
         tally = Tally(report, sum(sizes.values()), len(sizes))
         asked = {name: files[name] for name in sizes}
         together = 2 * len(sizes) > len(files)
         await _fetch(client, top, asked, place, tally, options.concurrency, revision, together=together)
-    await asyncio.to_thread(
-        _make_executable, [place(one.path) for one in files.values() if is_executable(one.metadata)]
-    )
+    programs = [place(one.path) for name, one in files.items() if is_executable(one.metadata) and name not in linked]
+    await asyncio.to_thread(_make_executable, programs)
+    abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in stored]
+    await asyncio.to_thread(temporary_files.remove_abandoned, abandoned)
     removed = await asyncio.to_thread(_remove_local_files, only_here)
     return plan.summary(sizes, plan.in_the_way + removed)
+
+
+def _replace_links(
+    plan: Plan, local: Path, linked: Mapping[str, str], stored: Stored, here: Container[str], *, delete: bool
+) -> list[str]:
+    """Change a plan so that it writes through none of the links of ``linked``. Returns the links that a file replaces.
+    A link to a directory is replaced by a real one only with ``delete``; otherwise this raises Conflict."""
+    missing = [name for name, entry in stored.items() if entry.type == "directory" and name not in here]
+    touched = {linked[name] for name in (*plan.added, *plan.changed, *plan.in_the_way, *missing) if name in linked}
+    directories = {link for link in touched if stored[link].type == "directory"}
+    if directories and not delete:
+        raise symlinks.link_in_the_way(local / min(directories))
+    behind = {name for name, link in linked.items() if link in directories}
+    files = {name for name in behind if stored[name].type == "file"}
+    plan.unchanged -= len(files.difference(plan.added, plan.changed, plan.newer))
+    plan.added = [*files.union(plan.added)]
+    plan.changed = [name for name in plan.changed if name not in files]
+    plan.newer = [name for name in plan.newer if name not in files]
+    plan.in_the_way = [name for name in plan.in_the_way if name not in behind] + sorted(directories)
+    return sorted(touched.difference(plan.in_the_way))
 
 
 async def _fetch(
@@ -401,7 +464,8 @@ def _find_extra_files(
                 paths.normalize(name)
             except InvalidPath:
                 continue
-            is_directory, path = entry.is_dir(follow_symlinks=False), Path(entry.path)
+            path = Path(entry.path)
+            is_directory = entry.is_dir(follow_symlinks=False) and not symlinks.is_link(path)
             if excluded and excluded.has_local(path, top):
                 hidden.add(name)
                 continue
@@ -454,7 +518,7 @@ def _remove_local_files(found: Mapping[str, _LocalEntry]) -> list[str]:
 def _make_room(path: Path) -> None:
     """Remove the file or directory at a path, which has to make room. What the store cannot hold is not removed, so a
     directory that contains such things raises OSError."""
-    if path.is_symlink() or not path.is_dir():
+    if symlinks.is_link(path) or not path.is_dir():
         path.unlink()
         return
     _remove_local_files(_find_extra_files(path, ())[0])

@@ -5,12 +5,14 @@ from __future__ import annotations
 import itertools
 import os
 import random
+import shutil
 from pathlib import Path
 
 import pytest
 
-from raftfs import AsyncClient, errors
-from raftfs.client.bothways import Turn, _Run, decide
+from raftfs import AsyncClient, Client, errors
+from raftfs.client.two_way_sync import Turn, decide
+from raftfs.disk.fileattributes import is_executable
 
 
 @pytest.fixture(autouse=True)
@@ -87,9 +89,9 @@ async def test_a_change_is_stronger_than_a_removal(fs: AsyncClient, folder: str,
 
 
 async def test_what_changes_during_a_run_is_left_to_the_next_one(
-    fs: AsyncClient, folder: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fs: AsyncClient, blocking: Client, folder: str, tmp_path: Path
 ) -> None:
-    here, make_folders = tmp_path / "here", _Run._make_folders
+    here = tmp_path / "here"
     here.mkdir()
     for name in ("fetched", "gone", "sent"):
         await fs.write(f"{folder}/{name}", b"old", parents=True)
@@ -98,17 +100,15 @@ async def test_what_changes_during_a_run_is_left_to_the_next_one(
         (here / name).write_text("changed here")
     await fs.write(f"{folder}/fetched", b"changed there")
 
-    async def meanwhile(run: _Run) -> None:
-        """Others write, after the comparison and before the first file moves."""
-        await make_folders(run)
-        (here / "fetched").write_text("a program")
-        (here / "gone").unlink()
-        await fs.write(f"{folder}/new", b"another machine")
-        await fs.write(f"{folder}/sent", b"another machine")
+    def meanwhile(_: object) -> None:
+        """Others write during the download: after the comparison, and before the first file is replaced or sent."""
+        if (here / "gone").exists():
+            (here / "fetched").write_text("a program")
+            (here / "gone").unlink()
+            blocking.write(f"{folder}/new", b"another machine")
+            blocking.write(f"{folder}/sent", b"another machine")
 
-    with monkeypatch.context() as patched:
-        patched.setattr(_Run, "_make_folders", meanwhile)
-        done = await fs.sync_both(here, folder, on_error=lambda *_: None)
+    done = await fs.sync_both(here, folder, progress=meanwhile, on_error=lambda *_: None)
     assert (done.late, done.sent, done.fetched) == (["fetched", "gone", "new", "sent"], [], [])
     assert read(here) == {"fetched": "a program", "new": "changed here", "sent": "changed here"}
     assert {name: await fs.read(f"{folder}/{name}") for name in ("fetched", "new", "sent")} == {
@@ -206,3 +206,31 @@ async def test_two_machines_and_the_store_come_to_the_same(
     await fs.get_tree(folder, tmp_path / "store")
     assert read(tmp_path / "store") == one
     assert not [name for name in os.listdir(machines[0]) if name.startswith(".raftfs")]
+
+
+async def test_a_file_and_a_directory_replace_each_other(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+    one, two = tmp_path / "one", tmp_path / "two"
+    (one / "a").mkdir(parents=True)
+    for name in ("a/x", "b", "stays"):
+        (one / name).write_text(name)
+    for top in (one, two):
+        await fs.sync_both(top, folder)
+    shutil.rmtree(one / "a")
+    (one / "a").write_text("a file now")
+    (one / "b").unlink()
+    (one / "b" / "y").mkdir(parents=True)
+    for top in (one, two):
+        await fs.sync_both(top, folder)
+    assert read(one) == read(two) == {"a": "a file now", "b": None, "b/y": None, "stays": "stays"}
+
+
+async def test_a_file_stops_being_executable(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+    (tmp_path / "here").mkdir()
+    script = tmp_path / "here" / "script"
+    for sync in (fs.sync_both, fs.sync_put):
+        for mode in (0o755, 0o644):
+            script.write_text(f"{sync.__name__} {mode}")
+            script.chmod(mode)
+            await sync(script.parent, folder)
+            assert is_executable((await fs.stat(f"{folder}/script")).metadata) == (mode == 0o755)
+            assert (await sync(script.parent, folder)).unchanged == 1

@@ -1,0 +1,62 @@
+"""A store of one node in this process, whose data directory can be copied and restored."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import Any, Self
+
+from raftfs import Client, Node, NodeConfig
+from raftfs.client.loopthread import LoopThread
+from raftfs.config import MemberConfig, RaftTimes
+from raftfs.testing.ports import free_ports
+
+
+class Store:
+    """``options`` are keys of NodeConfig. ``client`` stays usable across restarts."""
+
+    def __init__(self, directory: Path, **options: Any) -> None:
+        http, peer = free_ports(2)
+        self.url, self._directory = f"http://127.0.0.1:{http}", directory
+        self._config = NodeConfig(
+            id="n1", cluster_id="sync-tests", data_dir=directory / "data",
+            members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=self.url)],
+            times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200), **options,
+        )  # fmt: skip
+
+    def __enter__(self) -> Self:
+        self._thread = LoopThread()
+        self._start()
+        self.client = Client(self.url, deadline_s=120)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.client.close()
+        self._stop()
+        self._thread.stop()
+
+    def _start(self) -> None:
+        self._node = Node(self._config)
+        self._thread.run(self._node.__aenter__())
+
+    def _stop(self) -> None:
+        self._thread.run(self._node.__aexit__(None, None, None))
+
+    def back_up(self) -> None:
+        """Copy the data directory while the node is stopped. The restart causes an election."""
+        self._stop()
+        shutil.rmtree(self._directory / "backup", ignore_errors=True)
+        shutil.copytree(self._config.data_dir, self._directory / "backup")
+        self._start()
+
+    def roll_back(self) -> None:
+        """Restore the last backup: all later changes are lost."""
+        self._stop()
+        shutil.rmtree(self._config.data_dir)
+        shutil.copytree(self._directory / "backup", self._config.data_dir)
+        self._start()
+
+    def grow_to(self, revision: int) -> None:
+        """Write unrelated files until the store has reached a revision."""
+        while self.client.revision() < revision:
+            self.client.write("/unrelated", b"")
