@@ -6,12 +6,15 @@ import {at, make} from "./dom.js";
 const PERIOD_MS = 2000;
 const PATIENCE_MS = 0; // no repetition, as the next question follows soon
 
-const listeners = [];
+const listeners = [], failureListeners = [];
 let members = [];
 let timer = 0;
 
 /** Call `listener` with each new answer of /v1/cluster. */
 export const onStatus = listener => listeners.push(listener);
+
+/** Call `listener` whenever that request fails. */
+export const onStatusFailure = listener => failureListeners.push(listener);
 
 function verdict(status) {
   const missing = status.members.filter(member => !member.reachable).length;
@@ -46,6 +49,7 @@ async function ask() {
     if (error.status === 401) say("warn", "Not logged in");
     else if (error.status) say("bad", error.message);
     else sayGone();
+    for (const listener of failureListeners) listener();
   } finally {
     clearTimeout(timer);
     if (!document.hidden) timer = setTimeout(ask, PERIOD_MS);

@@ -16,8 +16,8 @@ const KINDS = {
   video: /\.(m4v|mov|mp4|ogv|webm)$/i,
 };
 const TEXTS = [
-  [/\.(md|markdown)$/i, "text/markdown", (text, {path}) => markdownOf(text, path)],
-  [/\.(csv|tsv)$/i, "text/csv", (text, {name}) => tableOf(text, name)],
+  [/\.(md|markdown)$/i, /^text\/markdown/i, (text, {path}) => markdownOf(text, path)],
+  [/\.(csv|tsv)$/i, /^(text\/(csv|tab-separated-values)|application\/csv)/i, (text, {name}) => tableOf(text, name)],
 ];
 
 /** Return the kind by the content type, or else by the name: many programs send no type. */
@@ -34,7 +34,7 @@ async function textOf(entry, type, most) {
   const found = decode(new Uint8Array(await answer.arrayBuffer()), type);
   if (!found) return null;
   const text = found.text.replace(/\r\n?/g, "\n");
-  const [, , show] = TEXTS.find(([ending, own]) => ending.test(name) || type.startsWith(own)) ?? [];
+  const [, , show] = TEXTS.find(([ending, own]) => ending.test(name) || own.test(type)) ?? [];
   return make("div", {class: "text"},
     show ? show(text, entry) : make("pre", {tabindex: 0, role: "region", "aria-label": `Text of ${name}`}, text),
     size > most ? make("p", {class: "soft"}, `the first ${bytes(most)} of ${bytes(size)}`) : null);

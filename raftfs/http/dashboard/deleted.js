@@ -96,7 +96,9 @@ async function load(before = null) {
   draw([...kept, ...found]);
 }
 
-const show = () => attempt("What was deleted is not shown", () => load());
+async function show() {
+  if (!await attempt("What was deleted is not shown", () => load())) nothing.hidden = true;
+}
 
 export const deletedView = make("section", {class: "view"}, make("section", {class: "panel", "aria-labelledby": "deleted-title"},
   make("header", {}, all, title, make("span", {class: "space"}), restoreButton), list, nothing, make("footer", {}, more)));

@@ -1,6 +1,7 @@
 // The row of a file or directory.
 
 import {actionsFor} from "./actions.js";
+import {modifiedMs} from "./attributes.js";
 import {icon, make, nameOf} from "./dom.js";
 import {bytes, exactly, since} from "./format.js";
 import {kindOf} from "./kinds.js";
@@ -17,7 +18,7 @@ const button = ({icon: symbol, label, run}, entry) => make("button", {
 /** Make a row. If a search below `searched` has found the entry, the row also shows its directory. `picture`: an element that
  *  stands above the name, in a tile. */
 export function entryRow(entry, searched, picture = null) {
-  const {name, path, type, size, modified_ms} = entry, directory = parent(path);
+  const {name, path, type, size} = entry, modified_ms = modifiedMs(entry), directory = parent(path);
   const place = searched && directory !== searched ? make("span", {class: "soft"}, nameOf(directory)) : null;
   const link = make("a", {href: pathAddress(path), draggable: "false", title: picture ? searched ? path : name : null}, picture, icon(kindOf(entry)), nameOf(name), place);
   return make("div", {role: "row", class: type, draggable: "true"},

@@ -85,12 +85,28 @@ function openPanel(entry) {
   if (entry.path !== here) selection.set([entry]);
 }
 
+/** Return true if the list says what the directory contains: its first page has arrived, and no error is shown. */
+const isListed = () => listing.revision !== null && at("files-problem").hidden;
+
 function noteText() {
+  if (!isListed()) return "";
   const number = all().length, more = listing.next !== null;
   if (listing.warning) return listing.warning;
   if (glob) return more ? `${count(number)} found so far` : `${count(number)} found`;
   if (!number) return more ? "Reading…" : "Nothing is here yet.";
   return `${more ? "the first " : ""}${entriesText(number)}`;
+}
+
+function showSummary() {
+  at("files-note").textContent = noteText();
+  inviteToFiles(isListed() && !all().length && !listing.next && !listing.warning, here, glob && at("search").value);
+}
+
+/** Show an error above the list; null removes it. */
+function showProblem(error) {
+  at("files-problem").textContent = error ? readable(error.message) : "";
+  at("files-problem").hidden = !error;
+  showSummary();
 }
 
 function showList() {
@@ -101,8 +117,7 @@ function showList() {
   }
   if (!rows.show(all())) at("crumbs").lastElementChild.focus();
   selection.keep(listing);
-  at("files-note").textContent = noteText();
-  inviteToFiles(!all().length && !listing.next && !listing.warning, here, glob && at("search").value);
+  showSummary();
   const found = sought && listing.get(sought);
   if (found) showFile(found); else showDetails(selection.of(all()));
   if (viewed && document.activeElement === document.body) focusViewed();
@@ -143,11 +158,11 @@ function openLink(event) {
 
 /** Read the next part of a list, and show an error if that fails. */
 async function load(list) {
-  const problem = at("files-problem");
   at("more").hidden = true;
   try {
     await list.load();
-    problem.hidden = true;
+    if (list !== listing && list !== fresh) return;
+    showProblem(null);
     if (list === listing) at("more").hidden = !list.next;
     if (!list.current) refresh();
     watchBelow(here);
@@ -155,8 +170,7 @@ async function load(list) {
     if (list !== listing && list !== fresh) return;
     list.current = false; // until events arrive
     if (error.code === "not_a_directory" && !list.entries.length) { openFile(here); return; }
-    problem.textContent = readable(error.message);
-    problem.hidden = false;
+    showProblem(error);
   }
 }
 
@@ -175,7 +189,7 @@ function readList() {
   rows.reset();
   selection.set([]);
   rows.show([]);
-  inviteToFiles(false);
+  showProblem(null);
   return load(list);
 }
 

@@ -43,10 +43,12 @@ export function moment(ms) {
 const ago = new Intl.RelativeTimeFormat(undefined, {numeric: "auto"});
 const day = new Intl.DateTimeFormat(undefined, {dateStyle: "medium"});
 const exact = new Intl.DateTimeFormat(undefined, {dateStyle: "full", timeStyle: "long"});
+const SKEW_MS = 3600_000; // the cluster's clock may be this far ahead of the browser's
 const AGO = [["second", 60], ["minute", 60], ["hour", 24], ["day", 7]];
 
-/** Return a time as "2 minutes ago", or its date if it was more than a week ago. */
+/** Return a time as "2 minutes ago", or its date if it was more than a week ago or is in the future. */
 export function since(ms) {
+  if (ms > Date.now() + SKEW_MS) return day.format(ms);
   let passed = Math.max(0, Date.now() - ms) / 1000; // clocks differ
   for (const [unit, most] of AGO) {
     if (passed < most) return ago.format(-Math.floor(passed), unit);

@@ -1,6 +1,7 @@
 // The entries of a directory, or the results of a search: read page by page, sorted, and kept current by the events.
 
-import {encodePath, Problem, read, request} from "./api.js";
+import {encodePath, pause, Problem, read, request} from "./api.js";
+import {preservedTime, preservedTimeOf} from "./attributes.js";
 import {insert} from "./order.js";
 import {isInside, join, nameIn, parent} from "./paths.js";
 
@@ -8,6 +9,8 @@ const FIRST_ENTRIES = 500; // arrives soon, and fills more than a screen
 const PAGE_ENTRIES = 5000;
 const ENTRIES_MAX = 100_000; // so many are read at once, as sorting needs all; more only when the user scrolls down to them
 const LOOKS_MAX = 50; // requests for single entries after an event; with more changes, the whole list is read anew
+const TIMES_AT_ONCE = 20; // written files whose times are read, one after the other, before the list is drawn again
+const TIMES_PAUSE_MS = 200;
 
 /** Return the entry at a path, as in a list. */
 export async function look(path) {
@@ -15,7 +18,7 @@ export async function look(path) {
   const isFile = headers.get("Raftfs-Type") === "file", number = name => Number(headers.get(name));
   return {
     path, name: nameIn(path), type: isFile ? "file" : "directory", size: isFile ? number("Content-Length") : 0,
-    created_ms: number("Raftfs-Created-Ms"), modified_ms: number("Raftfs-Modified-Ms"),
+    created_ms: number("Raftfs-Created-Ms"), modified_ms: number("Raftfs-Modified-Ms"), preserved_ms: preservedTimeOf(headers),
     revision: Number(/\d+/.exec(headers.get("ETag"))), content_type: isFile ? headers.get("Content-Type") : null,
   };
 }
@@ -33,6 +36,8 @@ export class Listing {
   #revision = null; // the revision that the list shows
   #early = []; // events that came before the first page
   #touched = new Set(); // paths whose events are newer than the pages that are still to come
+  #written = new Set(); // paths of entries that may have a preserved mtime, which events do not tell
+  #isReadingTimes = false;
   #stopped = new AbortController();
 
   /** `search`: {glob, pages}, to find entries below the path. `order`: a comparison. `changed` is called after each change. */
@@ -75,7 +80,10 @@ export class Listing {
     ].filter(Boolean).join("&"));
     if (this.#stopped.signal.aborted) return;
     const found = page.entries.filter(entry => !this.#touched.has(entry.path));
-    for (const entry of found) this.#byPath.set(entry.path, entry);
+    for (const entry of found) {
+      entry.preserved_ms = preservedTime(entry.metadata);
+      this.#byPath.set(entry.path, entry);
+    }
     this.entries.push(...found.sort(this.#order));
     this.entries.sort(this.#order); // fast, as both parts are sorted
     this.next = page.next;
@@ -111,6 +119,7 @@ export class Listing {
     const unsure = [];
     for (const change of event.changes) if (!this.#adopt(change, event.time_ms, unsure)) return false;
     for (const entry of unsure.slice(0, LOOKS_MAX)) this.#complete(entry);
+    this.#readTimes();
     return unsure.length <= LOOKS_MAX;
   }
 
@@ -130,7 +139,9 @@ export class Listing {
     if (this.#search && !known) return true;
     const knowsTime = change === "renamed" && known, isNew = ["created", "modified", "copied"].includes(change);
     const modified_ms = knowsTime ? known.modified_ms : time_ms;
-    const entry = {created_ms: time_ms, ...known, path, name: nameIn(path), type, size, revision, modified_ms};
+    const preserved_ms = isNew ? null : known?.preserved_ms;
+    const entry = {created_ms: time_ms, ...known, path, name: nameIn(path), type, size, revision, modified_ms, preserved_ms};
+    if (isNew || this.#written.delete(from)) this.#written.add(path);
     this.#put(entry);
     for (const other of moved) {
       if (other.path !== from) this.#put({...other, path: path + other.path.slice(from.length)});
@@ -168,6 +179,25 @@ export class Listing {
     this.#take(path);
     for (const entry of found) this.#take(entry.path);
     return found;
+  }
+
+  /** Read the preserved times of written files, at a pace that a busy directory cannot raise. */
+  async #readTimes() {
+    if (this.#isReadingTimes) return;
+    this.#isReadingTimes = true;
+    while (this.#written.size && !this.#stopped.signal.aborted) {
+      await pause(TIMES_PAUSE_MS);
+      let hasChanged = false;
+      for (const path of [...this.#written].slice(-TIMES_AT_ONCE)) {
+        this.#written.delete(path);
+        const entry = this.get(path), preserved_ms = entry && (await look(path).catch(() => null))?.preserved_ms;
+        if (!Number.isFinite(preserved_ms) || this.get(path) !== entry) continue;
+        this.#put({...entry, preserved_ms});
+        hasChanged = true;
+      }
+      if (hasChanged) this.#changed();
+    }
+    this.#isReadingTimes = false;
   }
 
   /** Read the attributes of an entry that are not in events, such as the time of its last change. */

@@ -1,7 +1,7 @@
 // Connects the parts of the page.
 
 import {Chart} from "./chart.js";
-import {onStatus, watchCluster} from "./cluster.js";
+import {onStatus, onStatusFailure, watchCluster} from "./cluster.js";
 import {deletedView, followDeleted, openDeleted} from "./deleted.js";
 import {replaceAddress} from "./dialogs.js";
 import {at} from "./dom.js";
@@ -13,7 +13,7 @@ import {bytesPerSecond, duration, perSecond} from "./format.js";
 import {startKeys} from "./keys.js";
 import {firstDirectory} from "./login.js";
 import {showVersions} from "./history.js";
-import {showMembers} from "./members.js";
+import {clearMembers, showMembers} from "./members.js";
 import {startMenus} from "./menus.js";
 import {startNewText} from "./newtext.js";
 import {addPart} from "./panel.js";
@@ -25,7 +25,7 @@ import {quantile, Rates} from "./rates.js";
 import {home, mayAnywhere} from "./rights.js";
 import {openShared, sharedView} from "./shared.js";
 import {addSharing} from "./sharing.js";
-import {showSites} from "./sites.js";
+import {clearSites, showSites} from "./sites.js";
 import {openSnapshots, snapshotsView} from "./snapshots.js";
 import {openTokens, tokensView} from "./tokens.js";
 import {offerUploads, startUploads} from "./uploads.js";
@@ -47,6 +47,11 @@ onStatus(status => {
   bytes.push(now.bytesOut, now.bytesIn);
   reading.push(quantile(now.readTimes, 0.5), quantile(now.readTimes, 0.99));
   writing.push(quantile(now.writeTimes, 0.5), quantile(now.writeTimes, 0.99));
+});
+onStatusFailure(() => {
+  clearMembers();
+  clearSites();
+  for (const chart of [requests, bytes, reading, writing]) chart.push(null, null);
 });
 
 startKeys();

@@ -63,3 +63,9 @@ export function showMembers(status) {
   list.querySelector(`[data-id="${CSS.escape(focused ?? "")}"] summary`)?.focus();
   at("missing").textContent = roomText(status) + missingText(status.members);
 }
+
+/** Remove the figures of the last status, which may be wrong by now. */
+export function clearMembers() {
+  at("members").replaceChildren();
+  at("missing").textContent = "The state of the members is unknown";
+}

@@ -1,5 +1,7 @@
 // The order of a list: directories first, then by name, size or date. "file 2" comes before "file 10".
 
+import {modifiedMs} from "./attributes.js";
+
 const {compare} = new Intl.Collator(undefined, {numeric: true, sensitivity: "base"});
 
 const exactly = (a, b) => a < b ? -1 : Number(a > b);
@@ -10,7 +12,7 @@ const byName = (a, b) => compare(a.name, b.name) || exactly(a.path, b.path);
 const BY = {
   name: byName,
   size: (a, b) => a.size - b.size || byName(a, b),
-  changed: (a, b) => a.modified_ms - b.modified_ms || byName(a, b),
+  changed: (a, b) => modifiedMs(a) - modifiedMs(b) || byName(a, b),
 };
 
 /** A comparison for `sort`. `column`: name, size or changed. */

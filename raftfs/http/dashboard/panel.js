@@ -6,6 +6,8 @@ import {at, icon, make, nameOf} from "./dom.js";
 import {bytes, exactly} from "./format.js";
 import {kindOf} from "./kinds.js";
 
+const SAME_MS = 1000; // times that differ by less are not both shown
+
 const parts = [];
 const panel = at("panel");
 const hidesList = matchMedia("(max-width: 1000px)"); // as in files.css
@@ -26,10 +28,11 @@ export function closePanel() {
 
 const fact = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value));
 
-const facts = ({path, type, size, modified_ms}) => make("dl", {class: "facts"},
+const facts = ({path, type, size, modified_ms, preserved_ms}) => make("dl", {class: "facts"},
   fact("Path", nameOf(path)),
   type === "file" ? fact("Size", `${bytes(size)} (${size.toLocaleString()} bytes)`) : null,
-  modified_ms ? fact("Changed", exactly(modified_ms)) : null);
+  modified_ms ? fact("Changed", exactly(preserved_ms ?? modified_ms)) : null,
+  Math.abs((preserved_ms ?? modified_ms) - modified_ms) >= SAME_MS ? fact("Stored", exactly(modified_ms)) : null);
 
 /** Show the actions in the panel, too, where it hides the list. */
 const actions = entry => make("div", {class: "buttons panel-actions"}, ...actionsFor([entry]).map(action =>

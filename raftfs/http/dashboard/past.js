@@ -1,6 +1,7 @@
 // A directory as it was at an earlier time or in a snapshot. All of it can be downloaded and restored. The address has the revision.
 
 import {encodePath, read} from "./api.js";
+import {preservedTime} from "./attributes.js";
 import {pathLinks} from "./crumbs.js";
 import {icon, make, nameOf} from "./dom.js";
 import {downloadLink} from "./download.js";
@@ -18,6 +19,7 @@ const EARLIER = {"An hour ago": HOUR_MS, "Yesterday": 24 * HOUR_MS, "A week ago"
 
 let path = "/";
 let revision = ""; // "": none is chosen
+let turn = 0; // responses for an earlier address are dropped
 
 /** Return the address of the page that shows a directory as it was. */
 export const pastLink = (of, at = "") => `#past/${at}${encodePath(of)}`;
@@ -34,15 +36,16 @@ const start = invite("history", "How was it before?",
 
 const goTo = at => { location.hash = pastLink(path, at); };
 
-const showTime = ms => attempt(`${path} cannot be shown as it was`, async () => {
-  goTo((await read(`v1/dirs${encodePath(path)}?limit=1&time_ms=${ms}`)).revision);
-});
+async function showTime(ms) {
+  const find = async () => goTo((await read(`v1/dirs${encodePath(path)}?limit=1&time_ms=${ms}`)).revision);
+  if (!await attempt(`${path} cannot be shown as it was`, find)) empty.hidden = true;
+}
 
 function line(entry) {
   const {name, type, size, modified_ms} = entry, isFile = type === "file";
   return make("li", {}, icon(kindOf(entry)),
     make("div", {}, isFile ? make("b", {}, nameOf(name)) : make("a", {href: pastLink(entry.path, revision)}, nameOf(name)),
-      make("span", {class: "soft"}, `${isFile ? `${bytes(size)}, ` : ""}of ${moment(modified_ms)}`)),
+      make("span", {class: "soft"}, `${isFile ? `${bytes(size)}, ` : ""}of ${moment(preservedTime(entry.metadata) ?? modified_ms)}`)),
     make("a", {...downloadLink(entry.path, revision, type), class: "button", "aria-label": `Download ${name}`, title: "Download"},
       icon("download")),
     may("writer", entry.path)
@@ -50,7 +53,8 @@ function line(entry) {
 }
 
 async function load(query) {
-  const page = await read(`v1/dirs${encodePath(path)}?limit=${PAGE_ENTRIES}&${query}`);
+  const mine = turn, page = await read(`v1/dirs${encodePath(path)}?limit=${PAGE_ENTRIES}&${query}`);
+  if (mine !== turn) return;
   list.append(...page.entries.map(line));
   empty.hidden = list.children.length > 0 || page.next !== null;
   more.hidden = page.next === null;
@@ -80,6 +84,7 @@ export const pastView = make("section", {class: "view"}, make("section", {class:
 /** Show the directory in the rest of the address, "12/reports" or "/reports" without a revision. */
 export function openPast(rest) {
   const [, at, of] = /^(\d*)(.*)$/s.exec(rest);
+  turn += 1;
   revision = at && Number(at);
   path = of && of !== "/" ? join("/", of) : home();
   title.replaceChildren(...pathLinks(path, to => pastLink(to, at)));

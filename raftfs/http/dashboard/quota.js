@@ -27,7 +27,10 @@ async function next() {
       element.textContent = bytes((await read(quotaOf(path), {patience: 0})).bytes);
       known.set(path, {text: element.textContent, time: performance.now()});
     }
-  } catch { /* it has gone, or the next look will tell */ }
+  } catch { // it was removed, or the next request will tell
+    known.delete(path);
+    element.textContent = "";
+  }
   running -= 1;
   next();
 }

@@ -10,7 +10,7 @@ import {join, parent} from "./paths.js";
 import {askDirectory} from "./picker.js";
 import {askQuota, quotaOf} from "./quota.js";
 import {home, may, mayAnywhere} from "./rights.js";
-import {fillTable, tableView} from "./tables.js";
+import {fillTable, loadTable, tableView} from "./tables.js";
 import {pathAddress} from "./views.js";
 
 const body = make("tbody"), more = make("button", {hidden: true}, "Show more");
@@ -41,7 +41,7 @@ async function load(after = "") {
   more.onclick = () => attempt("Not shown", () => load(page.next));
 }
 
-const show = () => attempt("The quotas are not shown", () => load());
+const show = () => loadTable(body, "The quotas are not shown", () => load());
 
 function askToRemove(path) {
   askForm(`Remove the quota of ${path}?`, "Remove", async () => {

@@ -5,8 +5,8 @@ import {make, nameOf} from "./dom.js";
 import {moment} from "./format.js";
 import {invite} from "./invites.js";
 import {askForm} from "./nameform.js";
-import {attempt, notify} from "./notices.js";
-import {fillTable, tableView} from "./tables.js";
+import {notify} from "./notices.js";
+import {fillTable, loadTable, tableView} from "./tables.js";
 import {pathAddress} from "./views.js";
 
 const body = make("tbody");
@@ -20,7 +20,8 @@ function row(share) {
     make("td", {}, make("button", {"aria-label": `Revoke what is shared of ${path}`, onclick: () => askToRevoke(share)}, "Revoke")));
 }
 
-const show = () => attempt("What is shared is not shown", async () => fillTable(body, (await read("v1/shares")).shares.map(row)));
+const show = () =>
+  loadTable(body, "What is shared is not shown", async () => fillTable(body, (await read("v1/shares")).shares.map(row)));
 
 function askToRevoke({name, path, type}) {
   askForm(`Share ${path} no longer?`, "Revoke", async () => {

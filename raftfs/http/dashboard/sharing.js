@@ -4,6 +4,7 @@ import {addAction} from "./actions.js";
 import {post} from "./api.js";
 import {copyField} from "./copyfield.js";
 import {make} from "./dom.js";
+import {moment} from "./format.js";
 import {askForm} from "./nameform.js";
 import {may} from "./rights.js";
 import {canMakeSecrets, makeLink} from "./secrets.js";
@@ -14,8 +15,8 @@ const LASTING = {"1 day": 1, "7 days": 7, "30 days": 30, "1 year": 365};
 const USUAL = "7 days";
 
 /** Show a new link. It cannot be shown again, but there can be others. */
-const showLink = (name, link, password) => askForm(`The link to ${name}`, "Done", null, copyField("Link", link),
-  make("p", {class: "soft"}, password ? "People need the password, too. " : "",
+const showLink = (name, link, password, expires_ms) => askForm(`The link to ${name}`, "Done", null, copyField("Link", link),
+  make("p", {class: "soft"}, password ? "People need the password, too. " : "", `It expires ${moment(expires_ms)}. `,
     make("a", {href: "#shared"}, "Shared"), " lists all links, and ends them before their time."));
 
 function askToShare([{path, name, type}]) {
@@ -28,8 +29,8 @@ function askToShare([{path, name, type}]) {
   const password = make("input", {autocomplete: "off", spellcheck: "false", maxlength: 200, placeholder: "none"});
   async function create() {
     const {link, sha256} = await makeLink();
-    await post("v1/shares", {path, sha256, expires_s: LASTING[lasting.value] * DAY_S, password: password.value || null});
-    showLink(name, link, password.value);
+    const share = await post("v1/shares", {path, sha256, expires_s: LASTING[lasting.value] * DAY_S, password: password.value || null});
+    showLink(name, link, password.value, share.expires_ms); // earlier than requested if the caller's token expires before
   }
   askForm(`Share ${name}`, "Make a link", create,
     make("p", {}, `Whoever has the link can read ${type === "directory" ? "everything in the directory" : "the file"}, without a token.`),

@@ -30,6 +30,11 @@ function markerText(marker) {
   return `${role}; ${marker.is_returning ? "its own last changes are still to be merged" : "the copy is not complete"}`;
 }
 
+/** Remove the last known replication lag, which may be wrong by now. */
+export function clearSites() {
+  at("sites-panel").hidden = true;
+}
+
 /** Ask for the state of following, if the last answer is old, and show it. */
 export async function showSites() {
   if (performance.now() < askedAt + PERIOD_MS) return;
@@ -43,5 +48,6 @@ export async function showSites() {
     at("following").textContent = isReadOnly ? `Read-only: follows ${marker.source}` : "";
   } catch (error) {
     if (!(error instanceof Problem)) throw error; // the header says if the cluster does not serve
+    clearSites();
   }
 }

@@ -5,9 +5,9 @@ import {make} from "./dom.js";
 import {count, moment} from "./format.js";
 import {invite} from "./invites.js";
 import {askForm} from "./nameform.js";
-import {attempt, notify} from "./notices.js";
+import {notify} from "./notices.js";
 import {may} from "./rights.js";
-import {fillTable, labelled, lasting, tableView} from "./tables.js";
+import {fillTable, labelled, lasting, loadTable, tableView} from "./tables.js";
 
 const body = make("tbody");
 
@@ -18,7 +18,7 @@ function row({name, revision, created_ms, expires_ms}) {
 }
 
 const show = () =>
-  attempt("The snapshots are not shown", async () => fillTable(body, (await read("v1/snapshots")).snapshots.map(row)));
+  loadTable(body, "The snapshots are not shown", async () => fillTable(body, (await read("v1/snapshots")).snapshots.map(row)));
 
 function askToDelete(name) {
   askForm(`Delete the snapshot ${name}?`, "Delete", async () => {

@@ -1,6 +1,7 @@
 // Common parts of the views for administrators.
 
 import {make} from "./dom.js";
+import {attempt} from "./notices.js";
 
 const DAY_S = 86400;
 
@@ -21,6 +22,13 @@ export function fillTable(body, rows) {
   body.replaceChildren(...rows);
   panel.querySelector(".wide").hidden = !rows.length;
   panel.querySelector(".inviting").hidden = rows.length > 0;
+}
+
+/** Run `load`, which fills the table. If it fails, show the error `what`, and neither the old rows nor the invitation. */
+export async function loadTable(body, what, load) {
+  if (await attempt(what, load)) return;
+  body.replaceChildren();
+  for (const part of body.closest(".panel").querySelectorAll(".wide, .inviting, footer button")) part.hidden = true;
 }
 
 export const labelled = (label, field) => make("label", {class: "labelled"}, label, field);

@@ -1,13 +1,13 @@
 // A text file that is edited: its text with plain line ends, and how to write it back as it was otherwise.
 
 import {encodePath, Problem, request} from "./api.js";
+import {forNewContents} from "./attributes.js";
 import {decode, encode} from "./encodings.js";
 
 /** Larger files are not edited in the browser. */
 export const EDIT_BYTES_MAX = 1024 * 1024;
 
 const ENDS = /\r\n|\r|\n/g;
-const SUMS = /^raftfs-meta-s3%3a(sums|parts|partsums|upload)$/i; // computed from the old bytes (raftfs/client/checksums.py)
 const NO_TYPE = "application/octet-stream"; // what the server says of a file without a type
 
 const isSame = (one, other) => one.length === other.length && one.every((byte, i) => byte === other[i]);
@@ -38,7 +38,7 @@ export class TextFile {
     const bytes = new Uint8Array(await answer.arrayBuffer()), type = headers.get("Content-Type"), raw = decode(bytes, type);
     if (!raw) throw new Problem("it is no text");
     if (!isSame(encode(raw.text, raw), bytes)) throw new Problem("parts of it are in another encoding, and would be lost");
-    const kept = [...headers].filter(([name]) => name.startsWith("raftfs-meta-") && !SUMS.test(name));
+    const kept = forNewContents(headers);
     if (type !== NO_TYPE) kept.push(["Content-Type", type]);
     return new TextFile(path, Number(/\d+/.exec(headers.get("ETag"))), raw, Object.fromEntries(kept));
   }

@@ -3,13 +3,13 @@
 import {post, read, request} from "./api.js";
 import {copyField} from "./copyfield.js";
 import {make} from "./dom.js";
-import {moment} from "./format.js";
+import {count, moment} from "./format.js";
 import {invite} from "./invites.js";
 import {askForm} from "./nameform.js";
-import {attempt, notify} from "./notices.js";
+import {notify} from "./notices.js";
 import {isGuarded} from "./rights.js";
 import {canMakeSecrets, makeS3Key, makeToken} from "./secrets.js";
-import {fillTable, labelled, lasting, tableView} from "./tables.js";
+import {fillTable, labelled, lasting, loadTable, tableView} from "./tables.js";
 
 const KINDS = {token: "Token", s3: "S3 key", certificate: "Client certificate"};
 const WORDS = {token: "token", s3: "S3 key", certificate: "certificate"};
@@ -29,17 +29,23 @@ function row(one) {
     make("td", {}, make("button", {"aria-label": `Revoke ${one.name}`, onclick: () => askToRevoke(one.name, kind)}, "Revoke")));
 }
 
-const show = () => attempt("The tokens are not shown", async () => {
+const show = () => loadTable(body, "The tokens are not shown", async () => {
   warning.replaceChildren(...[unguarded()].filter(Boolean));
   fillTable(body, (await read("v1/tokens")).tokens.map(row));
 });
 
-function askToRevoke(name, kind) {
+async function askToRevoke(name, kind) {
+  const id = encodeURIComponent(name);
+  // A token must be revocable even if its shares cannot be listed.
+  const shares = await read(`v1/shares?token=${id}`, {patience: 0}).then(found => found.shares.length, () => 0);
+  const sharesText = shares === 1 ? "1 share" : `${count(shares)} shares`;
+  const box = shares ? make("input", {type: "checkbox", checked: true}) : null;
   askForm(`Revoke ${name}?`, "Revoke", async () => {
-    await request("DELETE", `v1/tokens/${encodeURIComponent(name)}`);
-    notify(`Revoked ${name}`);
+    await request("DELETE", `v1/tokens/${id}${box?.checked ? "?shares" : ""}`);
+    notify(`Revoked ${name}${box?.checked ? ` and ${sharesText}` : ""}`);
     await show();
-  }, make("p", {}, `Clients with this ${WORDS[kind]} are refused from the next request on. It cannot be undone.`));
+  }, make("p", {}, `Clients with this ${WORDS[kind]} are refused from the next request on. It cannot be undone.`),
+  box && make("label", {}, box, ` Also revoke the ${sharesText} that it created (do this if it was stolen)`));
 }
 
 /** Show a new secret. It cannot be shown again. */
