@@ -16,7 +16,7 @@ import msgspec
 from raftfs import limits, paths
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.server.service.access import current_caller, require
+from raftfs.server.service.access import current_caller, may, require
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
@@ -70,8 +70,7 @@ class Locking:
     def _check_inode(self, role: str, path: str, inode: int | None, revision: int | None) -> None:
         """Raise NotFound unless the file is at ``path``, or was at ``revision``. Permissions apply to paths, so without
         this check a caller could lock files outside its scope by their numbers."""
-        caller = current_caller()
-        if inode is None or caller is None or caller.may(role, paths.ROOT):
+        if inode is None or may(role, paths.ROOT):
             return
         for at in {None, revision}:
             with suppress(Pruned, InvalidRequest):
@@ -96,8 +95,9 @@ class Locking:
         ends_s = loop.time() + timeout_s
         while (found := self._reader.delegation(path, self._access.lease_time_ms(), inode)) is not None:
             if loop.time() >= ends_s:
+                holder = found.holder if may("reader", paths.ROOT) else "another client"
                 raise DeadlineExceeded(
-                    f"{found.holder} decides the locks of {path}, and has not given them back yet: try again",
+                    f"{holder} decides the locks of {path}, and has not given them back yet: try again",
                     outcome="not_applied",
                 )
             with suppress(RaftfsError):

@@ -48,7 +48,7 @@ class Locks:
         for lock in (*locks, *list_locks(self._db, others, now_ms)):
             excludes = command.kind == "write" or (command.kind == "read" and lock.is_write)
             if excludes and _overlaps(lock, command) and (lock.token, lock.owner) != (token, command.owner):
-                raise _held(lock, command.path)
+                raise self._held(lock, command.path)
         self._drop_ended("lock")
         for lock in locks:
             if (lock.token, lock.owner) == (token, command.owner):
@@ -69,7 +69,8 @@ class Locks:
         if self._meta.version < DELEGATIONS_SINCE:
             return
         if found := find_delegation(self._db, self._keys(command), self._meta.clock_ms):
-            raise Refused(Code.DELEGATED, f"{found.holder} decides the locks of {command.path} at the moment")
+            holder = self._leases.holder_of(found.token)
+            raise Refused(Code.DELEGATED, f"{holder} decides the locks of {command.path} at the moment")
 
     def delegate(self, command: Delegate) -> Result:
         path, now_ms = command.path, self._meta.clock_ms
@@ -78,10 +79,12 @@ class Locks:
         token = self._leases.check(command.lease).token
         key, *others = keys = self._keys(command)
         if (found := find_delegation(self._db, keys, now_ms)) is not None:
-            raise Refused(Code.LEASE_HELD, f"the locks of {path} are delegated to {found.holder}")
+            raise Refused(
+                Code.LEASE_HELD, f"the locks of {path} are delegated to {self._leases.holder_of(found.token)}"
+            )
         foreign = [lock for lock in list_locks(self._db, [key], now_ms) if lock.token != token]
         if conflicts := [*foreign, *list_locks(self._db, others, now_ms)]:
-            raise _held(conflicts[0], path)
+            raise self._held(conflicts[0], path)
         (count,) = self._db.execute(
             "SELECT count(*) FROM (SELECT token FROM lock UNION ALL SELECT token FROM delegation)"
             " JOIN lease USING (token) WHERE expires_at_ms > ?",
@@ -110,6 +113,10 @@ class Locks:
                 rows = [(key, lock.start, lock.stop, lock.is_write, token, lock.owner) for lock in locks]
                 self._db.executemany(_INSERT, rows)
         return Result(Code.OK, self._meta.revision)
+
+    def _held(self, lock: Lock, path: str) -> Refused:
+        holder = self._leases.holder_of(lock.token)
+        return Refused(Code.LEASE_HELD, f"{holder} has locked bytes {lock.start} to {lock.stop} of {path}")
 
     def _drop_ended(self, table: str) -> None:
         """Delete the rows whose leases have ended."""
@@ -141,7 +148,3 @@ def _check_place(owner: int, start: int, stop: int) -> None:
 
 def _overlaps(lock: Lock, command: LockSet) -> bool:
     return lock.start < command.stop and command.start < lock.stop
-
-
-def _held(lock: Lock, path: str) -> Refused:
-    return Refused(Code.LEASE_HELD, f"{lock.holder} has locked bytes {lock.start} to {lock.stop} of {path}")
