@@ -17,7 +17,7 @@ from raftfs import limits
 from raftfs.client.leases import HeldLease
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import DelegationEntry
-from raftfs.mount.locktable import Lock, with_lock
+from raftfs.mount.locktable import Lock, Target, with_lock
 from raftfs.mount.store import LATER
 
 log = logging.getLogger(__name__)
@@ -29,16 +29,17 @@ _ASK_S_MAX: Final = 1.0  # the same if the mount knows of no delegation, but may
 class LockStore(Protocol):
     """The store's requests about locks, as ``Store`` explains them."""
 
-    async def lock(self, path: str, lease: HeldLease, asked: Lock) -> int | None: ...
-    async def delegate(self, path: str, lease: HeldLease, number: int) -> int | None: ...
-    async def give_back(self, path: str, lease: HeldLease, number: int, locks: list[Lock] | None) -> None: ...
+    async def lock(self, target: Target, lease: HeldLease, asked: Lock) -> int | None: ...
+    async def delegate(self, target: Target, lease: HeldLease, number: int) -> int | None: ...
+    async def give_back(self, target: Target, lease: HeldLease, number: int, locks: list[Lock] | None) -> None: ...
     async def delegations(self, lease: HeldLease) -> list[DelegationEntry]: ...
 
 
 class _File:
-    """The locks of this mount on one path."""
+    """The locks of this mount on one file."""
 
-    def __init__(self) -> None:
+    def __init__(self, target: Target) -> None:
+        self.target = target
         # Held during each request about the file. ``users``: the calls that hold it or wait for it.
         self.turn, self.users = asyncio.Lock(), 0
         # All that programs were told they have, wherever it was decided.
@@ -55,14 +56,14 @@ class Delegations:
 
     def __init__(self, store: LockStore, lease: HeldLease, *, idle_s: float = 2.0, shared_s: float = 10.0) -> None:
         self._store, self.lease, self._idle_s, self._shared_s = store, lease, idle_s, shared_s
-        self._files: dict[str, _File] = {}
+        self._files: dict[str | int, _File] = {}
         self._numbers = count(1)
         # The numbers of the delegations that the mount has, or is asking for.
         self._known: set[int] = set()
         # True after a request for a delegation had an unknown outcome: the store may carry it out at any time.
         self._may_have_others = False
-        # Path -> until when no delegation is asked for; in the order of these times.
-        self._shared: dict[str, float] = {}
+        # Target.key -> until when no delegation is asked for; in the order of these times.
+        self._shared: dict[str | int, float] = {}
         self._serving: asyncio.Task[None] | None = None
         # True when the store has said that the lease is over, which its renewal may find out later.
         self._is_over = False
@@ -75,32 +76,38 @@ class Delegations:
         """True if the lease, and with it all locks, may have ended."""
         return self._is_over or self.lease.lost
 
-    def decided_here(self, path: str) -> list[Lock] | None:
+    def decided_here(self, target: Target) -> list[Lock] | None:
         """Return all locks on a file if this mount decides them; None if the store has to be asked."""
-        file = self._files.get(path)
+        file = self._files.get(target.key)
         return file.locks if file is not None and file.number and not (file.is_ending or self.is_lost) else None
 
-    def has_locks(self, path: str, owner: int) -> bool:
-        return path in self._files and any(lock.owner == owner for lock in self._files[path].locks)
+    def note_lost(self) -> None:
+        """Note that the store has rejected a request because the lease has ended."""
+        self._is_over = True
 
-    async def lock(self, path: str, asked: Lock) -> int | None:
+    def locks_of(self, target: Target, owner: int) -> list[Lock]:
+        """Return the locks that an owner was granted and has not released, even if the lease is lost."""
+        file = self._files.get(target.key)
+        return [] if file is None else [lock for lock in file.locks if lock.owner == owner]
+
+    async def lock(self, target: Target, asked: Lock, *, may_delegate: bool = True) -> int | None:
         """Take or release a lock. Returns the revision that the store had then, if it was asked and tells it. Raises
         LeaseHeld if another owner has a lock there, LeaseLost, and the store's errors."""
-        async with self._turn(path) as file:
+        async with self._turn(target) as file:
             after, revision = with_lock(file.locks, asked), None
             file.used_s = asyncio.get_running_loop().time()
             self._check_lease()
             if any(lock.excludes(asked) for lock in file.locks):
-                raise LeaseHeld(f"a program of this machine has locked {path}")
+                raise LeaseHeld(f"a program of this machine has locked {target.path}")
             is_short = max(len(after), len(file.locks)) <= limits.DELEGATED_LOCKS_MAX
             if file.number and (file.is_ending or not is_short):
-                await self._give_back(path, file)
-            elif not file.number and is_short and asked.kind != "none" and not self._is_shared(path):
-                revision = await self._take(path, file)
+                await self._give_back(target, file)
+            elif may_delegate and not file.number and is_short and asked.kind != "none" and not self._is_shared(target):
+                revision = await self._take(target, file)
             if file.number:
                 self._check_lease()
             else:
-                revision = await self._store.lock(path, self.lease, asked)
+                revision = await self._store.lock(target, self.lease, asked)
             file.locks = after
             return revision
 
@@ -109,8 +116,8 @@ class Delegations:
             raise LeaseLost(f"the lease {self.lease.name} is over", outcome="not_applied")
 
     @asynccontextmanager
-    async def _turn(self, path: str) -> AsyncIterator[_File]:
-        file = self._files.get(path) or self._files.setdefault(path, _File())
+    async def _turn(self, target: Target) -> AsyncIterator[_File]:
+        file = self._files.get(target.key) or self._files.setdefault(target.key, _File(target))
         file.users += 1
         try:
             async with file.turn:
@@ -121,31 +128,31 @@ class Delegations:
         finally:
             file.users -= 1
             if not (file.users or file.locks or file.number):
-                del self._files[path]
+                del self._files[target.key]
 
-    def _is_shared(self, path: str) -> bool:
+    def _is_shared(self, target: Target) -> bool:
         now_s = asyncio.get_running_loop().time()
         while self._shared and self._shared[first := next(iter(self._shared))] <= now_s:
             del self._shared[first]
-        return path in self._shared
+        return target.key in self._shared
 
-    def _note_shared(self, path: str) -> None:
-        self._shared.pop(path, None)
-        self._shared[path] = asyncio.get_running_loop().time() + self._shared_s
+    def _note_shared(self, target: Target) -> None:
+        self._shared.pop(target.key, None)
+        self._shared[target.key] = asyncio.get_running_loop().time() + self._shared_s
 
-    async def _take(self, path: str, file: _File) -> int | None:
+    async def _take(self, target: Target, file: _File) -> int | None:
         """Ask for the delegation, and return the store's revision; None if it is refused, as it also is by an older
         store and without the right to write."""
         self._known.add(number := next(self._numbers))
         try:
-            revision = await self._store.delegate(path, self.lease, number)
+            revision = await self._store.delegate(target, self.lease, number)
         except LeaseLost:
             raise
         except (*LATER, asyncio.CancelledError):
             self._may_have_others = True
             raise
         except RaftfsError:
-            self._note_shared(path)
+            self._note_shared(target)
             return None
         else:
             file.number = number
@@ -156,9 +163,9 @@ class Delegations:
             if self._serving is None and (file.number or self._may_have_others):
                 self._serving = asyncio.create_task(self._serve(), name="mount-delegations")
 
-    async def _give_back(self, path: str, file: _File) -> None:
+    async def _give_back(self, target: Target, file: _File) -> None:
         file.is_ending = True
-        await self._store.give_back(path, self.lease, file.number, file.locks)
+        await self._store.give_back(target, self.lease, file.number, file.locks)
         self._known.discard(file.number)
         file.number, file.is_ending = 0, False
 
@@ -176,29 +183,29 @@ class Delegations:
             self._serving = None
 
     async def _answer_recalls(self) -> None:
-        mine = {path: file.number for path, file in self._files.items() if file.number}
+        mine = {file.target: file.number for file in self._files.values() if file.number}
         told = {one.number: one for one in await self._store.delegations(self.lease)}
         ending = [
-            self._store.give_back(one.path, self.lease, one.number, None)
+            self._store.give_back(Target(one.path or self.lease.name, one.inode), self.lease, one.number, None)
             for one in told.values() if one.number not in self._known
         ]  # fmt: skip
         idle_since_s = asyncio.get_running_loop().time() - self._idle_s
-        for path, number in mine.items():
-            if (file := self._files.get(path)) is None or file.number != number:
+        for target, number in mine.items():
+            if (file := self._files.get(target.key)) is None or file.number != number:
                 continue
             is_recalled = number not in told or told[number].recalled
             if is_recalled:
-                self._note_shared(path)
+                self._note_shared(target)
             if is_recalled or file.is_ending or file.used_s < idle_since_s:
-                ending.append(self._end(path, number))
+                ending.append(self._end(target, number))
         await asyncio.gather(*ending)
 
-    async def _end(self, path: str, number: int) -> None:
-        async with self._turn(path) as file:
+    async def _end(self, target: Target, number: int) -> None:
+        async with self._turn(target) as file:
             if file.number == number:
-                await self._give_back(path, file)
+                await self._give_back(target, file)
 
     def close(self) -> None:
-        """Give nothing back any more, as the lease is about to end."""
+        """Stop returning delegations; the lease is about to end."""
         if self._serving is not None:
             self._serving.cancel()

@@ -27,6 +27,7 @@ _NUMBERS: tuple[tuple[type[Exception], int], ...] = (
     (errors.PreconditionFailed, errno.ESTALE),
     (errors.InvalidPath, errno.ENAMETOOLONG),
     (errors.InvalidRequest, errno.EINVAL),
+    (errors.Diverged, errno.ESTALE),
     (errors.Conflict, errno.EINVAL),  # a directory into itself
     (errors.DeadlineExceeded, errno.ETIMEDOUT),
     (errors.Unavailable, errno.EIO),

@@ -7,6 +7,20 @@ from typing import Literal, NamedTuple, TypeAlias
 LockType: TypeAlias = Literal["read", "write", "none"]
 
 
+class Target(NamedTuple):
+    """What is locked: the file with this ``inode``, or without one, the path. ``revision``: one at which the file was
+    at ``path``, in case it is not there any more."""
+
+    path: str
+    inode: int | None = None
+    revision: int | None = None
+
+    @property
+    def key(self) -> str | int:
+        """Equal for all targets that share their locks."""
+        return self.path if self.inode is None else self.inode
+
+
 class Lock(NamedTuple):
     """A lock on the bytes [start, stop), or with ``kind`` "none" the request to unlock them."""
 

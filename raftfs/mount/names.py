@@ -53,7 +53,7 @@ class Names:
         kept = {**(metadata or {}), IDENTITY: new_identity(), **self._new_metadata(question, parent, mode)}
         is_free = not is_exclusive and self._tree.child(parent, name) is None
         lease = self._locks.lease_of_journal(self._view.path_in(parent, name)) if is_free else None
-        if lease is not None or self._writeback.can_make(parent, name):
+        if lease is not None or (self._writeback.can_make(parent, name) and not self._is_protected(parent, name)):
             node = await self._writeback.make(parent, name, "file", kept, content_type, lease)
             if data:
                 await self._files.fill(node, data)
@@ -67,12 +67,16 @@ class Names:
                 if_absent=True,
                 content_type=content_type,
                 metadata=kept,
-                lease=self._locks.lease(None, path),
+                lease=self._locks.lease(path),
             )
 
         entry = await self._do_at_path(parent, name, write)
         self._view.names_changed(entry.revision, entry.revision, parent)
         return await self._view.adopt(parent, name, Seen(entry, entry.revision))
+
+    def _is_protected(self, parent: Node, name: str) -> bool:
+        """Return True if a lock protects this name. ``Writeback`` would save a file there without the lease."""
+        return self._locks.lease(self._view.path_in(parent, name)) is not None
 
     async def _do_at_path(self, parent: Node, name: str, do: Callable[[str], Awaitable[T]]) -> T:
         """Call ``do`` with the path of a name in a directory, and again if the directory has moved meanwhile."""
@@ -198,7 +202,7 @@ class Names:
         async def remove(path: str) -> TransactionResult:
             asked = Transaction()
             how(asked, path)
-            return await self._store.commit(asked, lease=self._locks.lease(None, path))
+            return await self._store.commit(asked, lease=self._locks.lease(path))
 
         done = await self._do_at_path(parent, name, remove)
         self._view.names_changed(done.revision, done.revision, parent)
@@ -239,7 +243,8 @@ class Names:
         old, new = map(decode_name, wire.names(question.body, names_at))
         above, target_above = self._tree[question.node], self._tree[target]
         known = above.children.get(old)
-        if known is not None and not flags and self._writeback.rename(known, target_above, new):
+        may_defer = not flags and not self._is_protected(target_above, new)
+        if known is not None and may_defer and self._writeback.rename(known, target_above, new):
             return b""
         await self._writeback.bring(target_above)
         await self._save_new(known, target_above.children.get(new))
@@ -252,7 +257,7 @@ class Names:
             if there is not None and there.content is not None:
                 await there.content.make_readable()
             try:
-                done = await self._store.commit(asked)
+                done = await self._store.commit(asked, lease=self._locks.lease(source_path, target_path))
                 break
             except _UNEXPECTED:
                 if not (

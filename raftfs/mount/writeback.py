@@ -14,6 +14,7 @@ is saved under the lease of its database's locks or not at all, and replaces not
 from __future__ import annotations
 
 import asyncio
+import errno
 import logging
 import time
 from collections.abc import Iterator
@@ -34,6 +35,7 @@ from raftfs.errors import (
 )
 from raftfs.models import Entry, EntryType
 from raftfs.mount import errnos
+from raftfs.mount.channel import Refusal
 from raftfs.mount.nodes import IDENTITY, Node
 from raftfs.mount.store import LATER, Changes, Seen, with_changes
 from raftfs.mount.unsaved import Copy, UnsavedFiles
@@ -48,6 +50,7 @@ _GATHER_S: Final = 0.05  # files that are made within this time are saved togeth
 _TOGETHER_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory takes two
 _TOGETHER_BYTES_MAX: Final = 16 * FILE_BYTES_MAX
 _WAITING_MAX: Final = 4 * _TOGETHER_MAX  # if more files wait, the next program that makes one has to wait, too
+_REFUSED_BYTES_MAX: Final = 64 * FILE_BYTES_MAX  # while more were rejected, new files are saved one by one
 _RETRY_S: Final = 10.0  # before a refused file is tried again; then twice as long each time
 _RETRY_S_MAX: Final = 600.0
 _REMOVED: Final = "others have removed its directory"
@@ -98,6 +101,8 @@ class Writeback:
         self._refused: dict[Node, _Refused] = {}
         # Directories in which the store has refused something, and when (time of the event loop).
         self._refused_in: dict[Node, float] = {}
+        # Directories in which a new file was given up, with the errno, until ``save`` has reported it.
+        self._dropped_in: dict[str, int] = {}
         # Nodes that were refused during the present call of ``_save``, which does not try them again.
         self._tried: set[Node] = set()
 
@@ -112,7 +117,10 @@ class Writeback:
         if not self._view.writes_back:
             return
         if not self._tree.known <= revision == directory.seen.revision:  # others may have been there since
-            page = await self._store.list_page(self._view.path(directory), limit=1)
+            try:
+                page = await self._store.list_page(self._view.path(directory), limit=1)
+            except (NotFound, NotADirectory, Refusal):  # it was renamed or deleted meanwhile
+                return
             if page.entries or self._tree.known > page.revision:
                 return
         directory.possible_names = set()
@@ -120,6 +128,8 @@ class Writeback:
     def can_make(self, parent: Node, name: str) -> bool:
         """Return True if a file or directory can be made under this name without asking the store. For 10 seconds after
         a refusal in this directory, it cannot, so that programs get the store's errors."""
+        if len(self._refused) > _WAITING_MAX or sum(node.size for node in self._refused) > _REFUSED_BYTES_MAX:
+            return False
         refused_s = self._refused_in.get(parent, float("-inf"))
         return not parent.may_have(name) and asyncio.get_running_loop().time() > refused_s + _RETRY_S
 
@@ -127,12 +137,10 @@ class Writeback:
         self, parent: Node, name: str, kind: EntryType, metadata: dict[str, str], content_type: str | None = None,
         lease: HeldLease | None = None,
     ) -> Node:  # fmt: skip
-        """Make a file or directory that is saved a moment later. If too many wait already, save these first. Raises the
-        store's error if that is not possible. ``lease``: for a journal."""
-        if len(self._new) > _WAITING_MAX:
-            await self._save(list(self._new))
-            if len(self._new) > _WAITING_MAX:
-                raise next(iter(self._refused.values())).error
+        """Make a file or directory that is saved a moment later. If too many wait already, save these first. ``lease``:
+        for a journal."""
+        if len(self._new) - len(self._refused) > _WAITING_MAX:
+            await self._save([node for node in self._new if self._is_due(node)])
         now_ms = time.time_ns() // 10**6
         entry = Entry(
             path=paths.normalize(self._view.path_in(parent, name)), name=name, type=kind, size=0, revision=0,
@@ -205,6 +213,9 @@ class Writeback:
         if node in self._underway:
             await self._save([node])
 
+    def is_refused(self, node: Node) -> bool:
+        return node in self._refused
+
     def is_journal(self, node: Node) -> bool:
         return node in self._journals
 
@@ -223,11 +234,14 @@ class Writeback:
 
     async def save(self, directory: Node) -> None:
         """Return when all that was made below a directory is durable and visible to all machines. Raises the error of
-        the first refusal there."""
+        the first refusal there, and Refusal, once, if a file there was given up."""
         await self._save([node for node in self._new if directory in _directories_above(node) or self._is_due(node)])
         for node, refused in self._refused.items():
             if directory in _directories_above(node):
                 raise refused.error
+        top = self._tree.path(directory) or directory.entry.path
+        if numbers := [self._dropped_in.pop(path) for path in list(self._dropped_in) if paths.is_inside(path, top)]:
+            raise Refusal(numbers[0])
 
     async def try_to_save(self, *, is_last: bool = False) -> None:
         """Save all that is due, and log an error instead of raising it. ``is_last``: also try refused files before
@@ -264,6 +278,7 @@ class Writeback:
                 else:
                     self._keep_refused(saving, refused.error)
                     del self._refused[node]  # or the copy would go, too
+                node.lost_errno = errno.ENOENT
                 self._finish(node)
                 continue
             room -= len(data)
@@ -419,6 +434,8 @@ class Writeback:
         it open get an error."""
         self._keep(saving, why)
         saving.node.lost_errno = errnos.number_of(error)
+        if why != _REMOVED and saving.node not in self._journals:  # else it would be deleted by now anyway
+            self._dropped_in[paths.split(saving.path)[0]] = saving.node.lost_errno
         self._tree.detach(saving.node)
         self._finish(saving.node)
 

@@ -14,6 +14,7 @@ import os
 import random
 import shutil
 import signal
+import sqlite3
 import sys
 import tempfile
 import time
@@ -23,9 +24,10 @@ from pathlib import Path
 from types import FrameType
 from typing import Final, NamedTuple
 
-from raftfs import LocalCluster
+from raftfs import Client, LocalCluster
 from tests.mount.alone import Alone
 from tests.mount.conftest import Mounted
+from tests.mount.frozen import Frozen
 from tests.mount.together import Together
 from tests.mount.trace import Difference, sync
 
@@ -55,14 +57,23 @@ def check(kind: str, seed: int, machines: Machines, local: Path) -> None:
     shutil.rmtree(here)
 
 
+def check_frozen(seed: int, fs: Client, mounted: Mounted, other: Path, *, slow: bool = False) -> None:
+    """Raises Difference. ``mounted`` is frozen while programs hold locks; ``other`` is another mount of the store."""
+    name = f"frozen-{seed}-{os.getpid()}-{time.monotonic_ns()}"
+    (mounted.directory / name).mkdir()
+    Frozen(fs, mounted, mounted.directory / name, other / name, seed, slow=slow).run()
+    shutil.rmtree(other / name)
+
+
 KINDS: Final = ("alone", "together", "writeback")
+_ALL_KINDS: Final = (*KINDS, "frozen")
 
 
 def main(words: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.mount.checker", description=__doc__)
     parser.add_argument("--minutes", type=float, default=1.0)
     parser.add_argument("--seed", type=int, help="try only this one, for as long")
-    parser.add_argument("--kind", choices=KINDS, action="append", help="(default: all)")
+    parser.add_argument("--kind", choices=_ALL_KINDS, action="append", help="(default: all)")
     asked = parser.parse_args(words)
     first = asked.seed if asked.seed is not None else random.randrange(10**6)
     end_s, tried, failed = time.monotonic() + 60 * asked.minutes, 0, 0
@@ -70,6 +81,8 @@ def main(words: Sequence[str]) -> int:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="checker-")))
         cluster = stack.enter_context(LocalCluster(nodes=1, collect_period_s=0.2))  # which folds patches all the time
+        fs = stack.enter_context(cluster.client())
+        os.environ["XDG_STATE_HOME"] = str(folder / "state")  # for the copies of dropped writes
         options = {"here": (), "there": (), "late": ("-o", "writeback")}
         mounts = [Mounted(folder / name, cluster.url, *given) for name, given in options.items()]
         for mounted in mounts:
@@ -79,11 +92,14 @@ def main(words: Sequence[str]) -> int:
         stack.enter_context(suppress(KeyboardInterrupt))
         while not tried or time.monotonic() < end_s:
             seed = first if asked.seed is not None else first + tried
-            for kind in asked.kind or KINDS:
+            for kind in asked.kind or _ALL_KINDS:
                 signal.alarm(_HANGS_S)
                 try:
-                    check(kind, seed, machines, folder / "local")
-                except (Difference, OSError) as error:
+                    if kind == "frozen":
+                        check_frozen(seed, fs, mounts[2 * (seed % 2)], machines.there, slow=True)
+                    else:
+                        check(kind, seed, machines, folder / "local")
+                except (Difference, OSError, sqlite3.Error) as error:
                     failed += 1
                     print(f"\n--kind {kind} --seed {seed}: {type(error).__name__}: {error}", flush=True)
             signal.alarm(0)

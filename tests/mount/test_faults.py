@@ -3,6 +3,7 @@ what was acknowledged is there."""
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import fcntl
 import os
@@ -19,6 +20,9 @@ from pathlib import Path
 import pytest
 
 from raftfs import LocalCluster
+from raftfs.errors import NotFound
+from raftfs.mount.locktable import Lock, Target
+from raftfs.mount.store import Store
 from raftfs.mount.unsaved import unsaved_in
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs.versions import FORMAT_VERSION
@@ -421,6 +425,34 @@ def test_what_the_token_may_not_change(asking: LocalCluster, tmp_path: Path, opt
         mounted.end()
 
 
+def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path: Path) -> None:
+    """Its own also after a rename or deletion; those of others not even by their inode numbers."""
+    with asking.client() as fs:
+        fs.mkdir("/part-locks")
+        foreign = fs.write("/part-foreign", b"").inode
+        (token := tmp_path / "token").write_text(fs.token_create("locker", ["writer:/part-locks"]))
+        mounted = Mounted(tmp_path / "mount", f"{asking.url}:/part-locks", "-o", f"token=@{token}")
+        with (mounted.directory / "a").open("wb") as renamed, (mounted.directory / "b").open("wb") as deleted:
+            fs.rename("/part-locks/a", "/part-locks/c")
+            fs.remove("/part-locks/b")
+            for file in (renamed, deleted):
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        mounted.end()
+
+    async def lock_foreign() -> None:
+        store = Store(asking.url, token=token.read_text())
+        async with store, store.lease("/part-locks/lease") as lease:
+            target = Target("/part-locks/c", foreign)
+            with pytest.raises(NotFound):
+                await store.lock(target, lease, Lock(1, "read", 0, 1))
+            with pytest.raises(NotFound):
+                await store.delegate(target, lease, 1)
+            with pytest.raises(NotFound):
+                await store.locks(target)
+
+    asyncio.run(lock_foreign())
+
+
 def test_a_token_with_a_relative_name(asking: LocalCluster, tmp_path: Path) -> None:
     """The mount reads it again and again, and is in another directory than the command was."""
     assert asking.token is not None
@@ -527,5 +559,6 @@ def test_a_machine_without_its_locks_leaves_the_journal_alone(
         wait_for(lambda: _errno_of(lambda: fcntl.lockf(db, fcntl.LOCK_EX)) == errno.ENOLCK, "the end of the locks")
         assert _errno_of((folder / "db-journal").unlink) == errno.EIO
         assert fs.read(f"/{folder.name}/db-journal") == b"of another machine"
+    with (folder / "db").open("r+b") as db:
         fcntl.lockf(db, fcntl.LOCK_EX)
         (folder / "db-journal").unlink()

@@ -272,3 +272,36 @@ def test_a_journal_is_seen_elsewhere_when_it_is_closed_or_has_waited(place: Plac
         (place.here / "db-journal").unlink()
         with (place.here / "db-journal").open("wb"):
             wait_until("the journal", lambda: place.fs.exists(f"{place.path}/db-journal"))
+
+
+@pytest.mark.parametrize("renamer", ["here", "there", "store"])
+@pytest.mark.parametrize(("old", "new", "path"), [("a/file", "a/moved", "a/moved"), ("a", "b", "b/file")])
+def test_a_lock_follows_its_file(place: Place, renamer: str, old: str, new: str, path: str) -> None:
+    (place.here / "a").mkdir()
+    with (place.here / "a/file").open("wb") as mine:
+        fcntl.flock(mine, fcntl.LOCK_EX)
+        if renamer == "store":
+            place.fs.rename(f"{place.path}/{old}", f"{place.path}/{new}")
+        else:
+            (getattr(place, renamer) / old).rename(getattr(place, renamer) / new)
+        with (place.there / path).open("rb") as other:
+            with pytest.raises(BlockingIOError):
+                fcntl.flock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(mine, fcntl.LOCK_UN)
+            fcntl.flock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+@pytest.mark.parametrize("is_deleted_first", [False, True])
+def test_a_new_file_at_the_path_of_a_locked_one_has_its_own_locks(late_place: Place, is_deleted_first: bool) -> None:
+    here, there = late_place.here / "file", late_place.there / "file"
+    with here.open("wb") as old:
+        fcntl.flock(old, fcntl.LOCK_EX)
+        with there.open("rb") as old_there:
+            if is_deleted_first:
+                there.unlink()
+            there.with_name("new").touch()
+            there.with_name("new").rename(there)
+            with there.open("rb") as new:
+                fcntl.flock(new, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                with pytest.raises(BlockingIOError):
+                    fcntl.flock(old_there, fcntl.LOCK_EX | fcntl.LOCK_NB)

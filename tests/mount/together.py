@@ -5,7 +5,8 @@
 - what programs append is there once, whole, and in the order of each machine;
 - a file that one machine made longer or shorter has that length, unless another one has written behind it;
 - a program reads what it has written itself;
-- a program that gets a lock reads what was written under the lock before, and no other one has it meanwhile;
+- a program that gets a lock reads what was written under the lock before, and no other one has it meanwhile, even if
+  the file is renamed;
 - modes, times and a new name that others give the file change no bytes.
 """
 
@@ -160,6 +161,7 @@ class Together:
             self._trace.note(f"{machine}: has the lock, writes {len(data)} at {start}")
             os.pwrite(files[machine], data, start)
             self._expected[start : start + len(data)] = data
+            self._by_others()
             if draw.random() < 0.3:
                 said = answer(partial(fcntl.flock, files[1 - machine], fcntl.LOCK_SH | fcntl.LOCK_NB))
                 self._trace.same(f"{1 - machine} asks for the lock", said, errno.errorcode[errno.EAGAIN])

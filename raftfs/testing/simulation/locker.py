@@ -17,7 +17,7 @@ from raftfs.client.leases import HeldLease
 from raftfs.errors import LeaseHeld, LeaseLost, PreconditionFailed, RaftfsError
 from raftfs.models import DelegationEntry
 from raftfs.mount.delegations import Delegations
-from raftfs.mount.locktable import Lock
+from raftfs.mount.locktable import Lock, Target
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import under_lease
 from raftfs.server.service.service import Service
@@ -27,6 +27,7 @@ from raftfs.testing.simulation.client import Client
 from raftfs.testing.simulation.judge import Written
 
 _PATH: Final = "/locked"
+_TARGET: Final = Target(_PATH)
 _LEASE_MS: Final = 2000
 
 
@@ -54,10 +55,10 @@ class LockingClient(Client):
         try:
             while not self.stopped:
                 with suppress(LeaseHeld):
-                    await delegations.lock(_PATH, Lock(1, "write", 0, 10))
-                    self._loop.seen["lock: under a delegation"] += delegations.decided_here(_PATH) is not None
+                    await delegations.lock(_TARGET, Lock(1, "write", 0, 10))
+                    self._loop.seen["lock: under a delegation"] += delegations.decided_here(_TARGET) is not None
                     await self._change_locked(lease)
-                    await delegations.lock(_PATH, Lock(1, "none", 0, 10))
+                    await delegations.lock(_TARGET, Lock(1, "none", 0, 10))
                 await asyncio.sleep(self._rng.random() * self._rng.choice((0.01, 0.3)))
         finally:
             delegations.close()
@@ -79,16 +80,16 @@ class LockingClient(Client):
         finally:
             self._judge.written.append(Written(value, times, f"{self.name}: write {value} under a lock"))
 
-    async def lock(self, path: str, lease: HeldLease, asked: Lock) -> int:
-        command = LockSet(path, _claim(lease), asked.owner, asked.kind, asked.start, asked.stop)
+    async def lock(self, target: Target, lease: HeldLease, asked: Lock) -> int:
+        command = LockSet(target.path, _claim(lease), asked.owner, asked.kind, asked.start, asked.stop)
         return (await self._send(lambda service, write: service.locking.set(command, write))).revision
 
-    async def delegate(self, path: str, lease: HeldLease, number: int) -> int:
-        return (await self._propose(Delegate(path, _claim(lease), number))).revision
+    async def delegate(self, target: Target, lease: HeldLease, number: int) -> int:
+        return (await self._propose(Delegate(target.path, _claim(lease), number))).revision
 
-    async def give_back(self, path: str, lease: HeldLease, number: int, locks: list[Lock] | None) -> None:
+    async def give_back(self, target: Target, lease: HeldLease, number: int, locks: list[Lock] | None) -> None:
         own = [OwnLock(lock.owner, lock.kind == "write", lock.start, lock.stop) for lock in locks or ()]
-        await self._propose(GiveBack(path, _claim(lease), number, None if locks is None else own))
+        await self._propose(GiveBack(target.path, _claim(lease), number, None if locks is None else own))
         self._loop.seen["lock: given back with its delegation"] += bool(locks)
 
     async def delegations(self, lease: HeldLease) -> list[DelegationEntry]:
