@@ -208,7 +208,8 @@ class ListingCalls(Calls):
         matches, the iterator is empty. With a slash at its end, a wildcard pattern matches only directories.
         ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest.
         """
-        if "//" in pattern:  # /users/$NAME/* with an empty NAME must not match all users
+        # With an empty NAME, /users/$NAME/* and /users/$NAME/ must not cover all users.
+        if pattern.endswith("//") or ("//" in pattern and _WILD.search(pattern)):
             raise InvalidPath(f"pattern {pattern!r} has an empty component (two slashes in a row)")
         revision = await self._find_revision(revision, at, timeout)
         names = pattern.strip("/").split("/")
