@@ -41,6 +41,7 @@ class _Options(NamedTuple):
     numbers: dict[str, int]
     soft: bool
     writeback: bool
+    copy_links: bool
 
 
 @connection.connecting
@@ -57,7 +58,8 @@ def mount(
         str,
         typer.Option(
             "-o", metavar="OPTIONS",
-            help="As in /etc/fstab: ro, uid=, gid=, umask=, soft, timeo=, writeback, allow_other, ca=, token=, ...",
+            help="As in /etc/fstab: ro, uid=, gid=, umask=, soft, timeo=, writeback, link=copy, allow_other, ca=, "
+            "token=, ...",
         ),
     ] = "",
     revision: Annotated[int | None, typer.Option(help="Show the tree at this revision, read-only.")] = None,
@@ -91,7 +93,8 @@ def mount(
         arguments["endpoints"] = urls.split(",")
     mounted = Mount(
         Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if asked.soft else None,
-        writeback=asked.writeback, revision=revision, at=at, options=asked.kernel, **arguments,
+        writeback=asked.writeback, copy_links=asked.copy_links, revision=revision, at=at, options=asked.kernel,
+        **arguments,
     )  # fmt: skip
     background = None if foreground else _Background()
     set_up_logging("INFO", log_format, "mount")
@@ -130,12 +133,17 @@ def _parse_source(text: str) -> tuple[str, str]:
 def _parse_options(options: str) -> _Options:
     """Return the options after ``-o``. Raises ConfigError."""
     names = [name for name, _ in _split_options(options)]
-    found = _Options({}, [], {}, soft="soft" in names, writeback="writeback" in names)
+    found = _Options({}, [], {}, soft="soft" in names, writeback="writeback" in names, copy_links="link" in names)
     for name, value in _split_options(options):
         if name in _CONNECTION:
             found.connection[name] = value
         elif name in _KERNEL:
             found.kernel.append(name)
+        elif name == "link":
+            if value != "copy":
+                raise ConfigError(
+                    f"-o link={value}: the only value is link=copy; without it, hard links fail with EPERM"
+                )
         elif name in ("uid", "gid", "umask", "timeo"):
             if not value.isdecimal():
                 raise ConfigError(f"-o {name}={value}: that is no number")

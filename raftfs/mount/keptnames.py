@@ -3,14 +3,20 @@
 For some milliseconds after a lookup, the kernel walks a path without asking. If another machine has just replaced or
 moved a file or directory on that path, the call comes to the old one. A ``stat`` may show that. But a program that
 opens a file, or does not find a name, has to get what the path leads to now. So it is told ESTALE, after which the
-kernel looks up the whole path again, once."""
+kernel looks up the whole path again, once.
+
+The mount cannot tell such a call from one by the new name, a directory descriptor or the working directory. So it may
+answer ESTALE only where the kernel retries. It does not retry the lookup of a name that ``mkdir``, ``mknod``, ``link``,
+``symlink`` or ``bind`` is about to create."""
 
 from __future__ import annotations
 
 import asyncio
 import errno
+from functools import reduce
 from typing import Final, NamedTuple
 
+from raftfs import paths
 from raftfs.mount import wire
 from raftfs.mount.channel import Refusal
 from raftfs.mount.nodes import Node
@@ -36,18 +42,23 @@ def _now_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-def note_moved(node: Node) -> None:
-    """Note that another machine has renamed a node, whose old name the kernel may have kept."""
+def note_moved(node: Node, source: str) -> None:
+    """Note that a node was renamed from the path ``source``, which the kernel may have kept."""
     if (now_s := _now_s()) < node.kept_s + _CALL_S:
+        if node.kept_s > node.misnamed_s:  # else the kernel still has the name from before an earlier rename
+            node.former_path = source
         node.misnamed_s = now_s
 
 
-def _is_misnamed(node: Node) -> bool:
-    """Return True if the kernel may have come to a node by a kept name that does not lead there any more."""
-    since_s = _now_s() - _CALL_S
+def old_path(node: Node) -> str | None:
+    """Return the path by which the kernel may have come to a node, if that does not lead there any more."""
+    since_s, names = _now_s() - _CALL_S, []
     while node.parent is not None and node.misnamed_s < since_s:
+        names.append(node.name)
         node = node.parent
-    return node.number != wire.ROOT and node.kept_s >= since_s
+    if node.number == wire.ROOT or node.kept_s < since_s:
+        return None
+    return reduce(paths.join, reversed(names), node.former_path or node.entry.path)
 
 
 class KeptNames:
@@ -59,7 +70,7 @@ class KeptNames:
 
     def check(self, node: Node, thread: int) -> None:
         """Raise Refusal (ESTALE) if a thread may have come to a node by an old name."""
-        if _is_misnamed(node) and _now_s() > self._refused.get(thread, float("-inf")) + _CALL_S:
+        if old_path(node) is not None and _now_s() > self._refused.get(thread, float("-inf")) + _CALL_S:
             raise self._refuse(thread)
 
     def opening(self, node: Node, thread: int) -> Opening:
@@ -78,7 +89,7 @@ class KeptNames:
         One that has lost its name may be opened if the name led there at that time, as on a local disk. A thread that
         comes back to it after a refusal has the file open already, and uses /proc/self/fd."""
         if has_name:
-            if opening.is_again or not _is_misnamed(node):
+            if opening.is_again or old_path(node) is None:
                 return
         elif not node.is_directory:
             was_named = node.named_s >= node.looked_up_s and not opening.is_kept

@@ -6,6 +6,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftfs.errors import RaftfsError
+from raftfs.mount.freshness import Freshness
 from raftfs.mount.nodes import Node
 from raftfs.mount.store import LATER, Store
 from raftfs.mount.tree import Tree
@@ -27,8 +28,8 @@ class _Progress:
 class Lookahead:
     """Counts the names that had to be asked for, in the directories in which that has happened last."""
 
-    def __init__(self, store: Store, tree: Tree) -> None:
-        self._store, self._tree = store, tree
+    def __init__(self, store: Store, tree: Tree, freshness: Freshness) -> None:
+        self._store, self._tree, self._freshness = store, tree, freshness
         self._directories: dict[int, _Progress] = {}  # by number
 
     def note_miss(self, directory: Node) -> None:
@@ -53,7 +54,7 @@ class Lookahead:
         except RaftfsError:  # the lookup itself finds out what is wrong
             return
         progress.cursor = page.next
-        if self._tree.path(directory) == path:
+        if not await self._freshness.has_left(directory, path, page.revision):
             for entry in page.entries:
                 if self._tree.child(directory, entry.name) is None or not directory.children[entry.name].opened:
                     self._tree.adopt_listed(directory, entry, page.revision)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import errno
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from raftfs import limits
@@ -40,8 +42,23 @@ class Metadata:
         if node.writers or node.is_new or self._tree.path(node) is None:
             node.pending |= kept | changes
             node.changed_ns = 0
-        else:
+            return
+        node.opened += 1  # so that it is followed if another machine has just renamed it
+        try:
             await self._save(node, kept | changes)
+        finally:
+            self._tree.close(node)
+
+    @contextmanager
+    def by_name(self, node: Node, thread: int) -> Iterator[None]:
+        """Surround a change of a file's attributes. Raises Refusal (ESTALE), once, if the kernel may have come to the
+        file by an old name. The kernel does not retry calls on a descriptor, so open files are exempt."""
+        is_by_name = node.content is None and not node.is_directory
+        if is_by_name:
+            self._view.kept_names.check(node, thread)
+        yield
+        if is_by_name and self._tree.path(node) is None:  # the store had another file there, which is not changed yet
+            self._view.kept_names.check(node, thread)
 
     async def save(self, node: Node) -> None:
         """Save changed metadata that no new bytes have taken along."""
@@ -107,12 +124,14 @@ class Metadata:
         used = sum(len(key.encode()) + len((value or "").encode()) for key, value in after.items())
         if used > limits.METADATA_BYTES_MAX - _RESERVED_BYTES or len(after) > limits.METADATA_KEYS_MAX - _RESERVED_KEYS:
             raise Refusal(errno.ENOSPC)
-        await self.change(node, changes)
+        with self.by_name(node, question.pid):
+            await self.change(node, changes)
         return b""
 
     async def remove_xattr(self, question: Question) -> Answer:
         node = self._tree[question.node]
-        await self.change(node, xattrs.removal(node.metadata, question.body[:-1]))
+        with self.by_name(node, question.pid):
+            await self.change(node, xattrs.removal(node.metadata, question.body[:-1]))
         return b""
 
 

@@ -13,11 +13,13 @@ from typing import Final, TypeVar
 from raftfs import paths
 from raftfs.client import Transaction
 from raftfs.client.encoding import guess_type
+from raftfs.client.leases import HeldLease
 from raftfs.disk.fileattributes import CTIME, DEVICE, GID, MODE, MTIME, SYMLINK_TYPE, UID, mode_text, time_text
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, PreconditionFailed
 from raftfs.models import Entry
 from raftfs.mount import answers, wire
 from raftfs.mount.channel import Answer, Refusal
+from raftfs.mount.links import Links
 from raftfs.mount.locks import Locks
 from raftfs.mount.nodes import IDENTITY, Node, decode_name, new_identity
 from raftfs.mount.openfiles import OpenFiles
@@ -37,9 +39,16 @@ _UNEXPECTED: Final = (AlreadyExists, NotFound, NotADirectory, IsADirectory, Prec
 class Names:
     """The handlers for requests that change names."""
 
-    def __init__(self, view: View, files: OpenFiles, writeback: Writeback, locks: Locks) -> None:
+    def __init__(self, view: View, files: OpenFiles, writeback: Writeback, locks: Locks, links: Links) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
-        self._files, self._writeback, self._locks = files, writeback, locks
+        self._files, self._writeback, self._locks, self._links = files, writeback, locks, links
+
+    def _directory(self, number: int, question: Question) -> Node:
+        """Return a directory in which a request changes a name. Raises Refusal (ESTALE), once, if the kernel may have
+        come there by an old name."""
+        directory = self._tree[number]
+        self._view.kept_names.check(directory, question.pid)
+        return directory
 
     # Making
 
@@ -49,7 +58,8 @@ class Names:
     ) -> Node:  # fmt: skip
         """Make a file of any type except a directory, and return its node. Raises AlreadyExists.
         ``is_exclusive``: the program has to know that no other one has made it."""
-        parent = self._tree[question.node]
+        # The kernel does not retry ``bind`` after ESTALE.
+        parent = self._tree[question.node] if stat.S_ISSOCK(mode) else self._directory(question.node, question)
         kept = {**(metadata or {}), IDENTITY: new_identity(), **self._new_metadata(question, parent, mode)}
         is_free = not is_exclusive and self._tree.child(parent, name) is None
         lease = self._locks.lease_of_journal(self._view.path_in(parent, name)) if is_free else None
@@ -84,7 +94,7 @@ class Names:
             above = self._tree.path(parent)
             try:
                 return await do(self._view.path_in(parent, name))
-            except NotFound:
+            except (NotFound, NotADirectory):
                 if above is None or not await self._view.has_moved(parent, above):
                     raise
 
@@ -155,14 +165,10 @@ class Names:
         mode = stat.S_IFLNK | 0o777
         return self._view.entry(await self._make(question, decode_name(name), mode, target, content_type=SYMLINK_TYPE))
 
-    def refuse_link(self, question: Question) -> Answer:
-        """Refuse hard links with EPERM, as a file has one name in the store. Programs know this error and do
-        without."""
-        raise Refusal(errno.EPERM)
-
     async def make_directory(self, question: Question) -> Answer:
         mode, _ = wire.MAKE_DIRECTORY.unpack_from(question.body)
-        name, parent = decode_name(wire.names(question.body, wire.MAKE_DIRECTORY.size)[0]), self._tree[question.node]
+        name = decode_name(wire.names(question.body, wire.MAKE_DIRECTORY.size)[0])
+        parent = self._directory(question.node, question)
         kept = self._new_metadata(question, parent, stat.S_IFDIR | stat.S_IMODE(mode))
         if self._writeback.can_make(parent, name):
             return self._view.entry(await self._writeback.make(parent, name, "directory", kept))
@@ -189,9 +195,9 @@ class Names:
         return await self._remove(question, Transaction.rmdir)
 
     async def _remove(self, question: Question, how: Callable[[Transaction, str], None]) -> Answer:
-        parent, name = self._tree[question.node], decode_name(question.body[:-1])
+        parent, name = self._directory(question.node, question), decode_name(question.body[:-1])
         node = parent.children.get(name)
-        if node is not None and self._writeback.remove(node):
+        if node is not None and (self._writeback.remove(node) or await self._links.replace_copy(node)):
             return b""
         await self._save_new(node)
         if node is not None and any(below.is_new for below in node.children.values()):
@@ -202,7 +208,7 @@ class Names:
         async def remove(path: str) -> TransactionResult:
             asked = Transaction()
             how(asked, path)
-            return await self._store.commit(asked, lease=self._locks.lease(path))
+            return await self._commit_on(asked, node, path, self._locks.lease(path))
 
         done = await self._do_at_path(parent, name, remove)
         self._view.names_changed(done.revision, done.revision, parent)
@@ -210,6 +216,22 @@ class Names:
         if node is not None and (above := self._tree.path(parent)) is not None:
             await self._detach_removed(node, paths.join(above, name))
         return b""
+
+    async def _commit_on(
+        self, asked: Transaction, node: Node | None, path: str, lease: HeldLease | None
+    ) -> TransactionResult:
+        """Commit a transaction that deletes or renames what is known as ``node``. Raises NotFound if its directory has
+        left that path: another directory may be there now, with another file of the same name."""
+        parent = None if node is None else node.parent
+        if node is not None and node.entry.revision and parent is not None and parent is not self._tree.root:
+            checked = Transaction()
+            checked.conditions, checked.operations = list(asked.conditions), asked.operations
+            checked.require(path, revision=node.entry.revision)
+            with suppress(PreconditionFailed):
+                return await self._store.commit(checked, lease=lease)
+            if await self._view.freshness.has_left(parent, paths.split(path)[0]):
+                raise NotFound(f"the directory of {path} was renamed or deleted")
+        return await self._store.commit(asked, lease=lease)
 
     async def _save_new(self, *nodes: Node | None) -> None:
         """Save these if they are new, and all new files in them, before the store removes or moves them."""
@@ -241,7 +263,7 @@ class Names:
         if flags & ~(_NO_REPLACE | _EXCHANGE):
             raise Refusal(errno.EINVAL)
         old, new = map(decode_name, wire.names(question.body, names_at))
-        above, target_above = self._tree[question.node], self._tree[target]
+        above, target_above = self._directory(question.node, question), self._directory(target, question)
         known = above.children.get(old)
         may_defer = not flags and not self._is_protected(target_above, new)
         if known is not None and may_defer and self._writeback.rename(known, target_above, new):
@@ -257,7 +279,7 @@ class Names:
             if there is not None and there.content is not None:
                 await there.content.make_readable()
             try:
-                done = await self._store.commit(asked, lease=self._locks.lease(source_path, target_path))
+                done = await self._commit_on(asked, moved, source_path, self._locks.lease(source_path, target_path))
                 break
             except _UNEXPECTED:
                 if not (
@@ -268,6 +290,7 @@ class Names:
                 ):
                     raise
         self._view.names_changed(done.revision - len(asked.operations) + 1, done.revision, above, target_above)
+        moved.misnamed_s = float("-inf")  # the watch may have reported it first, but the kernel knows the new name
         if self._tree.known < done.revision:  # the watch will report changes by others under paths that are gone
             for top in filter(None, (moved, there if flags & _EXCHANGE else None)):
                 for node in self._tree.doubt(top, done.revision):

@@ -7,7 +7,7 @@ import errno
 import secrets
 import stat
 import time
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftfs import limits
 from raftfs.disk.fileattributes import CTIME, MTIME, SYMLINK_TYPE, FileAttributes, read_attributes, time_text
@@ -50,6 +50,14 @@ def kind_of(entry: Entry, mode: int | None) -> int:
     return kind or (stat.S_IFLNK if entry.content_type == SYMLINK_TYPE else stat.S_IFREG)
 
 
+class Linked(NamedTuple):
+    """The thread that called ``link``, the inode number of its source, and a time of the event loop."""
+
+    thread: int
+    inode: int
+    until_s: float
+
+
 class Node:
     """A file or directory as the kernel and this mount know it (a "node" of FUSE, not a server).
 
@@ -63,11 +71,13 @@ class Node:
         "changed_revision",
         "children",
         "content",
+        "former_path",
         "has_kept_attributes",
         "inode",
         "is_current",
         "is_new",
         "kept_s",
+        "linked",
         "looked_up_s",
         "lookups",
         "lost_errno",
@@ -119,6 +129,10 @@ class Node:
         # made such a name wrong. ``has_kept_attributes``: the kernel may still have these.
         self.kept_s = self.misnamed_s = float("-inf")
         self.has_kept_attributes = False
+        # Its path before that rename, or before it was deleted; None: not known.
+        self.former_path: str | None = None
+        # Of a copy that ``link`` has just made: what the caller's next ``stat`` gets (``View.note_link``).
+        self.linked: Linked | None = None
         # The node that stands for this file since both were found to be the same one (``Tree.move``). ``parent`` is
         # None then.
         self.merged_into: Node | None = None

@@ -28,7 +28,7 @@ _KNOWN_S: Final = 1.0
 
 _NAMES_AT: Final[Mapping[int, int]] = {
     Opcode.CREATE: wire.CREATE.size, Opcode.MKNOD: wire.MAKE_NODE.size, Opcode.MKDIR: wire.MAKE_DIRECTORY.size,
-    Opcode.SYMLINK: 0, Opcode.UNLINK: 0, Opcode.RMDIR: 0,
+    Opcode.LINK: wire.LINK.size, Opcode.SYMLINK: 0, Opcode.UNLINK: 0, Opcode.RMDIR: 0,
 }  # fmt: skip
 """The requests that make or remove a name in a directory, and the offset of this name."""
 _MOVING: Final[Mapping[int, int]] = {Opcode.RENAME: wire.RENAME.size, Opcode.RENAME2: wire.RENAME2.size}

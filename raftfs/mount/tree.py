@@ -165,6 +165,7 @@ class Tree:
             self._unmerge(node)
             self._remove_unused(node)
         elif node.parent is not None:
+            node.former_path = self.path(node)
             if node.parent.children.get(node.name) is node:
                 del node.parent.children[node.name]
             node.parent = None

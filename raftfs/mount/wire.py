@@ -26,6 +26,7 @@ OPEN_OUT: Final = Struct("<QII")
 CREATE: Final = Struct("<IIII")  # flags, mode, umask, open flags
 MAKE_NODE: Final = Struct("<IIII")  # mode, device, umask, padding
 MAKE_DIRECTORY: Final = Struct("<II")  # mode, umask
+LINK: Final = Struct("<Q")  # the node of the existing file
 RENAME: Final = Struct("<Q")
 RENAME2: Final = Struct("<QII")
 READ: Final = Struct("<QQIIQII")  # handle, offset, size, read flags, lock owner, open flags, padding

@@ -132,6 +132,21 @@ def test_a_new_directory_of_a_kept_name(place: Place, keeping: Path, how: str, c
         assert sorted(os.listdir(keeping / "folder")) == ["file", "other"]
 
 
+@pytest.mark.parametrize("call", ["mkdir", "create"])
+@pytest.mark.parametrize("by", ["folder", "moved"])
+def test_a_name_is_created_where_the_path_leads_now(place: Place, keeping: Path, by: str, call: str) -> None:
+    place.fs.mkdir(f"{place.path}/folder")
+    let_the_watch_report(place, keeping)
+    (keeping / "folder").stat()
+    with place.fs.transaction() as asked:
+        asked.rename(f"{place.path}/folder", f"{place.path}/moved")
+        asked.mkdir(f"{place.path}/folder")
+        if by == "moved":
+            asked.mkdir(f"{place.path}/folder/new")
+    (keeping / by / "new").mkdir() if call == "mkdir" else (keeping / by / "new").touch(exist_ok=False)
+    assert place.fs.exists(f"{place.path}/{by}/new")
+
+
 def let_the_watch_report(place: Place, mount: Path) -> None:
     (place.here / "mark").write_text("")
     with (mount / "mark").open("rb", buffering=0) as mark:
