@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import sys
 from typing import TYPE_CHECKING, Annotated
 from urllib.parse import urlsplit
@@ -56,11 +57,15 @@ def share(
         raise typer.BadParameter("what everybody may read has no password", param_hint="--password")
     expires_s, word = _parse_seconds(lasts), _ask_password() if password else None
 
-    async def work(client: AsyncClient) -> str:
-        return await client.share(path, expires_s=expires_s, password=word, public=public)
+    async def work(client: AsyncClient) -> tuple[str, ShareEntry]:
+        return await client._share(path, expires_s, word, public)
 
-    link = connection.run(work)
-    output.result({"link": link, "path": path}, link)
+    link, entry = connection.run(work)
+    output.result({"link": link, "path": path, "expires_ms": entry.expires_ms}, link)
+    wanted_s = expires_s or (math.inf if public else limits.SHARE_S_DEFAULT)
+    is_shortened = entry.expires_ms is not None and (entry.expires_ms - entry.created_ms + 1) / 1000 < wanted_s
+    if is_shortened and not output.json_wanted():
+        output.say(f"raftfs: this share expires with your token, at {output.local_time(entry.expires_ms)}")
     if names_this_machine(urlsplit(link).hostname or "") and not output.json_wanted():
         output.say("raftfs: only this machine reaches that address; --endpoint names one that others reach")
 

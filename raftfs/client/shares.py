@@ -43,6 +43,13 @@ class ShareCalls(Calls):
 
         Raises NotFound, Forbidden if you may not write at the path.
         """
+        return (await self._share(path, expires_s, password, public, revision, timeout))[0]
+
+    async def _share(
+        self, path: StorePath, expires_s: float | None, password: str | None, public: bool,
+        revision: int | None = None, timeout: float | None = None,
+    ) -> tuple[str, ShareEntry]:  # fmt: skip
+        """Create a share as ``share`` does, and return its URL and its entry."""
         normal, endpoint = paths.normalize(path), self.options.endpoints[0]
         secret = make_share_secret()
         digest = None if public else share_digest(secret)
@@ -50,8 +57,8 @@ class ShareCalls(Calls):
             ShareRequest, path=normal, sha256=None if digest is None else digest.hex(), public=public,
             expires_s=expires_s, password=password, revision=revision,
         )  # fmt: skip
-        await self._json(change("POST", "/v1/shares", asked, timeout), ShareEntry)
-        return f"{endpoint}{encoding.file_target(normal) if public else _LINK + secret}"
+        entry = await self._json(change("POST", "/v1/shares", asked, timeout), ShareEntry)
+        return f"{endpoint}{encoding.file_target(normal) if public else _LINK + secret}", entry
 
     async def shares(self, *, token: str | None = None, timeout: float | None = None) -> list[ShareEntry]:
         """Return the shares at paths where you may write, by path. ``token``: only those that

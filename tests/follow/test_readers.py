@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing
+from functools import partial
 
 import pytest
 
 from raftfs import errors, limits
-from raftfs.client import Transaction
+from raftfs.client import AsyncClient, Transaction
 from raftfs.follow import Rate, follow, promote, read_status
 from tests.follow.sites import catch_up, tree, wait_for_status
 
@@ -38,7 +39,11 @@ async def test_only_replicators_write_at_the_followed_paths_until_the_promotion(
     await target.write("/own", b"")
     await target.copy("/team/in/f", "/team/beside")
     new, old = (await target.history("/team/in/f")).versions
-    for write in (*WRITES, lambda fs: fs.forget("/team/in/f", new.revision)):
+
+    async def forget(revision: int, fs: AsyncClient) -> None:
+        await fs.forget("/team/in/f", revision)
+
+    for write in (*WRITES, *(partial(forget, one.revision) for one in (new, old))):
         with pytest.raises(errors.Forbidden, match="/team/in is read-only here, as it follows the cluster a"):
             await write(target)
     asked = Transaction()
@@ -47,7 +52,7 @@ async def test_only_replicators_write_at_the_followed_paths_until_the_promotion(
     with pytest.raises(errors.Forbidden):
         await target.commit(asked)
     assert await tree(target, ["/team/in"]) == await tree(source, ["/team/in"])
-    assert (await target.forget("/team/in/f", old.revision)).versions == [old.revision]
+    assert (await target.forget("/team/in/f", old.revision, as_replicator=True)).versions == [old.revision]
     await promote(target)
     await target.write("/team/in/f", b"mine")
 
@@ -83,7 +88,7 @@ async def test_a_change_of_several_transactions_is_seen_whole_or_not_at_all(site
     assert [entry.name async for entry in target.list("/team")] == ["a", "b", "c"]
     assert (await target.read("/team/a"), await target.exists("/team/f0")) == (b"kept", False)
     assert await target.revision() == (await target.snapshot_create("now")).revision == status.shown
-    with pytest.raises((errors.Unavailable, errors.DeadlineExceeded), match="making a large change"):
+    with pytest.raises((errors.Unavailable, errors.DeadlineExceeded), match="large replicated change"):
         await target.write("/own", b"it could not be read", timeout=0.3)
     async with aclosing(target._watch_revisions("/", status.shown - 1)) as told:
         async for revision, events in told:

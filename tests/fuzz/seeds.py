@@ -79,7 +79,7 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.listing import Query, encode_cursor
 from raftfs.server.state.markers import Copied, Dated, Lag, Marker, MarkerChange
 from raftfs.versions import FORMAT_VERSION
-from tests.security.test_routes import REQUESTS
+from tests.security.route_table import examples
 
 CORPUS = Path(__file__).parent / "corpus"
 TOKEN = "raftfs_" + 43 * "A"
@@ -294,7 +294,7 @@ def _requests() -> list[bytes]:
     """Those that are written above, and one for each route and method that there is; all from a client with the
     rights."""
     plain = [request.encode() for request in _REQUESTS]
-    for (_, method), (target, body) in REQUESTS.items():
+    for method, target, body in examples():
         content = b"" if body is None else body if isinstance(body, bytes) else json.dumps(body).encode()
         head = f"{method} {target} HTTP/1.1\r\nHost: test\r\nContent-Length: {len(content)}\r\n\r\n"
         plain.append(head.encode() + content)

@@ -15,7 +15,7 @@ from raftfs.server.api.changes import change
 from raftfs.server.api.operations import Answer, Parameter, Routes, operation
 from raftfs.server.api.passwords import hash_password
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.access import current_caller
+from raftfs.server.service.access import current_caller, require
 from raftfs.server.state import Code, Share, ShareCreate, ShareRevoke
 
 
@@ -44,6 +44,7 @@ class ShareRoutes(Routes):
             expires_s = limits.SHARE_S_DEFAULT
         name = open_share_name(path) if digest is None else share_name(digest)
         request.subject = name
+        require("writer", path)  # before the password is hashed, which is slow
         password = None
         if asked.password is not None and digest is not None:
             password = await asyncio.to_thread(hash_password, asked.password, digest)

@@ -25,7 +25,7 @@ from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.server.service.ports import Context
 from raftfs.server.state import Lease, Reader, Share, Snapshot, Token, commands
 from raftfs.server.state.commands import Command, Grant
-from raftfs.server.state.following import why_read_only
+from raftfs.server.state.following import FORGET_ADVICE, why_read_only
 from raftfs.server.state.tokens import allows
 
 T = TypeVar("T")
@@ -307,16 +307,6 @@ class Access:
         if (share := caller.share) is not None and not reader.is_share_valid(share, self._consensus.clocks.time_ms()):
             raise Unauthorized(f"the share of {share.path} was revoked, or has ended")
 
-    def check_age(self, reader: Reader, revision: int) -> None:
-        """Raise Forbidden if the present caller reads by a share, and the revision is older than the first page of a
-        list that it may still go on with."""
-        caller = _caller.get()
-        if caller is None or caller.share is None:
-            return
-        oldest_ms = self._consensus.clocks.time_ms() - round(limits.SHARE_LIST_S_MAX * 1000)
-        if revision < reader.revision_at(max(0, oldest_ms)):
-            raise Forbidden("this list was begun too long ago: begin anew")
-
     def allow(self, command: Command) -> int:
         """Return the id of the present caller's token, for the command's envelope. Raises Forbidden unless the caller
         may have the command carried out."""
@@ -334,7 +324,7 @@ class Access:
                 yield "writer", command.path
             case commands.Forget(as_replicator=False):
                 yield "writer", command.path
-                self._refuse_replicated(command.path)
+                self._refuse_replicated(command.path, FORGET_ADVICE)
             case commands.UploadBegin():
                 yield "writer", command.path
                 self._protect_followed(command.path)
@@ -371,6 +361,8 @@ class Access:
                 yield "writer", paths.ROOT if shared is None else shared.path, "where the share is"
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]
+            case commands.Transaction(conditions=[], operations=[], marker=None):
+                yield "reader", min(readable(), default=paths.ROOT)  # it names no path, but takes an entry of the log
             case commands.Transaction(marker=None):
                 for condition in command.conditions:
                     yield "reader", condition.path
@@ -449,12 +441,12 @@ class Access:
         if not may("admin", paths.ROOT):
             self._refuse_replicated(path)
 
-    def _refuse_replicated(self, path: str) -> None:
+    def _refuse_replicated(self, path: str, advice: str = "") -> None:
         """Raise Forbidden if the path is read-only, as this cluster is a standby for it."""
         if not self._reader.is_read_only():
             return
         if (stored := self._reader.marker()) and (refusal := why_read_only(stored.marker, path)):
-            raise Forbidden(refusal, outcome="not_applied")
+            raise Forbidden(refusal + advice, outcome="not_applied")
 
     def leases(self) -> list[Lease]:
         """Return the leases that are held and that the present caller may know of."""

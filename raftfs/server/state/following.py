@@ -24,6 +24,9 @@ from raftfs.server.state.versions import COMMANDS_SINCE, OWNERS_SINCE
 FOLLOWING_SINCE: Final = COMMANDS_SINCE[NoteLag]
 """The data format in which the tables were added."""
 
+FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
+"""Added to the rejection of ``Forget`` on a standby, as forgetting at the source is not replicated."""
+
 _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
@@ -91,15 +94,15 @@ class Following:
             # The exceptions cover only old versions: ``Forgetting`` calls ``check_change`` before it changes the tree.
             is_excepted = command.as_replicator or self._meta.version < OWNERS_SINCE
             if self._is_hidden or not is_excepted:
-                self.check_change(command.path)
+                self.check_change(command.path, advice="" if is_excepted else FORGET_ADVICE)
 
-    def check_change(self, path: str, *, with_all_below: bool = True) -> None:
+    def check_change(self, path: str, *, with_all_below: bool = True, advice: str = "") -> None:
         """Refuse a change of this path by another client than a replicator."""
         if self._stored is None or not self.is_read_only:
             return
         marker = self._stored.marker
         if (refusal := why_read_only(marker, path, with_all_below=with_all_below)) is not None:
-            raise Refused(Code.READ_ONLY, refusal)
+            raise Refused(Code.READ_ONLY, refusal + advice)
         if self._is_hidden:
             raise Refused(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
 
