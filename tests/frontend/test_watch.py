@@ -46,7 +46,7 @@ async def test_a_stream_as_a_browser_sees_it(url: str, http: aiohttp.ClientSessi
         assert event["id"] == "3"
         data = json.loads(event["data"])
         assert data.pop("time_ms") > 0
-        assert data.pop("timeline") == timeline
+        assert data.pop("timeline") == (await fs.bookmark()).timeline
         change: dict[str, Any] = {"change": "renamed", "path": "/a/c", "from": "/a/b/ü\n", "replaced": False}
         assert data == {"revision": 3, "changes": [{**change, "type": "file", "size": 2, "revision": 1}]}
         # The header of a reconnection says more than the query of the first connection.
