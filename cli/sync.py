@@ -123,6 +123,8 @@ def sync(
     only at the top, `cache/` only directories. `*` and `?` do not match a slash, `**` does.
     """
     places = read_place(source), read_place(target)
+    if not source or not target or ((delete or both) and any("//" in place.path for place in places)):
+        raise InvalidRequest("SRC or DST is empty or contains //, as when a shell variable is not set")
     _refuse_wrong_options(places, both=both, changes=delete or update, at=at)
     if not both and (resync or trash_days is not None):
         raise InvalidRequest("--resync and --trash-days need --both")

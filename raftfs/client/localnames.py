@@ -34,6 +34,12 @@ def local_path(top: Path, below: str) -> Path:
     return top.joinpath(*names)
 
 
+def parents_of(name: str) -> list[str]:
+    """Return the directories above a path: ``["a/b", "a"]`` for ``a/b/c``."""
+    parts = name.split("/")
+    return ["/".join(parts[:length]) for length in range(len(parts) - 1, 0, -1)]
+
+
 def folded(name: str) -> str:
     """Return a text that is the same for all names that a directory may take for one."""
     return unicodedata.normalize("NFD", unicodedata.normalize("NFD", name).casefold())

@@ -6,9 +6,10 @@ from __future__ import annotations
 import os
 import stat
 import sys
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 
+from raftfs.client.localnames import parents_of
 from raftfs.errors import Conflict
 
 
@@ -25,8 +26,7 @@ def is_link(path: Path) -> bool:
 
 def is_behind_link(top: Path, name: str) -> bool:
     """Return True if one of the directories between ``top`` and the relative path ``name`` is a link."""
-    parts = name.split("/")
-    return any(is_link(top.joinpath(*parts[:length])) for length in range(1, len(parts)))
+    return any(is_link(top / above) for above in parents_of(name))
 
 
 def find_links(top: Path, names: Iterable[str], *, only_outward: bool) -> dict[str, str]:
@@ -52,12 +52,13 @@ def link_in_the_way(link: Path) -> Conflict:
     )
 
 
-def remove_outward_links(top: Path, is_directory: dict[str, bool]) -> None:
-    """Prepare ``top`` for the download of a tree: remove links that lead out of it and are in the place of a file.
-    Raises Conflict, and removes nothing, if such a link is in the place of a directory."""
-    links = sorted({*find_links(top, is_directory, only_outward=True).values()})
+def remove_outward_links(top: Path, names: Collection[str]) -> None:
+    """Prepare ``top`` for the download of these relative paths: remove the links among them that lead out of ``top``.
+    Raises Conflict, and removes nothing, if such a link stands for a directory."""
+    directories = {above for name in names for above in parents_of(name)}
+    links = sorted({*find_links(top, {*names, *directories}, only_outward=True).values()})
     for name in links:
-        if is_directory[name] or (top / name).is_dir():
+        if name in directories or (top / name).is_dir():
             raise link_in_the_way(top / name)
     for name in links:
         (top / name).unlink()

@@ -24,6 +24,7 @@ from blake3 import blake3
 from raftfs import limits, paths
 from raftfs.client import deletion_limit, localnames, symlinks, temporary_files, transfer
 from raftfs.client.excluding import Excluded
+from raftfs.client.localnames import parents_of as parents_of
 from raftfs.client.progress import Report, Tally, reporting
 from raftfs.client.transactions import Transaction
 from raftfs.client.transfer import OnError, SyncSummary
@@ -154,12 +155,6 @@ def make_plan(
         if not any(above in blocked or above in refused for above in (name, *parents_of(name)))
     ]  # fmt: skip
     return Plan(in_the_way, extra)
-
-
-def parents_of(name: str) -> list[str]:
-    """Return the directories above a path: ``["a/b", "a"]`` for ``a/b/c``."""
-    parts = name.split("/")
-    return ["/".join(parts[:length]) for length in range(len(parts) - 1, 0, -1)]
 
 
 async def list_stored(

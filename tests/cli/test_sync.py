@@ -155,3 +155,55 @@ def test_one_side_is_in_a_store(raftfs: Raftfs, photos: Path) -> None:
 )
 def test_what_a_word_names(word: str, place: Place) -> None:
     assert read_place(word) == place
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
+def test_patterns_from_a_file(raftfs: Raftfs, photos: Path, home: Path, encoding: str) -> None:
+    for name in ("größe.txt", "#1", "keep.txt"):
+        (photos / name).touch()
+    (home / "patterns").write_bytes("a/ \r\n\r\n# two*\r\n; two*\r\n+ keep.*\r\n*.txt\r\n- #1".encode(encoding))
+    done = raftfs("sync", "-n", "--include=größe*", "--exclude-from", "patterns", "photos", "raftfs:/from-file")
+    assert done.out == "would send größe.txt\nwould send keep.txt\nwould send two *.jpg\n"
+
+
+def test_wrong_arguments_change_nothing(raftfs: Raftfs, photos: Path, home: Path) -> None:
+    (home / "gitignore").write_text("*.log\n!keep.log\n")
+    (home / "ansi").write_bytes("größe".encode("cp1252"))
+    for words, reason in (
+        (["--exclude-from=gitignore"], "gitignore, line 2: '!keep.log' is a negation"),
+        (["--exclude-from=ansi"], "save it as UTF-8"),
+        (["--exclude-from=missing"], "missing: No such file"),
+        (["--both", "--max-delete=200"], "not a percentage"),
+        (["--max-delete=10"], "needs --delete or --both"),
+        (["--resync"], "need --both"),
+    ):
+        done = raftfs("sync", *words, "photos", "raftfs:/wrong")
+        assert (done.code != 0, reason in done.err) == (True, True), done.err
+    for places in (["raftfs:/wrong", ""], ["photos", "raftfs:/wrong//"]):
+        assert "shell variable" in raftfs("sync", "--delete", *places).err
+    assert raftfs("ls", "/wrong").code == exitcodes.NOT_FOUND
+
+
+def test_a_mass_deletion_and_the_ways_out(raftfs: Raftfs, photos: Path) -> None:
+    both = ("sync", "--both", "photos", "raftfs:/mass")
+    raftfs(*both)
+    raftfs("rm", "-r", "/mass/a")
+    done = raftfs(*both, "--max-delete", "10%")
+    assert (done.code, "1 of 2 files in photos" in done.err) == (exitcodes.USAGE, True)
+    assert raftfs(*both, "--resync", "--dry-run").out == "would send a/one.jpg\n"
+    trash = raftfs(*both, "--trash-days=1").err.removeprefix("replaced and deleted files are in the trash: ")
+    assert Path(trash.strip(), "a", "one.jpg").read_text() == "one"
+
+
+def test_nothing_is_written_through_a_link(raftfs: Raftfs, photos: Path, home: Path) -> None:
+    (photos / "a").rename(home / "outside")
+    (photos / "a").symlink_to(home / "outside")
+    raftfs("sync", "--both", "photos", "raftfs:/linked")
+    raftfs("put", "photos/two *.jpg", "/linked/a/new.jpg")
+    done = raftfs("sync", "--both", "photos", "raftfs:/linked")
+    assert (done.code, "symbolic link is on the path: a/new.jpg" in done.err) == (exitcodes.FAILURE, True)
+    for source in ("/linked/.", "/linked/*"):
+        assert raftfs("get", "-r", source, "photos").code == exitcodes.CONFLICT
+    assert os.listdir(home / "outside") == ["one.jpg"]
+    assert raftfs("get", "-r", "/linked/a/.", "photos/a").code == 0
+    assert sorted(os.listdir(home / "outside")) == ["new.jpg", "one.jpg"]

@@ -45,6 +45,11 @@ def test_names_that_look_alike_are_allowed(fs: Client, tmp_path: Path) -> None:
     assert sorted(path.name for path in tmp_path.iterdir()) == names
 
 
+def test_two_way_sync_is_refused(fs: Client, tmp_path: Path) -> None:
+    with pytest.raises(errors.ConfigError, match="`raftfs sync --both` needs Linux or macOS"):
+        fs.sync_both(tmp_path, "/both")
+
+
 def test_patterns_of_local_files(fs: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     for name in ("a.txt", "b.txt", "c", "[d]"):

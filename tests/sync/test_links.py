@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import fsspec
 import pytest
 
 from raftfs import errors
@@ -93,6 +94,18 @@ def test_downloads_replace_links_to_files(pair: Pair, outside: Path, call: str) 
     pair.put("file", "changed")
     pair.put("dangling", "new")
     getattr(pair.fs, call)(pair.top, pair.here)
+    assert (read(pair.here), read(outside)) == (pair.stored(), OUTSIDE)
+
+
+@pytest.mark.parametrize("end", ["/", "/*"])
+def test_fsspec_writes_through_no_link(pair: Pair, outside: Path, end: str) -> None:
+    files = fsspec.filesystem("raftfs", endpoints=pair.fs.options.endpoints)
+    pair.put("file", "changed")
+    pair.put("dir/a", "changed")
+    with pytest.raises(errors.Conflict, match="symbolic link"):
+        files.get(pair.top + end, str(pair.here), recursive=True)
+    (pair.here / "dir").unlink()
+    files.get(pair.top + end, str(pair.here), recursive=True)
     assert (read(pair.here), read(outside)) == (pair.stored(), OUTSIDE)
 
 
