@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import threading
+from contextlib import aclosing
+from pathlib import Path
 
 import pytest
 from blake3 import blake3
@@ -15,7 +18,8 @@ from raftfs.server.service.maintenance import HOLD_GRACE_S
 from raftfs.server.state import CommitFile, Reader, SetSettings, SnapshotCreate
 from raftfs.server.state.export import EXPORT_HASHED_BYTES_MAX
 
-from .trio import LINEAR, Trio, until
+from .placed import place
+from .trio import LINEAR, Trio, trio, until
 
 CHUNK = limits.CHUNK_BYTES
 
@@ -117,3 +121,20 @@ async def test_holds_do_not_count_as_snapshots(three: Trio) -> None:
             await prune(three)
             found = [await three.read("n1", "/f", ReadOptions(revision=one.revision)) for one in (old, new)]
             assert found == [b"old", b"new"]
+
+
+async def test_a_slow_download_keeps_its_chunks_on_other_members(tmp_path: Path) -> None:
+    data = random.Random(0).randbytes(6 * CHUNK)
+    async with trio(tmp_path, 4) as four:
+        await place(four, "n1 n2 n3", "n1 n2 n3")
+        await four.put("/f", data)
+        opened = await four.services["n4"].files.open("/f", LINEAR)
+        async with aclosing(opened.read(0, len(data))) as pieces:
+            first = await anext(pieces)
+            await four.put("/f", b"replaced")
+            await prune(four)
+            await four.collect_everything()
+            assert first + b"".join([piece async for piece in pieces]) == data
+        await prune(four)
+        await four.collect_everything()
+        assert four.digests("n1") == set()
