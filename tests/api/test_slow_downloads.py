@@ -6,6 +6,7 @@ import asyncio
 import io
 import zipfile
 from collections.abc import AsyncIterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import aiohttp
@@ -14,7 +15,8 @@ from yarl import URL
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.server.service.download_slots import ARCHIVES_MAX, ARCHIVES_SHARED_MAX
+from raftfs.server.service.access import Caller
+from raftfs.server.service.download_slots import ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX, DownloadSlots
 from raftfs.testing.inprocess import InProcessCluster
 from tests.service.trio import until
 
@@ -69,8 +71,8 @@ async def test_clients_cannot_use_the_names_of_holds(api: Api) -> None:
 async def test_the_limit_leaves_room_for_users_and_stalled_downloads_give_way(
     cluster: InProcessCluster, url: str, link: str, http: aiohttp.ClientSession
 ) -> None:
-    visitors = [await http.get(url + link) for _ in range(ARCHIVES_SHARED_MAX + 1)]
-    users = [await http.get(f"{url}/v1/archive/d") for _ in range(ARCHIVES_MAX - ARCHIVES_SHARED_MAX + 1)]
+    visitors = [await http.get(url + link) for _ in range(ARCHIVES_PER_CALLER_MAX + 1)]
+    users = [await http.get(f"{url}/v1/archive/d") for _ in range(ARCHIVES_MAX - ARCHIVES_PER_CALLER_MAX + 1)]
     try:
         for *accepted, rejected in (visitors, users):
             assert {download.status for download in accepted} == {200}
@@ -86,3 +88,13 @@ async def test_the_limit_leaves_room_for_users_and_stalled_downloads_give_way(
         for download in visitors + users:
             download.close()
     await until(lambda: not cluster.nodes["n1"].service.files.holds.revisions())
+
+
+async def test_one_token_cannot_take_all_slots() -> None:
+    slots, greedy = DownloadSlots(), Caller("greedy", [])
+    with ExitStack() as downloads:
+        for _ in range(ARCHIVES_PER_CALLER_MAX):
+            downloads.enter_context(slots.take(greedy))
+        with pytest.raises(errors.Overloaded, match="greedy"):
+            downloads.enter_context(slots.take(greedy))
+        downloads.enter_context(slots.take(Caller("other", [])))

@@ -144,11 +144,17 @@ def test_damaged_cursor_is_refused(tree: Driver, cursor: str) -> None:
         tree.reader.list("/a", limit=1, cursor=cursor)
 
 
-@pytest.mark.parametrize(("revision", "last"), [(5, []), (99, ["b"]), (-1, ["b"]), (5, ["none", "x"]), (5, ["", ""])])
+@pytest.mark.parametrize(("revision", "last"), [(5, []), (99, ["b"]), (-1, ["b"])])
 def test_forged_cursor_is_refused(tree: Driver, revision: int, last: list[str]) -> None:
     query = Query("/a", True, None)
     with pytest.raises(InvalidRequest):
         tree.reader.list("/a", limit=1, recursive=True, cursor=encode_cursor(query, revision, last))
+
+
+def test_a_list_continues_after_an_entry_that_does_not_exist(tree: Driver) -> None:
+    cursor = encode_cursor(Query("/a", True, None), tree.machine.revision, ["", "x"])
+    continued = tree.reader.list("/a", limit=100, recursive=True, cursor=cursor)
+    assert continued.entries == tree.reader.list("/a", limit=100, recursive=True).entries != []
 
 
 def test_list_refusals(tree: Driver) -> None:

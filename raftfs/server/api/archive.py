@@ -22,7 +22,7 @@ from raftfs.server.api.options import read_options
 from raftfs.server.api.parameters import READ, SHOWN
 from raftfs.server.api.reading import add_info
 from raftfs.server.api.zip_writer import Entry, ZipWriter
-from raftfs.server.service.access import current_caller
+from raftfs.server.service.access import Caller, current_caller
 from raftfs.server.service.download_slots import ARCHIVES_MAX
 from raftfs.server.service.files import Files
 from raftfs.server.service.options import ReadOptions
@@ -68,7 +68,7 @@ async def archive_response(files: Files, path: str, names: str | None, read: Rea
     if not is_head:
         revision, caller = info.revision if read.revision is None else read.revision, current_caller()
         pieces = _zip(files, _outermost(chosen), base, ReadOptions("stale", revision=revision))
-        response.body = _download(files, pieces, revision, shared=caller is not None and caller.share is not None)
+        response.body = _download(files, pieces, revision, caller)
     return response
 
 
@@ -101,11 +101,11 @@ def _outermost(chosen: Sequence[str]) -> list[str]:
 
 
 async def _download(
-    files: Files, pieces: AsyncGenerator[bytes, None], revision: int, *, shared: bool
+    files: Files, pieces: AsyncGenerator[bytes, None], revision: int, caller: Caller | None
 ) -> AsyncGenerator[bytes, None]:
     """Yield the pieces of a ZIP file while holding a slot and the revision. Raises Overloaded."""
     clock, ready = asyncio.get_running_loop().time, b""
-    with files.archive_slots.take(shared=shared) as slot, files.holds.download(revision, "archive"):
+    with files.archive_slots.take(caller) as slot, files.holds.download(revision, "archive"):
         async with aclosing(pieces):
             async for piece in pieces:
                 ready += piece

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftfs.errors import Overloaded
+from raftfs.server.service.access import Caller
 
 ARCHIVES_MAX: Final = 16  # ZIP downloads in progress on one node
-ARCHIVES_SHARED_MAX: Final = 8  # those of them that come through shares
+ARCHIVES_PER_CALLER_MAX: Final = 8  # those of them for one token, and for all visitors of shares together
 ARCHIVE_STALL_S: Final = 15.0  # a ZIP whose client has not taken the next piece for this long gives way to a new one
 
 
@@ -20,14 +21,14 @@ class Slot:
     """A download in progress. ``waiting_since_s``: since when its client has not taken the next piece, by the clock of
     the event loop; None while the node produces that piece."""
 
-    shared: bool
+    owner: str | None
     task: asyncio.Task[Any]
     waiting_since_s: float | None = None
 
 
 class DownloadSlots:
-    """Visitors of shares get only a part of the slots, and a stalled download loses its slot when another one needs it.
-    So neither can lock out the others."""
+    """Each token gets only a part of the slots, and so do the visitors of shares together. A stalled download loses its
+    slot when another one needs it. So nobody can lock out the others."""
 
     def __init__(self) -> None:
         self.stall_s = ARCHIVE_STALL_S
@@ -37,14 +38,16 @@ class DownloadSlots:
         return f"<DownloadSlots, {len(self._slots)} in use>"
 
     @contextmanager
-    def take(self, *, shared: bool) -> Iterator[Slot]:
+    def take(self, caller: Caller | None) -> Iterator[Slot]:
         """Hold a slot for the current task, which is cancelled if it loses the slot. Raises Overloaded."""
-        if shared:
-            self._make_room([slot for slot in self._slots if slot.shared], ARCHIVES_SHARED_MAX, " through shares")
+        owner = None if caller is None else "visitors of shares" if caller.share is not None else repr(caller.name)
+        if owner is not None:
+            own = [slot for slot in self._slots if slot.owner == owner]
+            self._make_room(own, ARCHIVES_PER_CALLER_MAX, f" to {owner}")
         self._make_room(list(self._slots), ARCHIVES_MAX, "")
         task = asyncio.current_task()
         assert task is not None
-        slot = Slot(shared, task)
+        slot = Slot(owner, task)
         self._slots.add(slot)
         try:
             yield slot

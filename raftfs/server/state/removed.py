@@ -9,10 +9,11 @@ from contextlib import closing
 from typing import Final
 
 from raftfs import limits, paths
+from raftfs.server.state.cancellation import check_cancelled
 from raftfs.server.state.commands import SetClock
 from raftfs.server.state.events import stored_events
 from raftfs.server.state.keyhistory import KeyHistoryPage
-from raftfs.server.state.pathhistory import HistoryPage, Past, PastVersion
+from raftfs.server.state.pathhistory import HistoryPage, Past, PastVersion, name_bindings
 from raftfs.server.state.schema import INTEGER_MAX
 from raftfs.server.state.versions import COMMANDS_SINCE
 
@@ -27,7 +28,7 @@ def read_removed(
     ``after`` that does not exist any more, the last version, unless it was renamed. ``directory``: the inode of
     ``path``; ``current``: the present revision."""
     past, found = Past(db, current), list[PastVersion]()
-    for looked_at, (name, is_removed) in enumerate(_ended(db, directory, after)):
+    for looked_at, (name, is_removed) in enumerate(_ended(db, directory, path, after)):
         if len(found) == limit or looked_at == limits.PAGE_SCAN_ENTRIES_MAX:
             return KeyHistoryPage(found, [], after)
         after = name
@@ -36,17 +37,21 @@ def read_removed(
     return KeyHistoryPage(found, [])
 
 
-def _ended(db: sqlite3.Connection, directory: int, after: str) -> Iterator[tuple[str, bool]]:
+def _ended(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
     """Yield all names of the past in a directory, and whether the last file or directory with the name was removed and
-    the name does not exist now."""
+    the name does not exist now. Names from a time when the directory had another path are left out: they are not part
+    of this path's history, and a page that ends at one would reveal it."""
+    stays = [stay for stay in name_bindings(db, path) if stay and stay.inode == directory] if path != paths.ROOT else []
     query = (
-        "SELECT name, max(rev_from), gone AND NOT EXISTS"  # gone is that of the row with the maximum
+        "SELECT name, max(rev_from), rev_to, gone AND NOT EXISTS"  # gone is that of the row with the maximum
         " (SELECT 1 FROM dirent WHERE dirent.parent = dirent_past.parent AND dirent.name = dirent_past.name)"
         " FROM dirent_past WHERE parent = ? AND name > ? GROUP BY name ORDER BY name"
     )
     with closing(db.execute(query, (directory, after))) as rows:
-        for name, _, is_removed in rows:
-            yield name, bool(is_removed)
+        for name, since, until, is_removed in rows:
+            check_cancelled()
+            if path == paths.ROOT or any(since < stay.until and stay.since < until for stay in stays):
+                yield name, bool(is_removed)
 
 
 def read_removals(db: sqlite3.Connection, path: str, before: int | None, limit: int, current: int) -> HistoryPage:
