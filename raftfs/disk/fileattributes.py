@@ -7,11 +7,11 @@ a change in how modes and owners are parsed, or in what ``for_new_contents`` rem
 
 from __future__ import annotations
 
+import calendar
 import os
 import re
 import stat
 from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
 MODE: Final = "mode"
@@ -40,8 +40,11 @@ _OF_CONTENTS: Final = frozenset({MTIME, CTIME, *S3_SUMS, "md5chksum", "mm-source
 _PACKED: Final = ("mc-attrs", "s3cmd-attrs")  # all attributes in one value, such as "gid:0/mode:33188/mtime:1700000000"
 _PACKED_OF_CONTENTS: Final = ("mtime:", "ctime:", "md5:")
 _SET_ID: Final = stat.S_ISUID | stat.S_ISGID
-_RFC_3339: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)", re.ASCII)
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_RFC_3339: Final = re.compile(
+    r"([1-9]\d{3})-(0[1-9]|1[0-2])-(0[1-9]|[12]\d|3[01])T([01]\d|2[0-3]):([0-5]\d):([0-5]\d)(?:\.(\d+))?"
+    r"(?:Z|([+-])([01]\d|2[0-3]):([0-5]\d))",
+    re.ASCII,
+)
 _SHOWN_MS: Final = range(-30_610_137_600_000, 253_402_214_400_000)  # the years 1000 to 9999, in every time zone
 
 _KINDS: Final = frozenset({
@@ -191,11 +194,10 @@ def _parse_date(text: str) -> int | None:
     """Parse a time of RFC 3339 into nanoseconds since 1970."""
     if (match := _RFC_3339.fullmatch(text)) is None:
         return None
-    try:
-        seconds = (datetime.fromisoformat(match[1] + match[3]) - _EPOCH) // timedelta(seconds=1)
-    except ValueError:
-        return None
-    return seconds * _SECOND_NS + int((match[2] or "")[:9].ljust(9, "0"))
+    fraction, sign, hours, minutes = match.groups("0")[6:]
+    offset_s = (int(hours) * 3600 + int(minutes) * 60) * (-1 if sign == "-" else 1)
+    seconds = calendar.timegm(tuple(map(int, match.groups()[:6]))) - offset_s
+    return seconds * _SECOND_NS + int(fraction[:9].ljust(9, "0"))
 
 
 def _parse_time(text: str) -> int | None:
