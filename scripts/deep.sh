@@ -38,6 +38,8 @@ mounts() {
     "$bin/python" -m tests.mount.checker --minutes 20
 }
 
+syncs() { "$bin/python" -m tests.sync.model --minutes 20; }
+
 machines() { "$bin/python" -m tests.deploy; }
 
 packages() { "$bin/python" -m pytest -m deep tests/deploy; } # the Debian package, and the container image
@@ -62,7 +64,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches general nemesis planted sites power mounts machines packages data versions pythons}"; do
+for part in "${@:-searches general nemesis planted sites power mounts syncs machines packages data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")
