@@ -3,6 +3,7 @@ every node."""
 
 from __future__ import annotations
 
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -11,8 +12,12 @@ import pytest
 
 from raftfs import AsyncClient, errors
 from raftfs.client.options import Options
+from raftfs.client.shares import revoke_with_shares
 from raftfs.net.tokens import make_share_secret, share_digest
+from raftfs.server.state import StateMachine
 from raftfs.testing.inprocess import InProcessCluster
+from raftfs.versions import FORMAT_VERSION
+from tests.service.trio import until
 
 from .web import AUTH, ROOT, ask, let_in
 
@@ -161,3 +166,26 @@ async def test_the_library_makes_links_and_ends_them(cluster: InProcessCluster) 
         for gone in (first, "/site", "/site/g", left.name):
             with pytest.raises(errors.NotFound):
                 await fs.unshare(gone)
+
+
+@pytest.mark.parametrize("version", [4, FORMAT_VERSION])
+async def test_a_token_is_revoked_with_its_shares_also_during_an_upgrade(tmp_path: Path, version: int) -> None:
+    (tmp_path / "n1").mkdir()
+    StateMachine(tmp_path / "n1" / "state.db", version=version).close()
+    async with (
+        InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
+        AsyncClient.from_options(Options(tuple(cluster.urls), token=ROOT)) as fs,
+    ):
+        (url,) = cluster.urls
+        await ask(url, "POST", "/v1/shares", await let_in(url, "ci", "writer:/"), link("/")[1])
+        (earlier,) = await fs.shares()
+        await fs.token_revoke("ci")
+        # Format 4 tells tokens of one name apart by their creation times.
+        await until(lambda: time.time() * 1000 > earlier.created_ms + 100)
+        await ask(url, "POST", "/v1/shares", await let_in(url, "ci", "writer:/"), link("/")[1])
+        assert (len(await fs.shares()), len(await fs.shares(token="ci"))) == (2, 1)
+        if version == 4:
+            with pytest.raises(errors.UpgradeUnfinished):
+                await fs.token_revoke("ci", shares=True)
+        await revoke_with_shares(fs, "ci")
+        assert (await fs.token_list(), await fs.shares()) == ([], [earlier])
