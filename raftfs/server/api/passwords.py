@@ -53,7 +53,8 @@ class PasswordChecker:
     async def is_right(self, password: str, password_hash: bytes, digest: bytes) -> bool:
         """Return True if this is the password of the link with this digest. Raises TooManyRequests after too many wrong
         ones, also for the right one: otherwise the responses would still tell a guesser which is which."""
-        link = self._links[password_hash] = self._links.pop(password_hash, None) or _Attempts()
+        link = self._links.pop(password_hash, None) or _Attempts()
+        self._links[password_hash] = link
         if len(self._links) > limits.SHARES_MAX:
             del self._links[next(iter(self._links))]
         async with link.turn:
