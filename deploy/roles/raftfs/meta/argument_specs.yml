@@ -194,7 +194,7 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: Options as in /etc/fstab (docs/mount.md), as ro or uid=1000.
+        description: Options as in /etc/fstab (docs/mount.md), such as ro, uid=1000 or link=copy.
   backup:
     short_description: Scheduled backups of a raftfs cluster
     description:
