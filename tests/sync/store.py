@@ -56,6 +56,12 @@ class Store:
         shutil.copytree(self._directory / "backup", self._config.data_dir)
         self._start()
 
+    def prune(self) -> None:
+        """Delete all history up to now."""
+        self.client.cluster_configure({"history_age_s": 0})
+        self._thread.run(self._node.service.expiry.prune_history())
+        self.client.cluster_configure({"history_age_s": None})
+
     def grow_to(self, revision: int) -> None:
         """Write unrelated files until the store has reached a revision."""
         while self.client.revision() < revision:

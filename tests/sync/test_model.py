@@ -31,8 +31,8 @@ def test_no_version_is_lost(seed: int, sync: Sync, tmp_path: Path) -> None:
     ("fault", "rule", "first_seed"),
     [
         ("trusts_the_record", "live versions are lost", 0),
-        ("hides_links", "outside the folder", 4),
-        ("no_trash", "not in the trash", 2),
+        pytest.param("hides_links", "outside the folder", 4, marks=pytest.mark.deep),
+        pytest.param("no_trash", "not in the trash", 2, marks=pytest.mark.deep),
     ],
 )
 def test_a_planted_fault_is_found(fault: Fault, rule: str, first_seed: int, sync: Sync, tmp_path: Path) -> None:

@@ -122,3 +122,13 @@ def test_a_new_store_with_the_same_cluster_id(pair: Pair, tmp_path: Path) -> Non
         second.grow_to(min(pair.fs.revision() + 1, 200))
         assert second.client.sync_both(pair.here, pair.top).diverged
     assert sorted(read(pair.here).values()) == ["of another store", *numbered(3).values()]
+
+
+def test_an_old_record_whose_history_is_gone_deletes_nothing(store: Store, pair: Pair) -> None:
+    pair.start({"other": "same"})
+    pair.start({"plan": "final"})
+    downgrade(pair)
+    pair.remove("plan")
+    store.prune()
+    done = pair.sync()
+    assert (done.sent, done.diverged) == (["plan"], False)

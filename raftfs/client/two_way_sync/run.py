@@ -210,7 +210,7 @@ class _Run:
         new_there = plan.directories - folder.directories - plan.doomed - plan.behind_links
         await asyncio.to_thread(local.make_directories, filter(folder.is_readable, new_there))
         self._record.folders |= folder.directories & plan.directories
-        if self._top != paths.ROOT:
+        if self._top != paths.ROOT and not plan.stored:
             await make_there("")
         new_here = folder.directories - plan.directories - plan.doomed
         await transfer.each(sorted(filter(folder.is_readable, new_here)), make_there, self._concurrency)
