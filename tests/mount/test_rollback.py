@@ -48,7 +48,8 @@ def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monke
             assert (mounted.directory / "read").read_bytes() == b"lost history", "a restart is no rollback"
             command = [sys.executable, "-c", WRITER, str(mounted.directory / "written")]
             writer = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-            assert writer.stdout is not None and writer.stdout.readline() == "\n"
+            assert writer.stdout is not None
+            assert writer.stdout.readline() == "\n"
             mounted.process.send_signal(signal.SIGSTOP)
 
             cluster.stop("n1")
