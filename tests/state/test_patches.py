@@ -211,12 +211,17 @@ def test_random_changes_read_as_plain_bytes(files, seed):
             start, stop = sorted(chance.sample(range(len(data) + 1), 2))
             assert files.content(reader.open(path, revision).content, start, stop) == data[start:stop]
         check_references(reader)
-    for entry in reader.export("/", limit=10).entries[1:]:
-        at, data = 0, now[entry.stat.path]
+    pages = [reader.export("/", limit=10)]
+    while pages[-1].next is not None:
+        pages.append(reader.export("/", limit=10, cursor=pages[-1].next))
+    exported = dict.fromkeys(now, 0)
+    for entry in [entry for page in pages for entry in page.entries][1:]:
+        at, data = exported[entry.stat.path], now[entry.stat.path]
         for chunk in entry.chunks:
             assert chunk.digest in (b"", blake3(data[at : at + chunk.length]).digest())
             at += chunk.length
-        assert at == len(data)
+        exported[entry.stat.path] = at
+    assert exported == {path: len(data) for path, data in now.items()}
     driver.do(SetSettings({"history_age_s": 0}))
     for path in now:
         driver.do(Remove(path))
