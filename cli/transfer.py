@@ -222,8 +222,6 @@ def get(
         return
 
     async def fetch(client: AsyncClient) -> list[dict[str, Any]]:
-        from raftfs.client.symlinks import remove_outward_links
-
         options = connection.freshness()
         found = await storepaths.expand(client, sources, **options)
         into = targets.is_into(found, target.replace(os.sep, "/")) or Path(target).is_dir()
@@ -233,10 +231,6 @@ def get(
                 raise IsADirectory(f"{entry.path} is a directory")
         goals = [targets.local_target(source, target, into=into) for source in found]
         targets.refuse_twice(goals)
-        if into:  # the user has not named what a pattern matched
-            named = {*sources}
-            matched = [goal.name for source, goal in zip(found, goals, strict=True) if source not in named]
-            remove_outward_links(Path(target), matched)
         return [
             await _fetch(client, entry, goal, options, jobs, meter) for entry, goal in zip(entries, goals, strict=True)
         ]

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Self
 
 from raftfs import limits, paths
-from raftfs.client import encoding, localnames, symlinks, temporary_files, transfer
+from raftfs.client import encoding, localnames, temporary_files, transfer
 from raftfs.client.answers import helping
 from raftfs.client.body import Body, PathBody, local_body, make_body
 from raftfs.client.calls import Ack, FileCalls
@@ -483,9 +483,6 @@ class AsyncClient(
         """Fetch a directory with everything in it, as it is at one revision, into the local directory ``local``.
 
         Local files of the same names are replaced, others stay. The first error stops the transfer and is raised.
-        Nothing is written through a symbolic link that leads out of ``local``: a link in the place of a file is
-        replaced, and one in the place of a directory raises Conflict before anything is written.
-
         Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that this
         machine cannot have, or takes for one, as macOS and Windows do with ``a`` and ``A``.
         """
@@ -503,7 +500,6 @@ class AsyncClient(
 
         names = dict.fromkeys(paths.below(entry.path, top) for entry in entries)
         await asyncio.to_thread(localnames.check, Path(local), names)
-        await asyncio.to_thread(symlinks.remove_outward_links, Path(local), names)
         await asyncio.to_thread(transfer.make_folders, map(place, [top, *folders]))
         abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(place, [top, *folders]))
         with reporting(progress, top) as report:

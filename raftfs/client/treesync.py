@@ -363,8 +363,8 @@ async def get(client: AsyncClient, top: str, local: Path, options: SyncOptions) 
         plan.add_file(name, options, is_there=found is not None, is_same=is_same, is_newer=is_newer)
 
     await transfer.each(files, compare, options.concurrency)
-    linked = await asyncio.to_thread(symlinks.find_links, local, stored, only_outward=not options.delete)
-    unlinked = _replace_links(plan, local, linked, stored, here, delete=options.delete)
+    linked = await asyncio.to_thread(symlinks.find_links, local, stored) if options.delete else {}
+    unlinked = _replace_links(plan, local, linked, stored, here)
     local_files = [name for name in there if not there[name]] + [name for name in only_here if only_here[name].identity]
     plan.check(options, are_directories(stored), local_files)
     sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
@@ -391,15 +391,13 @@ async def get(client: AsyncClient, top: str, local: Path, options: SyncOptions) 
 
 
 def _replace_links(
-    plan: Plan, local: Path, linked: Mapping[str, str], stored: Stored, here: Container[str], *, delete: bool
+    plan: Plan, local: Path, linked: Mapping[str, str], stored: Stored, here: Container[str]
 ) -> list[str]:
     """Change a plan so that it writes through none of the links of ``linked``. Returns the links that a file replaces.
-    A link to a directory is replaced by a real one only with ``delete``; otherwise this raises Conflict."""
+    A link to a directory is replaced by a real one."""
     missing = [name for name, entry in stored.items() if entry.type == "directory" and name not in here]
     touched = {linked[name] for name in (*plan.added, *plan.changed, *plan.in_the_way, *missing) if name in linked}
     directories = {link for link in touched if stored[link].type == "directory"}
-    if directories and not delete:
-        raise symlinks.link_in_the_way(local / min(directories))
     behind = {name for name, link in linked.items() if link in directories}
     files = {name for name in behind if stored[name].type == "file"}
     plan.unchanged -= len(files.difference(plan.added, plan.changed, plan.newer))

@@ -6,21 +6,17 @@ fsspec takes every name with ``*``, ``?`` or ``[`` for a pattern, and would remo
 
 from __future__ import annotations
 
-import asyncio
 import os
 import re
 from collections.abc import Iterable
 from contextlib import suppress
 from glob import escape, has_magic
-from pathlib import Path
 from typing import Any, Final
 
 from fsspec.asyn import AsyncFileSystem
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.implementations.local import LocalFileSystem, make_path_posix, trailing_sep
 from fsspec.utils import other_paths
-
-from raftfs.client.symlinks import remove_outward_links
 
 _SET: Final = re.compile(r"\[!?\]?[^]]*\]|\[")
 
@@ -80,25 +76,11 @@ class NamesFirst(AsyncFileSystem):
         self, rpath: Any, lpath: Any, recursive: bool = False, callback: Callback = DEFAULT_CALLBACK,
         maxdepth: int | None = None, **options: Any,
     ) -> Any:  # fmt: skip
-        if isinstance(rpath, str) and not isinstance(lpath, list) and os.path.isdir(make_path_posix(lpath)):
-            await self._remove_outward_links(rpath, make_path_posix(lpath), recursive, maxdepth)
         if not isinstance(lpath, list) and await self._is_misleading_name(rpath):
             lpath = make_path_posix(lpath)
             found = await self._expand_name(rpath, recursive, maxdepth)
             rpath, lpath = found, _find_targets(rpath, found, lpath, os.path.isdir(lpath))
         return await super()._get(rpath, lpath, recursive, callback, maxdepth, **options)
-
-    async def _remove_outward_links(self, rpath: str, lpath: str, recursive: bool, maxdepth: int | None) -> None:
-        """Keep a download of several files from writing through a symbolic link that leads out of its destination."""
-        is_name = await self.is_name(rpath)
-        if is_name and not recursive:
-            return
-        if found := await self._expand_name(rpath, recursive, maxdepth):
-            into = not trailing_sep(rpath) if is_name else len(found) == 1
-            top = os.path.join(lpath, os.path.basename(self._strip_protocol(rpath))) if is_name and into else lpath
-            names = {Path(os.path.relpath(one, top)).as_posix() for one in other_paths(found, lpath, exists=into)}
-            below = [name for name in names if name.partition("/")[0] not in (".", "..")]
-            await asyncio.to_thread(remove_outward_links, Path(top), below)
 
     async def _is_misleading_name(self, path: Any) -> bool:
         """Return True for a path that exists and looks like a pattern. fsspec would treat it as one."""

@@ -1,11 +1,10 @@
-"""No download and no sync writes or deletes through a symbolic link that leads out of its directory."""
+"""A sync that deletes files changes nothing through a symbolic link."""
 
 from __future__ import annotations
 
 import os
 from pathlib import Path
 
-import fsspec
 import pytest
 
 from raftfs import errors
@@ -76,44 +75,31 @@ def test_one_way_leaves_links_alone_if_nothing_differs(pair: Pair, outside: Path
 
 
 @pytest.mark.parametrize("name", ["dir/a", "dir/new", "dir/deep", "dir/a/below"])
-def test_one_way_replaces_a_link_to_a_directory_only_with_delete(pair: Pair, outside: Path, name: str) -> None:
+def test_one_way_replaces_a_link_to_a_directory_with_delete(pair: Pair, outside: Path, name: str) -> None:
     if name in ("dir/deep", "dir/a/below"):  # a file replaces a directory, or the reverse
         pair.remove(name.removesuffix("/below"))
     pair.put(name, "changed")
-    for fetch in (pair.fs.sync_get, pair.fs.get_tree):
-        with pytest.raises(errors.Conflict, match="symbolic link"):
-            fetch(pair.top, pair.here)
     assert pair.fs.sync_get(pair.top, pair.here, delete=True).removed == ["dir"]
     assert (read(pair.here), read(outside)) == (pair.stored(), OUTSIDE)
 
 
-@pytest.mark.parametrize("call", ["sync_get", "get_tree"])
-def test_downloads_replace_links_to_files(pair: Pair, outside: Path, call: str) -> None:
-    (pair.here / "dir").unlink()
+def test_one_way_with_delete_replaces_links_to_files(pair: Pair, outside: Path) -> None:
     (pair.here / "dangling").symlink_to(outside / "missing")
     pair.put("file", "changed")
     pair.put("dangling", "new")
-    getattr(pair.fs, call)(pair.top, pair.here)
-    assert (read(pair.here), read(outside)) == (pair.stored(), OUTSIDE)
-
-
-@pytest.mark.parametrize("end", ["/", "/*"])
-def test_fsspec_writes_through_no_link(pair: Pair, outside: Path, end: str) -> None:
-    files = fsspec.filesystem("raftfs", endpoints=pair.fs.options.endpoints)
-    pair.put("file", "changed")
-    pair.put("dir/a", "changed")
-    with pytest.raises(errors.Conflict, match="symbolic link"):
-        files.get(pair.top + end, str(pair.here), recursive=True)
-    (pair.here / "dir").unlink()
-    files.get(pair.top + end, str(pair.here), recursive=True)
+    pair.fs.sync_get(pair.top, pair.here, delete=True)
     assert (read(pair.here), read(outside)) == (pair.stored(), OUTSIDE)
 
 
 @pytest.mark.parametrize("call", ["sync_get", "get_tree"])
-def test_downloads_follow_the_destination_and_links_within_it(pair: Pair, tmp_path: Path, call: str) -> None:
-    (pair.here / "lib").mkdir()
-    (pair.here / "lib64").symlink_to("lib")
-    (tmp_path / "link").symlink_to(pair.here)
-    pair.put("lib64/a", "a")
-    getattr(pair.fs, call)(pair.top, tmp_path / "link")
-    assert read(pair.here) == {"lib/a": "a"}
+def test_downloads_that_delete_nothing_write_through_links(pair: Pair, outside: Path, call: str) -> None:
+    """As ``cp`` does, and as released programs expect whose destination links to a larger disk."""
+    pair.put("file", "changed")
+    pair.put("dir/new", "new")
+    pair.remove("dir/deep")
+    getattr(pair.fs, call)(pair.top, pair.here)
+    assert read(outside) == OUTSIDE | {"file": "changed", "dir/new": "new"}
+    pair.put("dir/deep", "a file in the place of a directory")
+    with pytest.raises((errors.Conflict, OSError)):
+        getattr(pair.fs, call)(pair.top, pair.here)
+    assert read(outside)["dir/deep/b"] == "b"

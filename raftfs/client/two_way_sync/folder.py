@@ -69,7 +69,7 @@ class Folder:
         self.unreadable |= self.vanished
 
     def _find_volumes(self) -> None:
-        self.links = symlinks.find_links(self.path, self.directories, only_outward=False)
+        self.links = symlinks.find_links(self.path, self.directories)
         bound = _mount_points()
         for name in ("", *self.directories):
             with suppress(OSError):
