@@ -436,7 +436,7 @@ class AsyncClient(
         exclude: Iterable[str] = (),
         max_delete: float | None = None,
         resync: bool = False,
-        trash_days: float = transfer.SYNC_TRASH_DAYS_DEFAULT,
+        trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT,
         dry_run: bool = False,
         progress: bool | Report | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,

@@ -9,10 +9,7 @@ from typing import Final
 
 from raftfs.client.temporary_files import is_partial
 from raftfs.errors import InvalidRequest
-
-SYNC_DELETED_PERCENT_DEFAULT: Final = 50  # of the files of one side that one run of sync --both may delete
-SYNC_FEW_DELETED_FILES: Final = 5  # so many deletions pass the default limit, unless no file would remain
-SYNC_STRAY_FILES_PERCENT: Final = 10  # of the target: an unrelated source no larger than this looks unmounted
+from raftfs.limits import SYNC_DELETED_PERCENTS_DEFAULT, SYNC_FREELY_DELETED_FILES_MAX, SYNC_STRAY_PERCENTS_MAX
 
 UNLIMITED: Final = 100
 OVERRIDE: Final = "run it once with --max-delete 100 (Python: max_delete=100); add --dry-run to list the files first"
@@ -42,9 +39,9 @@ def check_percentage(max_delete: float | None) -> None:
 
 def excess(deleted: int, total: int, max_delete: float | None, place: str) -> str | None:
     """Return why ``deleted`` of the ``total`` files in ``place`` must not be deleted, or None if they may."""
-    if max_delete is None and deleted <= SYNC_FEW_DELETED_FILES and not 1 < deleted == total:
+    if max_delete is None and deleted <= SYNC_FREELY_DELETED_FILES_MAX and not 1 < deleted == total:
         return None
-    limit = SYNC_DELETED_PERCENT_DEFAULT if max_delete is None else max_delete
+    limit = SYNC_DELETED_PERCENTS_DEFAULT if max_delete is None else max_delete
     if deleted * 100 <= limit * total:
         return None
     return f"this would delete {deleted} of {total} files in {place}, more than the limit of {limit:g} %"
@@ -54,5 +51,5 @@ def looks_unmounted(source: Collection[str], target: Collection[str]) -> bool:
     """Return True if the files of a source look like stray files in an empty mount point: the target has none of them,
     and they are all hidden, or very few compared with the target."""
     ours, theirs = without_clutter(source), without_clutter(target)
-    are_few = 100 * len(ours) <= SYNC_STRAY_FILES_PERCENT * len(theirs)
+    are_few = 100 * len(ours) <= SYNC_STRAY_PERCENTS_MAX * len(theirs)
     return bool(theirs) and ours.isdisjoint(theirs) and (are_hidden(ours) or are_few)

@@ -39,7 +39,6 @@ T = TypeVar("T")
 LocalFile: TypeAlias = tuple[Path, str, int]
 """A local file, its path in the store, and its size in bytes."""
 
-SYNC_TRASH_DAYS_DEFAULT: Final = 7  # for which sync --both keeps the local files that it replaces or deletes
 
 _ENTRY_BYTES: Final = 400  # size of a file's entry in a page, without the file's bytes
 

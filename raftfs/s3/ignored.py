@@ -6,11 +6,12 @@ import logging
 from collections import defaultdict
 from typing import Final, Literal
 
+from raftfs.limits import S3_IGNORED_NAMES_MAX
+
 log = logging.getLogger(__name__)
 
 Kind = Literal["header", "query parameter", "form field", "XML element"]
 
-S3_IGNORED_NAMES_MAX: Final = 256  # names of each kind that a process logs; clients choose them, so there is no end
 _NAME_LENGTH_MAX: Final = 100
 _logged: Final = defaultdict[Kind, set[str]](set)
 

@@ -15,8 +15,9 @@ from yarl import URL
 
 from raftfs import errors
 from raftfs.client import AsyncClient
+from raftfs.limits import ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX
 from raftfs.server.service.access import Caller
-from raftfs.server.service.download_slots import ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX, DownloadSlots
+from raftfs.server.service.download_slots import DownloadSlots
 from raftfs.testing.inprocess import InProcessCluster
 from tests.service.trio import until
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import urllib3
 
-from raftfs.s3.ignored import S3_IGNORED_NAMES_MAX
+from raftfs.limits import S3_IGNORED_NAMES_MAX
 
 from .conftest import Endpoint
 from .test_lane import exchange, signed

@@ -14,9 +14,7 @@ from blake3 import blake3
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.compose import Slice
-from raftfs.server.service.maintenance import HOLD_GRACE_S
 from raftfs.server.state import CommitFile, Reader, SetSettings, SnapshotCreate
-from raftfs.server.state.export import EXPORT_HASHED_BYTES_MAX
 
 from .placed import place
 from .trio import LINEAR, Trio, trio, until
@@ -30,7 +28,7 @@ async def prune(three: Trio) -> None:
 
 
 async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Trio) -> None:
-    chunks = EXPORT_HASHED_BYTES_MAX // CHUNK + 3
+    chunks = limits.EXPORT_HASHED_BYTES_MAX // CHUNK + 3
     data, parts = bytearray(chunks * CHUNK), list[Slice | bytes]()
     await three.put("/f", bytes(data))
     for number in range(chunks):  # over equal chunks, patches that are equal, or differ only in place or in content
@@ -43,7 +41,7 @@ async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Tr
     files = three.leader.files
     first, _ = await files.export("/f", LINEAR, limit=100, cursor=None, since=None)
     second, _ = await files.export("/f", LINEAR, limit=100, cursor=first.next, since=None)
-    assert sum(chunk.length for chunk in first.entries[0].chunks) == EXPORT_HASHED_BYTES_MAX
+    assert sum(chunk.length for chunk in first.entries[0].chunks) == limits.EXPORT_HASHED_BYTES_MAX
     assert second.next is None
     found = [chunk.digest for page in (first, second) for chunk in page.entries[0].chunks]
     assert found == [blake3(data[at : at + CHUNK]).digest() for at in range(0, len(data), CHUNK)]
@@ -102,7 +100,7 @@ async def test_a_hold_survives_an_election_and_ends_with_its_node(three: Trio) -
         three.log.lead("n2")
         await prune(three)
         assert await three.read("n2", "/f", then) == b"old"
-        three.clock.advance(HOLD_GRACE_S + 1)
+        three.clock.advance(limits.HOLD_GRACE_S + 1)
         await prune(three)
         with pytest.raises(errors.Pruned):
             await three.read("n2", "/f", then)

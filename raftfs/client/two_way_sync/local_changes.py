@@ -23,11 +23,11 @@ from raftfs.client.two_way_sync.plan import Plan
 from raftfs.client.two_way_sync.record import Known
 from raftfs.client.two_way_sync.trash import Trash
 from raftfs.disk.fileattributes import is_executable
+from raftfs.limits import SYNC_STAGING_STALE_S
 
 if TYPE_CHECKING:
     from raftfs.client.tree import TreeEntry
 
-SYNC_STAGING_STALE_S: Final = 86_400  # after which the staging directory of a sync with another store is removed
 
 DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 _CHANGED_SINCE: Final = (FileNotFoundError, FileExistsError, NotADirectoryError, IsADirectoryError)

@@ -15,7 +15,7 @@ from raftfs.client import deletion_limit, localnames, temporary_files, transfer
 from raftfs.client.excluding import Excluded
 from raftfs.client.progress import Report, Tally, reporting
 from raftfs.client.storesync import find_cluster_id
-from raftfs.client.transfer import SYNC_TRASH_DAYS_DEFAULT, BothSummary
+from raftfs.client.transfer import BothSummary
 from raftfs.client.treesync import are_directories, changed_ns, remove_stored
 from raftfs.client.two_way_sync import guards
 from raftfs.client.two_way_sync.folder import Folder, settled
@@ -27,6 +27,7 @@ from raftfs.client.two_way_sync.trash import Trash
 from raftfs.disk.fileattributes import execution_changes, is_executable, kept_of_file
 from raftfs.disk.remembered import remembering
 from raftfs.errors import ConfigError, Diverged, InvalidRequest, NotFound
+from raftfs.limits import SYNC_TRASH_DAYS_DEFAULT
 
 if TYPE_CHECKING:
     from raftfs.client.asyncclient import AsyncClient

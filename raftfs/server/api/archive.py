@@ -15,7 +15,7 @@ from typing import Final
 from raftfs import errors, paths
 from raftfs.disk.fileattributes import modification_ms
 from raftfs.http import Request, Response
-from raftfs.limits import ARCHIVE_ENTRIES_MAX, PAGE_ENTRIES_DEFAULT, WRITE_SLICE_BYTES
+from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVES_MAX, PAGE_ENTRIES_DEFAULT, WRITE_SLICE_BYTES
 from raftfs.server.api.fields import disposition
 from raftfs.server.api.operations import Answer, Parameter, Routes, operation
 from raftfs.server.api.options import read_options
@@ -23,7 +23,6 @@ from raftfs.server.api.parameters import READ, SHOWN
 from raftfs.server.api.reading import add_info
 from raftfs.server.api.zip_writer import Entry, ZipWriter
 from raftfs.server.service.access import Caller, current_caller
-from raftfs.server.service.download_slots import ARCHIVES_MAX
 from raftfs.server.service.files import Files
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Page, Reader, Stat

@@ -6,14 +6,11 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
 from raftfs.errors import Overloaded
+from raftfs.limits import ARCHIVE_STALL_S, ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX
 from raftfs.server.service.access import Caller
-
-ARCHIVES_MAX: Final = 16  # ZIP downloads in progress on one node
-ARCHIVES_PER_CALLER_MAX: Final = 8  # those of them for one token, and for all visitors of shares together
-ARCHIVE_STALL_S: Final = 15.0  # a ZIP whose client has not taken the next piece for this long gives way to a new one
 
 
 @dataclass(eq=False, slots=True)

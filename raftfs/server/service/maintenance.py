@@ -20,7 +20,6 @@ from raftfs.server.state.snapshots import HELD, HOLDS_SINCE
 
 _log = logging.getLogger(__name__)
 
-HOLD_GRACE_S: Final = 15.0  # the revisions that an unreachable member may be reading stay protected for this long
 _HOLDS_FRESH_S: Final = 1.0  # during a long run of pruning, the members are asked for their holds this often
 
 
@@ -89,7 +88,7 @@ class HoldKeeper:
         wanted = {f"{HELD}{one}": one for answer in answers.values() if answer for one in answer.held_revisions}
         if self._space.full:  # no reader may keep a full cluster from freeing space
             wanted = {}
-        elif any(now_s - since_s < HOLD_GRACE_S for since_s in self._silent_since_s.values()):
+        elif any(now_s - since_s < limits.HOLD_GRACE_S for since_s in self._silent_since_s.values()):
             present &= wanted.keys()  # the others may be those of a silent member
         for name in sorted(wanted.keys() - present) if will_prune else ():
             with suppress(Pruned, InvalidRequest):  # it is too late for that read; the others still count

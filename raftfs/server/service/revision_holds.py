@@ -10,10 +10,9 @@ import asyncio
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final, Literal, TypeAlias
+from typing import Literal, TypeAlias
 
-HELD_REVISIONS_MAX: Final = 64  # revisions that one node protects from pruning
-LIST_HOLD_S: Final = 60.0  # a list keeps its revision for this long after each page but the first and the last
+from raftfs.limits import HELD_REVISIONS_MAX, LIST_HOLD_S
 
 Kind: TypeAlias = Literal["archive", "file"]
 

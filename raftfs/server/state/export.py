@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Final
 
 import msgspec
 from blake3 import blake3
@@ -24,7 +23,6 @@ from raftfs.server.state.packs import Database
 from raftfs.server.state.patches import find_patched, read_content
 from raftfs.server.state.pieces import Piece
 
-EXPORT_HASHED_BYTES_MAX: Final = 64 * 1024 * 1024  # a page ends when this many bytes have to be hashed for it
 _PATCHED_CHUNKS_MAX = 256  # of one patched file on a page, as the bytes of their patches are read with them
 _ENTRY_BYTES = 300  # estimated size of an entry in the response, without path, metadata, chunks and data
 _CHUNK_REF_BYTES = 80  # the same for a chunk
@@ -92,7 +90,7 @@ class Export(msgspec.Struct, frozen=True):
         while group := list(islice(found, min(_GROUP, limit + 1 - len(entries)))):
             small = _small_contents(db, group)
             for names, version, offset in group:
-                if len(entries) >= limit or size >= self.page_bytes or hashed >= EXPORT_HASHED_BYTES_MAX:
+                if len(entries) >= limit or size >= self.page_bytes or hashed >= limits.EXPORT_HASHED_BYTES_MAX:
                     return ExportPage(entries, self._cursor(last, 0), self.shown)
                 data = small.get(version.content)
                 if data is not None and len(data) >= version.size and not offset:
@@ -100,7 +98,7 @@ class Export(msgspec.Struct, frozen=True):
                     hashed += version.size
                 else:
                     room = max(1, (self.page_bytes - size) // _CHUNK_REF_BYTES)
-                    entry, cost = self._entry(db, names, version, offset, room, EXPORT_HASHED_BYTES_MAX - hashed)
+                    entry, cost = self._entry(db, names, version, offset, room, limits.EXPORT_HASHED_BYTES_MAX - hashed)
                     hashed += cost
                 entries.append(entry)
                 size += _ENTRY_BYTES + len(entry.stat.path) + len(version.metadata or b"")
