@@ -658,7 +658,8 @@ class Change(_Answer):
     ``from``) is the old path, null if it is outside of the watched directory.
 
     With ``replaced``, the change replaced an existing entry. ``type``, ``size`` and ``revision`` are those of the entry
-    after the change, or before its removal; null for "reset".
+    after the change, or before its removal; null for "reset". ``moved_out``: what was "removed" or "reset" was not
+    deleted, but renamed to a path outside the watched directory.
     """
 
     change: str
@@ -668,6 +669,7 @@ class Change(_Answer):
     type: EntryType | None = None
     size: int | None = None
     revision: int | None = None
+    moved_out: bool = False
 
 
 class Bookmark(_Answer):

@@ -75,6 +75,7 @@ class Node:
         "has_kept_attributes",
         "inode",
         "is_current",
+        "is_moved_out",
         "is_new",
         "kept_s",
         "linked",
@@ -131,6 +132,8 @@ class Node:
         self.has_kept_attributes = False
         # Its path before that rename, or before it was deleted; None: not known.
         self.former_path: str | None = None
+        # True if it was open when it left the mounted directory. Unlike a deleted file, it still exists in the store.
+        self.is_moved_out = False
         # Of a copy that ``link`` has just made: what the caller's next ``stat`` gets (``View.note_link``).
         self.linked: Linked | None = None
         # The node that stands for this file since both were found to be the same one (``Tree.move``). ``parent`` is

@@ -25,6 +25,7 @@ from raftfs.server.state import (
     Undelete,
     seen_from,
 )
+from raftfs.server.state.events import MovedOut
 
 from .driver import Driver, in_format
 
@@ -116,15 +117,14 @@ def moved(kind: str, source: str, target: str, *, replaced: bool = False) -> Cha
 
 def test_whoever_sees_a_part_hears_of_no_other_name() -> None:
     reset = Change("reset", "/a/b", is_directory=True, size=0, revision=0)
-    removed = Change("removed", "/a/b/c", is_directory=True, size=0, revision=7)
     inside = moved("renamed", "/a/b/c", "/a/b/d")
     looks = {
         inside: inside,
-        moved("renamed", "/a/b/c", "/secret"): removed,
+        moved("renamed", "/a/b/c", "/secret"): MovedOut("removed", "/a/b/c", True, 0, 7),
         moved("copied", "/a/b/c", "/secret"): None,
         moved("renamed", "/secret", "/a/b/c", replaced=True): Change("copied", "/a/b/c", True, 0, 7, replaced=True),
         moved("copied", "/secret", "/a/b"): Change("copied", "/a/b", True, 0, 7),
-        moved("renamed", "/a", "/secret"): reset,
+        moved("renamed", "/a", "/secret"): MovedOut("reset", "/a/b", True, 0, 0),
         moved("renamed", "/secret", "/a"): reset,
         moved("copied", "/a", "/secret"): None,
         moved("copied", "/secret", "/a"): reset,

@@ -17,6 +17,7 @@ from raftfs.server.api.parameters import FLAG, REVISION, whole
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.watches import Watch
 from raftfs.server.state import Change, Event, Reader
+from raftfs.server.state.events import MovedOut
 
 _RETRY_MS: Final = 500  # after which a browser connects again
 _HEADERS: Final = {
@@ -116,6 +117,8 @@ def _event(event: Event, timeline: str | None) -> bytes:
 def _change(change: Change) -> dict[str, Any]:
     shown: dict[str, Any] = {"change": change.kind, "path": change.path, "from": change.source}
     shown["replaced"] = change.replaced
+    if isinstance(change, MovedOut):
+        shown["moved_out"] = True
     if change.kind == "reset":
         return shown | {"type": None, "size": None, "revision": None}
     kind = "directory" if change.is_directory else "file"

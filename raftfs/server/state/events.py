@@ -63,6 +63,10 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     replaced: bool = False
 
 
+class MovedOut(Change, frozen=True):
+    """A "removed" or "reset" whose entries still exist, outside the watched directory. It is never stored."""
+
+
 class Event(NamedTuple):
     """All changes of one command, which moved the tree from revision ``since`` to ``revision``. ``time_ms``: the
     state's time of the command."""
@@ -128,9 +132,10 @@ def _seen_from(change: Change, prefix: str) -> Change | None:
     moved = change.kind == "renamed"
     if moved and from_inside:
         assert source is not None
-        return msgspec.structs.replace(change, kind="removed", path=source, source=None, replaced=False)
-    above = paths.is_inside(prefix, change.path) or (moved and source is not None and paths.is_inside(prefix, source))
-    if above and change.is_directory and change.kind in _WITH_ALL_IN_IT:
+        return MovedOut("removed", source, change.is_directory, change.size, change.revision)
+    if moved and change.is_directory and source is not None and paths.is_inside(prefix, source):
+        return MovedOut("reset", prefix, is_directory=True, size=0, revision=0)
+    if paths.is_inside(prefix, change.path) and change.is_directory and change.kind in _WITH_ALL_IN_IT:
         return Change("reset", prefix, is_directory=True, size=0, revision=0)
     return None
 
