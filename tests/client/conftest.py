@@ -37,6 +37,7 @@ def _node(folder: Path) -> Iterator[str]:
         data_dir=folder / "n1",
         members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")],
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
+        reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
         backfill_period_s=0.2,
     )
     thread = LoopThread()

@@ -296,6 +296,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
     config = NodeConfig(
         id="n1", cluster_id="ways", data_dir=tmp_path_factory.mktemp("node") / "n1", members=[member], auth=AUTH,
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
+        reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
     )  # fmt: skip
     with ExitStack() as stack:
         thread = LoopThread()

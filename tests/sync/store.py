@@ -22,6 +22,7 @@ class Store:
             id="n1", cluster_id="sync-tests", data_dir=directory / "data",
             members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=self.url)],
             times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200), **options,
+            reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
         )  # fmt: skip
 
     def __enter__(self) -> Self:

@@ -84,6 +84,7 @@ def test_one_way_replaces_a_link_to_a_directory_with_delete(pair: Pair, outside:
 
 
 def test_one_way_with_delete_replaces_links_to_files(pair: Pair, outside: Path) -> None:
+    (pair.here / "dir").unlink()
     (pair.here / "dangling").symlink_to(outside / "missing")
     pair.put("file", "changed")
     pair.put("dangling", "new")
