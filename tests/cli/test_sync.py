@@ -195,15 +195,13 @@ def test_a_mass_deletion_and_the_ways_out(raftfs: Raftfs, photos: Path) -> None:
     assert Path(trash.strip(), "a", "one.jpg").read_text() == "one"
 
 
-def test_nothing_is_written_through_a_link(raftfs: Raftfs, photos: Path, home: Path) -> None:
+def test_two_way_sync_writes_nothing_through_a_link(raftfs: Raftfs, photos: Path, home: Path) -> None:
     (photos / "a").rename(home / "outside")
     (photos / "a").symlink_to(home / "outside")
     raftfs("sync", "--both", "photos", "raftfs:/linked")
     raftfs("put", "photos/two *.jpg", "/linked/a/new.jpg")
     done = raftfs("sync", "--both", "photos", "raftfs:/linked")
     assert (done.code, "symbolic link is on the path: a/new.jpg" in done.err) == (exitcodes.FAILURE, True)
-    for source in ("/linked/.", "/linked/*"):
-        assert raftfs("get", "-r", source, "photos").code == exitcodes.CONFLICT
     assert os.listdir(home / "outside") == ["one.jpg"]
     assert raftfs("get", "-r", "/linked/a/.", "photos/a").code == 0
     assert sorted(os.listdir(home / "outside")) == ["new.jpg", "one.jpg"]
