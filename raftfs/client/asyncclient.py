@@ -49,7 +49,7 @@ class AsyncClient(
     - ``deadline_s``: the seconds after which a call fails, all its retries included, unless the call has its own
       ``timeout``. The transfer of a large or streamed file fails when no byte has moved for so long.
     - ``attempt_s``: the seconds after which the client gives up an attempt in which no byte moves, and tries again.
-      A read waits longer as long as its server responds to health probes.
+      A read waits for up to two thirds of its remaining time while its server responds to health probes.
     - ``connect_s``: the seconds that opening a connection may take.
     - ``ca``, ``cert``, ``key``: PEM files for ``https`` endpoints. ``ca`` has the certificate authority that must have
       issued the server's certificate; None accepts those that this machine trusts. ``cert`` is a client certificate,

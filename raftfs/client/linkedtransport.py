@@ -77,7 +77,7 @@ class LinkedTransport(Transport):
         idle_s = self._idle_s(request, direct=direct)
         deadline = Deadline(min(asyncio.get_running_loop().time() + idle_s, budget.end_s), budget.end_s)
         try:
-            with self._heartbeat(request, endpoint, idle_s, deadline.extend):
+            with self._heartbeat(request, endpoint, idle_s, budget, deadline.extend):
                 if begun is not None:
                     answer = await begun.answer(deadline)
                 elif link is not None:

@@ -204,7 +204,7 @@ class Transport:
             async with watchdog:
                 try:
                     url = request.url(endpoint, direct=direct)
-                    with self._heartbeat(request, endpoint, idle_s, watchdog.extend):
+                    with self._heartbeat(request, endpoint, idle_s, budget, watchdog.extend):
                         response = await self._exchange(endpoint, request.method, url, headers, data)
                 except BaseException:
                     slots.release()
@@ -239,13 +239,14 @@ class Transport:
         return min(self.options.attempt_s, most_s)
 
     def _heartbeat(
-        self, request: Request, endpoint: str, idle_s: float, extend: Callable[[float], None]
+        self, request: Request, endpoint: str, idle_s: float, budget: Budget, extend: Callable[[float], None]
     ) -> contextlib.AbstractContextManager[None]:
-        """Return a context in which a read waits for longer than ``idle_s``, as long as its server is alive."""
-        if request.mutation or request is QUESTION:
+        """Return a context in which a read waits for longer than ``idle_s``, as long as its server is alive. A
+        HEAD is never long, so its silence means a stalled connection."""
+        if request.mutation or request is QUESTION or request.method == "HEAD":
             return contextlib.nullcontext()
         needed = Health.RUNNING if request.query.get("consistency") in ("stale", "bounded") else Health.READY
-        return Heartbeat(self._liveness, endpoint, idle_s, needed, extend)
+        return Heartbeat(self._liveness, endpoint, idle_s, needed, budget.end_s, extend)
 
     async def _probe(self, endpoint: str) -> Answer:
         """Send a liveness probe. It takes no connection slot, as waiting reads may hold all of them."""

@@ -1,7 +1,8 @@
 """Tells a server that is working on a long read from one that is frozen or cut off.
 
 Both send nothing. So while a read waits, its server is probed with ``GET /readyz``, and each response extends the wait.
-Reads that are answered quickly cause no probe, and concurrent reads share one.
+Reads that are answered quickly cause no probe, and concurrent reads share one. A probe proves nothing about the
+read's own connection or the server's disk, so the last part of a read's time is kept for another attempt.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from raftfs.outgoing.sessions import ATTEMPT_ERRORS, Answer, read_body
 
 PROBE_TARGET: Final = "/readyz"
 _PROBES_PER_SILENCE: Final = 4
+_SHARE_OF_DEADLINE: Final = 2 / 3
 _PROBE_BYTES_MAX: Final = 64 * 1024
 
 
@@ -92,13 +94,17 @@ def _report(report: Callable[[float, Health], None], probe: asyncio.Task[Health]
 
 class Heartbeat:
     """A context for the wait for one response. Whenever a probe finds the server as healthy as ``needed``, it calls
-    ``extend`` with the time until which to wait: ``silence_s`` after that probe, by the clock of the event loop."""
+    ``extend`` with the time until which to wait: ``silence_s`` after that probe, by the clock of the event loop.
+    ``deadline_s``: the end of the whole read, by the same clock."""
 
-    __slots__ = ("_extend", "_liveness", "_needed", "_server", "_silence_s", "_timer")
+    __slots__ = ("_extend", "_latest_s", "_liveness", "_needed", "_server", "_silence_s", "_timer")
 
     def __init__(
-        self, liveness: Liveness, server: str, silence_s: float, needed: Health, extend: Callable[[float], None]
-    ) -> None:
+        self, liveness: Liveness, server: str, silence_s: float, needed: Health, deadline_s: float,
+        extend: Callable[[float], None],
+    ) -> None:  # fmt: skip
+        now_s = asyncio.get_running_loop().time()
+        self._latest_s = now_s + max(silence_s, (deadline_s - now_s) * _SHARE_OF_DEADLINE)
         self._liveness, self._server, self._silence_s = liveness, server, silence_s
         self._needed, self._extend = needed, extend
         self._timer: asyncio.TimerHandle | None = None  # None outside of the context
@@ -120,7 +126,7 @@ class Heartbeat:
     def _note(self, probed_s: float, health: Health) -> None:
         if self._timer is not None:
             if health >= self._needed:
-                self._extend(probed_s + self._silence_s)
+                self._extend(min(probed_s + self._silence_s, self._latest_s))
             self._schedule()
 
 

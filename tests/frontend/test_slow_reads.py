@@ -91,6 +91,22 @@ async def test_a_node_without_a_quorum_is_not_waited_for(
             assert (await http.get(f"{frontend.url}/v1/dirs/")).status == 200
 
 
+@pytest.mark.parametrize("through_frontend", [False, True])
+async def test_a_read_that_hangs_on_a_healthy_node_goes_to_the_next(
+    cluster: InProcessCluster, open_frontend: Open, through_frontend: bool
+) -> None:
+    async def hanging_disk(exchange: Exchange) -> None:
+        if exchange.target != "/readyz":
+            await asyncio.Event().wait()
+        await exchange.answer(200, b"ok\n")
+
+    async with ScriptedNode(hanging_disk) as node, open_frontend([node.url, cluster.urls[1]]) as frontend:
+        endpoints = [frontend.url] if through_frontend else [node.url, cluster.urls[1]]
+        async with AsyncClient(endpoints, attempt_s=10 if through_frontend else 0.8, direct=False) as client:
+            while not node.seen:
+                await client.list_page("/", timeout=9)
+
+
 @pytest.mark.parametrize("target", TARGETS)
 @pytest.mark.parametrize("header", ["Accept: */*", "Connection: close"])  # for either of the two HTTP parsers
 @pytest.mark.parametrize("through_frontend", [False, True])

@@ -104,7 +104,8 @@ class Forwarder:
             headers = forward_headers(request, timeout_s=left_s, guarded=self.guarded)
             upstream, answer = self.upstream, None if begun is None else begun.answer
             async with asyncio.timeout(min(try_s, left_s)) as timeout:
-                with Heartbeat(upstream.liveness, node, try_s, needed, partial(postpone, timeout, request.deadline)):
+                extend = partial(postpone, timeout, request.deadline)
+                with Heartbeat(upstream.liveness, node, try_s, needed, request.deadline, extend):
                     if framed:
                         return await upstream.exchange(node, request.method, request.target, headers, begun=answer)
                     return await upstream.send(node, request.method, request.target, headers, None)
