@@ -62,6 +62,24 @@ def test_a_revision_that_was_assigned_again(store: Store, pair: Pair, is_old: bo
     assert sorted(text[0] for text in read(pair.here).values()) == ["a", "b"]
 
 
+def test_a_merge_that_was_interrupted_still_deletes_nothing(store: Store, pair: Pair) -> None:
+    pair.start(numbered(3))
+    store.back_up()
+    pair.start({"lost": "only here"})
+    store.roll_back()
+    pair.put("new", "only there")
+
+    def interrupt(_: Progress) -> None:
+        raise InterruptedError
+
+    with pytest.raises(InterruptedError):
+        pair.sync(progress=interrupt)
+    pair.remove("0")
+    done = pair.sync()
+    assert (done.diverged, done.removed_here) == (True, [])
+    assert read(pair.here) == pair.stored() == numbered(3) | {"lost": "only here", "new": "only there"}
+
+
 def test_an_old_record_still_propagates_changes(store: Store, pair: Pair) -> None:
     pair.start(numbered(6) | {"large": "x" * (limits.CHUNK_BYTES + 1)})
     downgrade(pair)

@@ -99,7 +99,7 @@ class _Run:
         """Make the plan. Raises InvalidRequest if a guard stops it."""
         record, folder = self._record, self._folder
         before = dict(record.files)  # also after a rollback, it shows whether the folder is the right one
-        if resync:
+        if resync or record.is_merging:  # an interrupted merge starts over, so that it still deletes nothing
             record.forget(has_diverged=record.is_merging)
         stored = await self._history.list_confirmed(record)
         self._has_diverged = record.is_merging
