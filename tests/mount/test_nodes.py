@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from raftfs import limits
 from raftfs.models import Entry
-from raftfs.mount.store import Seen
+from raftfs.mount.answers import Owner
+from raftfs.mount.freshness import Freshness
+from raftfs.mount.nodes import Node
+from raftfs.mount.store import Seen, Store
 from raftfs.mount.tree import Tree
+from raftfs.mount.view import View
 
 
 def seen(path: str, revision: int, inode: int) -> Seen:
@@ -55,3 +61,26 @@ def test_only_the_nodes_that_were_used_last_stay_in_memory() -> None:
     assert list(tree.root.children) == ["1"]
     assert tree.shelf.take_named(tree.root.number, "40") is None
     tree.shelf.close()
+
+
+async def test_no_invalidation_is_in_flight_when_a_file_is_confirmed() -> None:
+    """The watch and a lock both find a new version. A notice after the lock was granted would shorten a read."""
+    in_flight, kernel = list[Node](), asyncio.Lock()
+
+    async def drop_bytes(node: Node) -> None:
+        in_flight.append(node)
+        async with kernel:
+            await asyncio.sleep(0)
+        in_flight.pop()
+
+    async def confirm() -> int:
+        await view.drop_old_bytes(node)
+        return len(in_flight)
+
+    tree = Tree("/", seen("/", 1, 0))
+    node = tree.adopt(tree.root, "f", seen("/f", 2, 7))
+    node.opened = 1
+    async with Store(endpoints="http://127.0.0.1:1") as store:  # no request is sent
+        view = View(store, tree, Owner(0, 0, 0o22), Freshness(store, tree), drop_bytes, print, print)
+        assert await asyncio.gather(confirm(), confirm()) == [0, 0]
+    assert node.cached_revision == 2
