@@ -38,7 +38,9 @@ _is_verifying: Final = ContextVar("is_verifying", default=False)
 
 def _now_s() -> float:
     """Return a time that also advances while the machine is suspended."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME) if sys.platform == "linux" else time.monotonic()
+    if sys.platform != "linux":
+        return time.monotonic()
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class GuardedStore(Store):
