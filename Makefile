@@ -52,7 +52,7 @@ test:  ## lint, types, import rules, quick tests and one real cluster: 4 minutes
 	@$(ENVIRONMENT) test
 	@$(TOGETHER) check-style check-types check-imports pytest-quick
 
-test-cluster:  ## all else that needs real processes, playbook lint and the documentation: 13 minutes
+test-cluster:  ## all else that needs real processes, playbook lint and the documentation: 17 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
 	@$(TOGETHER) pytest-cluster check-more
 
