@@ -35,7 +35,7 @@ EXECUTABLE: Final = "00100755"
 differs from every mode that a client stores, and a cluster before format 5 still reads it as ``EXECUTABLE_MODE``."""
 
 S3_SUMS: Final = ("s3:sums", "s3:parts", "s3:partsums", "s3:upload")
-"""What the S3 gateway computes from a file's bytes."""
+"""Metadata keys that the S3 gateway derives from a file's contents."""
 _OF_CONTENTS: Final = frozenset({MTIME, CTIME, *S3_SUMS, "md5chksum", "mm-source-mtime"})  # the last two: rclone, mc
 _PACKED: Final = ("mc-attrs", "s3cmd-attrs")  # all attributes in one value, such as "gid:0/mode:33188/mtime:1700000000"
 _PACKED_OF_CONTENTS: Final = ("mtime:", "ctime:", "md5:")

@@ -8,8 +8,8 @@ LockType: TypeAlias = Literal["read", "write", "none"]
 
 
 class Target(NamedTuple):
-    """What is locked: the file with this ``inode``, or without one, the path. ``revision``: one at which the file was
-    at ``path``, in case it is not there any more."""
+    """The target of a lock: the file with this ``inode``, or the path if there is no inode. ``revision``: a revision
+    at which the file was at ``path``, in case it has since been moved or deleted."""
 
     path: str
     inode: int | None = None

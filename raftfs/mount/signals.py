@@ -1,4 +1,4 @@
-"""What /proc tells about a thread that waits for an answer: whether it was killed, and which system call it makes."""
+"""Reads from /proc whether a thread that waits for a response was killed, and which system call it is in."""
 
 from __future__ import annotations
 

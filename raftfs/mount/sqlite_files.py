@@ -1,4 +1,4 @@
-"""What the mount has to know about SQLite's files.
+"""SQLite's file layout, as far as the mount depends on it.
 
 SQLite changes a database's journal and write-ahead log without locking them: the lock on the database protects them.
 So the mount fences and saves them together with the database."""

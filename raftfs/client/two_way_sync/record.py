@@ -1,4 +1,4 @@
-"""What this machine remembers between two runs. Fields are only ever added, so that every release reads the file."""
+"""The local sync state, persisted between runs. Fields are only ever added, so that every release reads the file."""
 
 from __future__ import annotations
 

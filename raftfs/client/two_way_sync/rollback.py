@@ -1,7 +1,7 @@
 """Checks the record against the store's history.
 
 A recovered or restored store lacks its latest changes and assigns their revisions again. Compared with the record, it
-looks as if somebody had deleted the new files and reverted the others. A bookmark with a timeline settles that for all
+appears as a deletion of the new files and a revert of the others. A bookmark with a timeline resolves this for all
 files up to its revision. The other files are looked up in the history one by one: those of a record without a timeline,
 and those that a run sent after its bookmark.
 """
