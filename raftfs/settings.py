@@ -16,7 +16,7 @@ from typing import Annotated, Any, Final, Self
 from urllib.parse import urlsplit
 
 from msgspec import Meta, MsgspecError, Struct, convert
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from raftfs import limits
 from raftfs.disk import textfiles
@@ -58,7 +58,7 @@ class Table(Struct, frozen=True, forbid_unknown_fields=True):
     def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
         """Return a copy with some other values. Named as in pydantic, whose models the tables of the first releases
         were."""
-        return replace(self, **(update or {}))
+        return type(self)(**{**asdict(self), **(update or {})})  # the `replace` of older msgspec skips __post_init__
 
     def model_dump(self) -> dict[str, Any]:
         """Return all keys with their values, tables as dicts."""

@@ -72,7 +72,8 @@ def test_an_upload_in_parts_and_copies(s3: Any, bucket: str, endpoint: Endpoint)
     assert endpoint.fs.read(f"/{bucket}/x/large") == data
     found = s3.head_object(Bucket=bucket, Key="x/large", PartNumber=3)
     assert (found["ETag"][-3:], found["PartsCount"], found["ContentLength"]) == ('-3"', 3, len(data) - 2 * (5 << 20))
-    s3.copy({"Bucket": bucket, "Key": "x/large"}, bucket, "y/copied", Config=parts)
+    # In a multipart copy, the client sends the metadata. Older versions of boto3 do not take them from the source.
+    s3.copy({"Bucket": bucket, "Key": "x/large"}, bucket, "y/copied", {"Metadata": {"k": "v"}}, Config=parts)
     s3.copy_object(Bucket=bucket, Key="z", CopySource=f"{bucket}/x/large")
     for key in ("y/copied", "z"):
         assert s3.get_object(Bucket=bucket, Key=key)["Body"].read() == data
