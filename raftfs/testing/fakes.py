@@ -13,6 +13,7 @@ import errno
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from typing import TypeVar
 
 from raftfs.disk.fsync import Kernel
 from raftfs.disk.space import Volume
@@ -22,6 +23,8 @@ from raftfs.server.consensus.raftstate import RaftState
 from raftfs.server.service.ports import Buffer, Clock, Handler
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Result
+
+T = TypeVar("T")
 
 
 class ManualClock:
@@ -251,6 +254,10 @@ class FakeConsensus:
 
     def begin(self, command: bytes, *, timeout_s: float) -> asyncio.Future[Result]:
         return asyncio.ensure_future(self.propose(command, timeout_s=timeout_s))
+
+    async def between_entries(self, work: Callable[[StateMachine], T]) -> T:
+        await asyncio.sleep(0)
+        return work(self._log.machines[self._me])
 
     async def barrier(self, *, timeout_s: float) -> int:
         leader = self._log.leader

@@ -17,6 +17,7 @@ from raftfs.server.state import (
     Envelope,
     Page,
     Reader,
+    Reclaimed,
     Result,
     Stat,
     StateMachine,
@@ -72,6 +73,12 @@ class Driver:
         if self.machine.is_untidy:
             self.machine.tidy()
         return results
+
+    def reclaim(self, *, is_urgent: bool = False) -> Reclaimed:
+        """Reclaim space until there is no more, or a reader blocks that."""
+        while (result := self.machine.reclaim(2**40, is_urgent=is_urgent)) is Reclaimed.PART:
+            pass
+        return result
 
     def do(
         self, command: Command, *, key: str | None = None, fingerprint: bytes = FINGERPRINT, at_ms: int | None = None,

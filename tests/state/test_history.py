@@ -378,9 +378,7 @@ def test_space_goes_back_to_the_disk(driver: Driver) -> None:
     driver.machine.checkpoint()
     assert disk_bytes(driver.path) > count * size
     prune_all(driver, 31 * DAY_MS)
-    while driver.reader.spare_bytes():
-        driver.do(Prune())
-    driver.machine.checkpoint()
+    driver.reclaim()
     assert disk_bytes(driver.path) < 1.1 * limits.STATE_SPARE_BYTES
     driver.reopen()  # compares each page with its checksum
     assert driver.names("/") == []

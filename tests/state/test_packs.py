@@ -87,6 +87,8 @@ def test_a_node_with_packs_has_the_state_of_one_with_rows(tmp_path: Path, seed: 
         entry = random_entry(dice, index)
         assert rows.apply(index, 1, entry) == packed.apply(index, 1, entry)
         assert rows.state_hash == packed.state_hash
+        for _ in range(dice.randint(0, 3)):
+            packed.reclaim(dice.choice((0, 2**16, 2**30)), is_urgent=dice.random() < 0.5)
         if dice.random() < 0.05:
             packed.checkpoint()
         if dice.random() < 0.05:
@@ -137,7 +139,7 @@ def test_while_a_reader_holds_the_log_it_refers_to_synced_bytes_only(driver: Dri
         assert packs(driver.path)[0].stat().st_size == size
         assert len(places(driver.path)) == 2
     driver.machine.checkpoint()
-    driver.put("/d", b"d")
+    driver.reclaim()
     assert len(places(driver.path)) == 3, "it moves there later"
     assert driver.read("/c") == b"c" * 3_000
 
@@ -169,8 +171,7 @@ def test_a_copy_has_all_bytes_in_its_rows(driver: Driver) -> None:
     assert not places(copy)
     assert list(every_row(copy)) == list(every_row(driver.path))
     with Driver(copy, machine_with) as other:
-        for _ in range(10):
-            other.do(Prune())
+        other.reclaim()
         assert len(places(copy)) == len(places(driver.path)), "they move to packs of its own"
         assert list(every_row(copy))[:10] == list(every_row(driver.path))[:10]
 
@@ -184,8 +185,9 @@ def test_packs_that_lost_most_of_their_bytes_are_emptied_and_deleted(driver: Dri
         if number % 10:
             driver.do(Remove(f"/{number}"))
     driver.now_ms += 10**6
-    while driver.reader.prune_is_due(driver.now_ms) or driver.reader.spare_bytes():
+    while driver.reader.prune_is_due(driver.now_ms):
         driver.do(Prune())
+    driver.reclaim()
     assert len(packs(driver.path)) <= 2
     for number in range(0, 100, 10):
         assert driver.read(f"/{number}") == bytes([number]) * 1_500
@@ -204,12 +206,11 @@ def test_a_pack_stays_while_a_reader_may_need_it(driver: Driver) -> None:
         driver.now_ms += 10**6
         for _ in range(10):
             driver.do(Prune())
-            driver.machine.empty_log()
+            driver.reclaim()
         for number in range(30):
             assert driver.read(f"/{number}") == bytes([number]) * 1_500
     assert len(packs(driver.path)) == 3
-    driver.do(Prune())
-    driver.do(Prune())
+    driver.reclaim()
     assert len(packs(driver.path)) <= 1
 
 
@@ -239,6 +240,7 @@ def test_rows_of_an_older_format_stay_until_the_switch(tmp_path: Path) -> None:
         assert not packs(driver.path)
         driver.do(SwitchVersion(3, FORMAT_VERSION))
         driver.put("/new", b"n" * 3_000)
+        driver.reclaim()
         assert len(places(driver.path)) == 2
         assert (driver.read("/old"), driver.read("/new")) == (b"o" * 3_000, b"n" * 3_000)
 

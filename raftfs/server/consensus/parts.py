@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 import msgspec
 
@@ -16,6 +16,8 @@ from raftfs.server.consensus.journal import Journal
 from raftfs.server.consensus.proposals import Proposals
 from raftfs.server.consensus.raft import Raft
 from raftfs.server.consensus.worker import Worker
+
+T = TypeVar("T")
 
 
 class Applier(Protocol):
@@ -40,6 +42,9 @@ class Applier(Protocol):
 
     def tidy(self) -> None:
         """Clear up after entries whose results are on their way. Called in the same thread as ``apply``."""
+
+    def run_local(self, work: Callable[[Any], T]) -> T:
+        """Return the result of ``work`` for the state machine itself. Called in the same thread as ``apply``."""
 
     def checkpoint(self) -> None:
         """Make all applied entries durable in the state, so that they may be cut off the log. Called in the same thread

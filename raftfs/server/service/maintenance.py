@@ -118,14 +118,10 @@ class Expiry:
     async def prune_history(self) -> None:
         """Delete the history that the settings do not keep: all that is due now, in bounded steps with pauses, in which
         other requests go on."""
-        spare_before, holds_until_s = math.inf, -math.inf
+        holds_until_s = -math.inf
         if self._may_end and not self._reader.prune_is_due(self._clocks.time_ms()):
             await self._holds.update(will_prune=False)
-        while self._may_end:
-            is_due, spare = self._reader.prune_is_due(self._clocks.time_ms()), self._reader.spare_bytes()
-            if not is_due and not 0 < spare < spare_before:  # on a full disk, the database may be unable to shrink
-                return
-            spare_before = math.inf if is_due else spare
+        while self._may_end and self._reader.prune_is_due(self._clocks.time_ms()):
             if self._clock.monotonic() >= holds_until_s:
                 await self._holds.update(will_prune=True)
                 holds_until_s = self._clock.monotonic() + _HOLDS_FRESH_S

@@ -11,7 +11,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 import msgspec
 
@@ -19,12 +19,13 @@ from raftfs.disk.space import Space
 from raftfs.server.consensus import Clocks, Configuration, ConsensusStatus, wall_ms
 from raftfs.server.service.revision_holds import RevisionHolds
 from raftfs.server.service.workers import Background, ReaderThread, Workers
-from raftfs.server.state import Reader
+from raftfs.server.state import Reader, StateMachine
 
 if TYPE_CHECKING:
     from raftfs.settings import NodeSettings
 
 _BOOTTIME: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # macOS has none
+T = TypeVar("T")
 Buffer = bytes | bytearray | memoryview
 Handler = Callable[[str, memoryview], Awaitable[bytes]]
 
@@ -44,6 +45,10 @@ class ConsensusPort(Protocol):
     async def barrier(self, *, timeout_s: float) -> int:
         """Return when the local state is as new as the cluster was at the call. Raises Unavailable,
         DeadlineExceeded."""
+
+    async def between_entries(self, work: Callable[[StateMachine], T]) -> T:
+        """Call ``work`` in the thread that applies entries, between two of them, for changes that concern only this
+        node. Entries wait meanwhile, so it has to be short. Its exceptions are the caller's."""
 
     @property
     def leader_id(self) -> str | None: ...

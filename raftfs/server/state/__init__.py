@@ -84,7 +84,7 @@ from raftfs.server.state.events import Change, Event, seen_from
 from raftfs.server.state.export import Exported, ExportPage
 from raftfs.server.state.keyhistory import KeyHistoryPage
 from raftfs.server.state.listing import cursor_revision
-from raftfs.server.state.machine import StateMachine
+from raftfs.server.state.machine import Reclaimed, StateMachine
 from raftfs.server.state.pages import PAGE_BYTES
 from raftfs.server.state.pathhistory import HistoryPage, PastVersion, Removal
 from raftfs.server.state.reader import Reader
@@ -139,6 +139,7 @@ __all__ = [
     "Prune",
     "Quota",
     "Reader",
+    "Reclaimed",
     "Removal",
     "Remove",
     "Rename",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -27,6 +28,7 @@ from raftfs.server.state.packs import (
     read_parts,
     record_bytes,
     to_record,
+    truncate_pack,
     unsynced,
 )
 from raftfs.server.state.schema import Meta
@@ -64,13 +66,14 @@ class PackWriter(Packs):
         super().__init__(database)
         assert sizes.most <= PACK_BYTES_LIMIT
         self._db, self._meta, self.sizes = db, meta, sizes
-        self._may_refer = False  # whether the log may refer to bytes that are not synced
+        self.may_refer = False
+        """Whether the log may refer to bytes that are not synced: it was emptied after the last sync."""
         self._waiting: dict[int, bytes] = {}  # place → bytes that are not in the pack's file yet
         self._live = Counter[int]()  # number → change of the live bytes in it
         self._unsynced = set[Path]()  # the packs that were written to since the last sync
         self._has_new_names = True
         self._is_synced = False  # whether that is still to be noted in the table
-        self._has_dropped = True  # whether there may be files of packs that are not in the table any more
+        self._unused: set[int] | None = None  # packs whose files may be longer than the table says; None: any
         self._output = self._output_number = -1  # the file that is written to
         self._output_path = self.folder
         self.stayed: int | None = 0
@@ -88,7 +91,7 @@ class PackWriter(Packs):
     @property
     def accepts(self) -> bool:
         """Return True if contents can be added now."""
-        return self._may_refer and self._meta.version >= PACKS_SINCE and self._packs[-1].number < PACKS_LIMIT
+        return self.may_refer and self._meta.version >= PACKS_SINCE and self._packs[-1].number < PACKS_LIMIT
 
     def add(self, content: int, data: bytes) -> bytes | int:
         """Return what the row of a content holds: the place of its bytes, which are added to the newest pack, or the
@@ -109,10 +112,27 @@ class PackWriter(Packs):
         self._live[pack.number] += size
         return place
 
+    @property
+    def newest(self) -> int:
+        """The number of the pack to which contents are added."""
+        return self._packs[-1].number
+
     def begin_next(self) -> int:
         """Add what follows to a new pack. Return its number."""
         self._packs.append(_Pack(self._packs[-1].number + 1))
         return self._packs[-1].number
+
+    def seal(self) -> None:
+        """Add nothing more to the newest pack, also after a later rollback."""
+        self._db.execute("INSERT INTO pack VALUES (?, 0, 0, 0, 0)", (self.begin_next(),))
+
+    def savepoint(self) -> Counter[int]:
+        """Return the argument for ``roll_back_to``."""
+        return self._live.copy()
+
+    def roll_back_to(self, savepoint: Counter[int]) -> None:
+        """Count the bytes that were added since ``savepoint`` as dead, and those that were released as live."""
+        self._live = Counter({**dict.fromkeys(self._live, 0), **savepoint})
 
     def release(self, stored: bytes | int) -> None:
         """Count that no row has this place any more."""
@@ -179,7 +199,7 @@ class PackWriter(Packs):
         """Forget what was added and released, as the entry was undone."""
         self._waiting.clear()
         self._live.clear()
-        self.stayed = 0
+        self.stayed, self._unused = 0, None
         self._load()
 
     def drop(self, numbers: set[int]) -> None:
@@ -189,7 +209,22 @@ class PackWriter(Packs):
             # The newest number has to stay known, as a dropped one must not be used again before that.
             self._db.execute("INSERT OR IGNORE INTO pack VALUES (?, 0, 0, 0, 0)", (self._packs[-1].number,))
             self._db.executemany("DELETE FROM pack WHERE number = ?", [(number,) for number in numbers])
-            self._has_dropped = True
+            self._note_unused(numbers)
+
+    def truncate(self, number: int, size: int) -> None:
+        """Shorten a pack other than the newest, to whose bytes from ``size`` on no row refers: now in the table, and
+        its file when the database is durable without them."""
+        synced = min(size, self._db.execute("SELECT synced FROM pack WHERE number = ?", (number,)).fetchone()[0])
+        crc = 0
+        with suppress(FileNotFoundError):  # reads report that
+            for _, part in read_parts(self.path(number), synced, size):
+                crc = google_crc32c.extend(crc, part)
+        self._db.execute("UPDATE pack SET size = ?, synced = ?, crc = ? WHERE number = ?", (size, synced, crc, number))
+        self._note_unused({number})
+
+    def _note_unused(self, numbers: set[int]) -> None:
+        if self._unused is not None:
+            self._unused |= numbers
 
     # --- between entries -----------------------------------------------------------------------------------------
 
@@ -199,8 +234,9 @@ class PackWriter(Packs):
         return self._packs[-1].size - self._packs[-1].synced
 
     @property
-    def has_dropped(self) -> bool:
-        return self._has_dropped
+    def has_unused_bytes(self) -> bool:
+        """Return True if files may be deleted or truncated when the log is emptied."""
+        return self._unused is None or bool(self._unused)
 
     def _write_again(self) -> None:
         """Write the bytes of an earlier process again that may not be durable: if a sync failed there, the kernel takes
@@ -214,7 +250,7 @@ class PackWriter(Packs):
         self._has_written_again = True
 
     def sync(self) -> None:
-        self._may_refer = False
+        self.may_refer = False
         if not self._has_written_again:
             self._write_again()
         for path in sorted(self._unsynced):
@@ -230,13 +266,21 @@ class PackWriter(Packs):
         self._is_synced = True
 
     def log_emptied(self) -> None:
-        self._may_refer = True
-        if self._has_dropped:
-            self._has_dropped = False
-            known = {self.path(number) for number, *_ in (*unsynced(self._db), (self._packs[-1].number,))}
-            for path in self.folder.glob("*.pack"):
-                if path not in known:
+        self.may_refer = True
+        if not self.has_unused_bytes:
+            return
+        sizes = {self.path(self.newest): 0} | {self.path(number): size for number, size, _, _ in unsynced(self._db)}
+        for path in self.folder.glob("*.pack") if self._unused is None else map(self.path, self._unused):
+            try:
+                if path in sizes:
+                    truncate_pack(path, sizes[path])
+                else:
                     delete_pack(path)
+            except OSError as error:
+                if no_room(error):  # a file system with copy-on-write needs space for that
+                    raise StorageFull(f"no space left to shorten {path}", outcome="unknown") from error
+                raise
+        self._unused = set()
 
     def close(self) -> None:
         super().close()

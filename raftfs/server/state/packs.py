@@ -85,8 +85,8 @@ def _checksum(content: int, data: bytes) -> int:
 class Packs:
     """Reads the packs of one database, in one thread.
 
-    A place is valid in the read transaction that has found it: a pack is deleted only when no transaction can see a row
-    that refers to it.
+    A place is valid in the read transaction that has found it: a pack is deleted or truncated only when no transaction
+    can see a row that refers to those bytes.
     """
 
     def __init__(self, database: Path) -> None:
@@ -186,6 +186,13 @@ def read_parts(path: Path, start: int, stop: int) -> Iterator[tuple[int, bytes]]
             file.seek(offset)
             with fsync.reading(path, offset):
                 yield offset, file.read(min(_READ_BYTES, stop - offset))
+
+
+def truncate_pack(path: Path, size: int) -> None:
+    """Shorten a pack to ``size`` bytes if it is longer."""
+    with suppress(FileNotFoundError):
+        if path.stat().st_size > size:
+            os.truncate(path, size)
 
 
 def delete_pack(path: Path) -> None:

@@ -21,7 +21,6 @@ from raftfs.disk.privatefiles import close_to_others, open_private
 from raftfs.disk.space import no_room
 from raftfs.errors import CorruptData, DataTooNew, DataTooOld, RaftfsError, StorageFull
 from raftfs.limits import (
-    STATE_PAGES_MOVED_MAX,
     STATE_READER_CACHE_BYTES,
     STATE_SPARE_BYTES,
     STATE_WAL_BYTES,
@@ -487,19 +486,16 @@ def _check_format(db: sqlite3.Connection, path: Path) -> None:
         )
 
 
-def spare_pages(db: sqlite3.Connection) -> int:
-    """Return how many free pages of the file could be given back to the disk; some are kept for the next writes."""
+def shrink_file(db: sqlite3.Connection, pages_max: int, *, keeps_spare: bool) -> bool:
+    """Move up to ``pages_max`` pages from the end of the file to free places, and shorten the file. Return False if
+    there is nothing to do. ``keeps_spare``: keep some free pages for the next writes."""
     if _pragma(db, "auto_vacuum") == 0:
-        return 0
-    kept = max(STATE_SPARE_BYTES // PAGE_BYTES, _pragma(db, "page_count") // 8)
-    return max(0, _pragma(db, "freelist_count") - kept)
-
-
-def shrink_file(db: sqlite3.Connection) -> None:
-    """Move a limited number of pages from the end of the file to free places, and shorten the file."""
-    pages = min(spare_pages(db), STATE_PAGES_MOVED_MAX)
-    if pages:
+        return False
+    kept = max(STATE_SPARE_BYTES // PAGE_BYTES, _pragma(db, "page_count") // 8) if keeps_spare else 0
+    pages = min(_pragma(db, "freelist_count") - kept, pages_max)
+    if pages > 0:
         db.executescript(f"PRAGMA incremental_vacuum({pages})")  # execute would move one
+    return pages > 0
 
 
 def _pragma(db: sqlite3.Connection, name: str) -> int:

@@ -62,10 +62,12 @@ class Transactions:
         before, done = dataclasses.replace(self._meta), []
         self._tree.quotas.write()  # changes that are counted after this are dropped if the transaction is undone
         self._db.execute("SAVEPOINT before_operations")
+        packed = self._tree.contents.packs.savepoint()
         for number, operation in enumerate(command.operations):
             result = self._carry_out(operation)
             if result.code >= Code.NOT_FOUND:
                 self._undo(before)
+                self._tree.contents.packs.roll_back_to(packed)
                 return Result(result.code, self._meta.revision, detail=f"do[{number}]: {result.detail}")
             stat = result.stat
             assert stat is not None, "each of these commands answers with a stat"

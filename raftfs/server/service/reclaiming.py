@@ -1,0 +1,43 @@
+"""Space reclamation on this member: repacking, and shrinking the database. It depends only on the member's own disk, so
+it needs no leader and no entry in the log."""
+
+from __future__ import annotations
+
+import asyncio
+
+from raftfs import limits
+from raftfs.server.service.ports import Context
+from raftfs.server.state import Reclaimed, StateMachine
+
+
+class Reclaimer:
+    """Runs the steps of ``StateMachine.reclaim``, with pauses in which entries are applied."""
+
+    def __init__(self, context: Context) -> None:
+        self._consensus, self._space, self._clock = context.consensus, context.space, context.clock
+
+    @property
+    def _is_urgent(self) -> bool:
+        """Return True if the disk is full or nearly so."""
+        space = self._space
+        return space.full or space.free_bytes < 2 * space.reserve_bytes + limits.ROOM_BYTES_MIN
+
+    async def round(self) -> None:
+        """Reclaim all that can be reclaimed now. Raises StorageFull if a step does not even fit into the reserve."""
+        backoff_s = limits.RECLAIM_RETRY_S
+        while self._consensus.rejoining is None and backoff_s < limits.SPACE_POLL_S:
+            began_s = self._clock.monotonic()
+            result = await self._consensus.between_entries(self._step)
+            if result is Reclaimed.ALL:
+                return
+            if result is Reclaimed.BLOCKED:
+                await asyncio.sleep(backoff_s)
+                backoff_s *= 2
+            else:
+                backoff_s = limits.RECLAIM_RETRY_S
+                rest_times = 1 if self._is_urgent else limits.PRUNE_REST_TIMES
+                await asyncio.sleep(rest_times * (self._clock.monotonic() - began_s))
+
+    def _step(self, machine: StateMachine) -> Reclaimed:
+        space = self._space
+        return space.with_reserve(lambda: machine.reclaim(space.free_bytes, is_urgent=self._is_urgent))
