@@ -202,6 +202,14 @@ class Space:
         left, total = self._files
         return left < min(limits.ROOM_FILES_MIN, total * limits.RESERVE_DISK_PERCENTS // 100)
 
+    @property
+    def is_reserve_low(self) -> bool:
+        """True if the disk is full and less than half of the reserve is left, which is needed for deletions."""
+        # Under a quota, the file system reports free space that cannot be used.
+        left_bytes = self.free_bytes if self._refused is None else self._reserved_bytes
+        has_no_inodes = self._files is not None and not self._files[0]
+        return self.full and (left_bytes < self.reserve_bytes // 2 or has_no_inodes)
+
     def measure(self) -> None:
         """Measure the free space again, and enlarge the reserve as far as there is space."""
         with self._lock:

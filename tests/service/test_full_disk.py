@@ -38,6 +38,7 @@ from raftfs.server.state.commands import (
 from raftfs.testing.fakes import FakeTransport
 from tests.system.machine import fill_disk, not_shown
 
+from .placed import place
 from .trio import Trio, trio, until
 
 BIG = b"a" + os.urandom(limits.CHUNK_BYTES - 1) + b"z"  # has no chunk in common with itself read backwards
@@ -200,17 +201,29 @@ async def test_a_full_majority_takes_no_new_bytes_and_deletes(tmp_path: Path, fu
         await three.put("/new", BIG)
 
 
-async def test_a_full_member_counts_for_nothing_while_another_one_is_away(tmp_path: Path) -> None:
-    """Otherwise what only the full one could take would use up its reserve."""
+@pytest.mark.parametrize("placed", [False, True])
+async def test_a_full_member_takes_small_files_on_half_of_its_reserve_while_another_one_is_away(
+    tmp_path: Path, placed: bool
+) -> None:
     async with trio(tmp_path) as three:
+        if placed:
+            await place(three, "n1 n3", "n1 n3", copies=2)
+        space = three.spaces["n2"]
+        space.reserve_bytes = 150 * 2**20  # configured, and far below the default for such a disk
         fill(three, "n2")
         three.network.down.add("n3")
-        await look(three)
-        await three.put("/f", b"it may be back at any moment")
         for _ in range(limits.SPACE_SILENCES_MAX):
+            await look(three)
+        await three.put("/f", b"small")
+        await three.leader.proposer.propose(MakeDirectory("/d"))
+        with pytest.raises(errors.StorageFull, match="n2 are full, and n3 cannot be reached"):
+            await three.leader.proposer.propose(UploadBegin("/large", 60_000))
+        three.volumes["n2"].free_bytes = space.reserve_bytes // 2 - 1
+        for _ in range(2):
             await look(three)
         with pytest.raises(errors.StorageFull, match="n2 are full, and n3 cannot be reached"):
             await three.put("/f", b"small")
+        await three.leader.proposer.propose(Remove("/f"))
         three.network.down.clear()
         await look(three)
         await three.put("/f", b"small")

@@ -154,6 +154,9 @@ class ChunkSender:
                 raise ended_early(error) from error
             if isinstance(error, errors.StorageFull):
                 raise self._refusal() or error from error  # another member may have room, and be about to lead
+            is_rejected = isinstance(error, errors.Unavailable) and error.outcome == "not_applied"
+            if is_rejected and isinstance(refusal := self._refusal(), errors.StorageFull):
+                raise refusal from error  # the members that are not full stay unreachable, so a retry cannot help
             raise error from None
 
 

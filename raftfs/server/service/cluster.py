@@ -49,6 +49,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     placement: int = 0  # number of the table by which complete_index, missing_chunks and lost_chunks hold
     complete: bool = False  # it lacks none of the chunks that it looked for, but for those that came last
     held_revisions: tuple[int, ...] = ()  # revisions that slow reads on it still need
+    reserve_low: bool | None = None  # see Space.is_reserve_low; None from releases that do not report it
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -192,7 +193,7 @@ class Cluster:
             hashes=self._hashes() if self._consensus.rejoining is None else (), peer=self._config.me.peer,
             clock_ahead_ms=self._consensus.clocks.ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
             placement=self._backfill.placement, complete=self._backfill.is_complete,
-            held_revisions=self._holds.revisions(),
+            held_revisions=self._holds.revisions(), reserve_low=self._space.is_reserve_low,
         )  # fmt: skip
 
     async def _on_status(self, peer: str, payload: memoryview) -> bytes:

@@ -6,8 +6,9 @@ has room: they go on applying what the others write, on their reserve. Once no m
 only commands that need no room: those that make room have to fit into the log, and full members must be able to apply
 them.
 
-If a table says which members hold which chunks, disks fill one after the other. Then it is enough that as many members
-have room for chunks as must hold each, and that a majority has half of its reserve left for the log.
+Small files and names need only the log, so full members may spend half of their reserve on it in two cases: with a
+placement table, where disks fill one after the other, and while a full minority is needed for the quorum because other
+members are unreachable. Large files also need as many members with free space as must hold each chunk.
 """
 
 from __future__ import annotations
@@ -64,42 +65,45 @@ class DiskCapacity:
         return f"<DiskCapacity, full: {sorted(self._full)}>"
 
     def require(self, command: Command) -> None:
-        """Raise the error of ``refusal`` if there is one and the command needs room."""
-        if (refusal := self.refusal()) is not None and takes_room(command):
-            raise refusal
+        """Raise the error of ``refusal`` if there is one and the command needs free space."""
+        if (self._full or self._space.full) and takes_room(command):
+            refusal = self.refusal(chunks=isinstance(command, commands.UploadBegin))
+            if refusal is not None:
+                raise refusal
 
-    def refusal(self) -> RaftfsError | None:
-        """Return the error with which this leader refuses new bytes now; None if it accepts them. StorageFull if too
-        few members have room; Unavailable if only this disk is full, as a member with room will lead soon. Both are
-        not applied."""
-        if not (self._full or self._space.full):
-            return None
+    def refusal(self, *, chunks: bool = True) -> RaftfsError | None:
+        """Return the error with which this leader rejects a write now; None if it accepts it. ``chunks``: the write
+        stores chunks, not only a log entry. StorageFull if too few members have free space; Unavailable if only this
+        disk is full, as another member will lead soon. Both are not applied."""
         me, voters = self._cluster.node_id, self._consensus.configuration.voters
-        full = (self._full | {me} if self._space.full else self._full) & voters
-        away = {name for name, times in self._silent.items() if times >= limits.SPACE_SILENCES_MAX}
+        full = self._full_members() & voters
         if not full:
             return None
-        table = self._reader.placement()
-        lacking = self._without_log_room(table) & voters
-        takers = voters.difference(full, away, table.leaving)
-        if len(voters - lacking - away) <= len(voters) // 2 or len(takers) < table.copies_min:
+        away = {name for name, times in self._silent.items() if times >= limits.SPACE_SILENCES_MAX}
+        table, majority = self._reader.placement(), len(voters) // 2 + 1
+        may_use_reserve = bool(table.slots) or len(voters - full) >= majority
+        for_log = voters.difference(self._scarce_members() if may_use_reserve else full, away)
+        for_chunks = voters.difference(full, away, table.leaving)
+        if len(for_log) < majority or (chunks and len(for_chunks) < (table.copies_min or majority)):
             where = self._space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
             gone = f", and {', '.join(sorted(away - full))} cannot be reached" if away - full else ""
             return StorageFull(f"{where}{gone}. {WAY_OUT}", outcome="not_applied")
-        if me not in lacking:
+        if me not in self._without_log_room(table):
             return None
         return Unavailable(
             f"the disk of {me}, which leads, is full: a member that has room takes over",
             outcome="not_applied", retry_after_s=limits.FAILOVER_S,
         )  # fmt: skip
 
+    def _full_members(self) -> set[str]:
+        return self._full | {self._cluster.node_id} if self._space.full else self._full
+
+    def _scarce_members(self) -> set[str]:
+        return self._scarce | {self._cluster.node_id} if self._space.is_reserve_low else self._scarce
+
     def _without_log_room(self, table: Placement) -> set[str]:
-        """Return the members that should not have to take more entries of the log."""
-        space = self._space
-        if not table.slots:
-            return self._full | {self._cluster.node_id} if space.full else self._full
-        scarce = space.full and space.free_bytes < space.reserve_bytes // 2
-        return self._scarce | {self._cluster.node_id} if scarce else self._scarce
+        """Return the members that should not lead."""
+        return self._scarce_members() if table.slots else self._full_members()
 
     async def round(self) -> None:
         """Look at this node's disk; as leader, ask the others for theirs, and hand the leadership to a member with room
@@ -134,6 +138,9 @@ class DiskCapacity:
 
 
 def _is_scarce(said: NodeStatus) -> bool:
-    """Return True if a full disk has less than half of its reserve left, unless that was configured."""
+    """Return True if a full disk has less than half of its reserve left. Older releases do not report that, so the
+    default reserve is assumed for them."""
+    if said.reserve_low is not None:
+        return said.reserve_low
     reserve = min((said.total_bytes or 0) * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)
     return said.full and (said.free_bytes or 0) < reserve // 2
