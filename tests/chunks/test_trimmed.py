@@ -138,13 +138,16 @@ def test_copies_go_after_a_day_by_the_time_of_their_files(store: ChunkStore, tmp
     assert future.stat().st_mtime < now_s + 60, "its day begins when the clock is right again"
 
 
+UNIT_BYTES = 2**21
+
+
 class SmallVolume(Volume):
-    """A disk with ``free`` of 1000 bytes."""
+    """A disk with ``free`` of 1000 units."""
 
     free = 1000
 
     def measure(self, folder: Path) -> tuple[int, int]:
-        return self.free, 1000
+        return self.free * UNIT_BYTES, 1000 * UNIT_BYTES
 
 
 def test_the_oldest_copies_go_when_new_chunks_need_the_room(tmp_path: Path) -> None:
@@ -153,6 +156,7 @@ def test_the_oldest_copies_go_when_new_chunks_need_the_room(tmp_path: Path) -> N
     store = ChunkStore(tmp_path / "chunks")
     copies = give_up(store, b"1" * 60, b"2" * 60, b"3" * 60)
     for age_s, copy in zip((200, 300, 100), copies, strict=True):
+        os.truncate(copy, 60 * UNIT_BYTES)
         os.utime(copy, (0, time.time() - age_s))
     store = ChunkStore(tmp_path / "chunks", space=space)
     assert not store.trimmed.lacks_room

@@ -83,6 +83,25 @@ async def test_a_member_that_lacks_a_chunk_gives_up_none(tmp_path: Path) -> None
         assert await trim(five) == set(five.names)
 
 
+@pytest.mark.parametrize("cause", ["no free space", "quota"])
+async def test_full_members_evict_surplus_replicas_although_they_lack_chunks(tmp_path: Path, cause: str) -> None:
+    async with trio(tmp_path, 5) as five:
+        await prepare(five)
+        for name in five.names:
+            await five.services[name].trimmer.make_room()
+            assert five.stores[name].has(DIGEST), "there is no hurry"
+            if cause == "quota":
+                five.spaces[name].refuse(tmp_path)
+            else:
+                five.volumes[name].free_bytes = 0
+                five.spaces[name].measure()
+        for name in OTHERS:
+            five.services[name].backfill.damaged(bytes([OTHER_SLOT]) * 32)
+        for service in five.services.values():
+            await service.trimmer.make_room()
+        assert {path.parts[-4] for path in tmp_path.glob(f"*/chunks/*/{DIGEST.hex()}")} == set(HOLDERS)
+
+
 async def test_a_copy_that_was_given_up_comes_back_when_the_holders_have_lost_theirs(tmp_path: Path) -> None:
     async with trio(tmp_path, 5) as five:
         await prepare(five)

@@ -31,6 +31,9 @@ class Trimmer:
         self._workers, self._thread = context.workers, context.housekeeping
         self._replicas, self._store, self._backfill = replicas, replicas.store, backfill
         self._throttle = Throttle(context.config.scrub_mb_per_s * 1e6)
+        # A second ``ask_for`` would hide that a chunk was put since the first.
+        self._one_round = asyncio.Lock()
+        self._urgent_period_s, self._next_urgent_s = context.config.backfill_period_s, 0.0
         self.conditions = CONDITIONS
         self.may_vouch = may_vouch
         self._transport.handle("chunk.confirm", self._on_confirm)
@@ -41,16 +44,18 @@ class Trimmer:
     # --- copies here that are not due ----------------------------------------------------------------------------
 
     async def round(self) -> None:
-        """Look once for copies that are not due, and give up those that may go. Does nothing while this node lacks a
-        chunk that is due to it."""
-        table = self._reader.placement()
-        others = [slot for slot in range(FOLDERS) if not table.is_due(self._me, slot)]
-        for slot in await self._workers.run(self._store.find_used, others) if others else ():
-            if not self._backfill.complete_index or self._consensus.rejoining is not None:
-                return
+        """Look once for surplus replicas, and evict those that may go. Fetching missing chunks comes first, unless the
+        disk is short of space: then these may fit only after the eviction."""
+        async with self._one_round:
             table = self._reader.placement()
-            if not table.is_due(self._me, slot):
-                await self._trim(table, slot)
+            others = [slot for slot in range(FOLDERS) if not table.is_due(self._me, slot)]
+            is_urgent = self._store.trimmed.lacks_room
+            for slot in await self._workers.run(self._store.find_used, others) if others else ():
+                if not (is_urgent or self._backfill.complete_index) or self._consensus.rejoining is not None:
+                    return
+                table = self._reader.placement()
+                if not table.is_due(self._me, slot):
+                    await self._trim(table, slot)
 
     async def _trim(self, table: Placement, slot: int) -> None:
         """Give up the copies of one slot that may go."""
@@ -66,6 +71,7 @@ class Trimmer:
             if everywhere:
                 await self._throttle.take(sum(lengths[digest] for digest in everywhere))
                 await self._give_up(table, slot, everywhere)
+                await self._delete_evicted()
 
     async def _give_up(self, table: Placement, slot: int, digests: Sequence[bytes]) -> None:
         """Ask the holders for these chunks, and give up the copies to which all agree."""
@@ -99,7 +105,14 @@ class Trimmer:
         return answer if len(answer) == len(digests) else bytes(len(digests))
 
     async def make_room(self) -> None:
-        """Delete the oldest copies that were given up if new chunks need their room."""
+        """If the disk is short of space, delete evicted replicas, and evict more at the pace of backfill."""
+        await self._delete_evicted()
+        is_due = self._clock.monotonic() >= self._next_urgent_s and not self._one_round.locked()
+        if is_due and self._store.trimmed.lacks_room:
+            await self.round()
+            self._next_urgent_s = self._clock.monotonic() + self._urgent_period_s
+
+    async def _delete_evicted(self) -> None:
         if self._store.trimmed.lacks_room:
             await self._workers.run(self._store.trimmed.expire)
 
