@@ -252,7 +252,8 @@ def _status_lines(found: ClusterStatus) -> list[str]:
     head = ("ID", "ROLE", "REACHABLE", "APPLIED", "LAG", "MISSING", "FORMATS", "URL", "PEER")
     return [
         f"cluster {found.cluster_id}: leader {leader}, term {found.term}, revision {found.revision}, "
-        f"format {'-' if found.format is None else found.format}, quorum {health}",
+        f"format {'-' if found.format is None else found.format}, quorum {health}"
+        + (f", identity {found.identity}" if found.identity else ""),
         *output.columns([head, *rows], right=[3, 4, 5]),
         *(f"{m.id} refuses the node that answered: {m.refused}" for m in found.members if m.refused),
         *(f"{m.id} is rejoining: {m.rejoining}" for m in found.members if m.rejoining),

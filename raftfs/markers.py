@@ -7,7 +7,7 @@ from typing import Annotated
 from pydantic import Field
 
 from raftfs import limits
-from raftfs.models import _Answer, _Request
+from raftfs.models import Bookmark, _Answer, _Request
 
 _Number = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
 _Date = Annotated[int, Field(ge=0, le=limits.CLOCK_MS_MAX)]
@@ -18,6 +18,9 @@ class Marker(_Answer):
     """A target's record of its source: it has the ``paths`` of the cluster ``source`` as they were at ``revision``, at
     the time ``time_ms``. Both are null until the first copy is complete. ``goal`` is the revision of the source at
     which a change ends that takes several transactions.
+
+    ``source_identity`` is the identity of that cluster. ``timeline`` is that of ``revision``, or of ``goal`` during the
+    first copy. Both are null while either cluster uses data format 4.
 
     ``turn`` grows by one whenever the sites change their roles. With ``is_returning``, this store was the source, and
     may have changes that the other one lacks. With ``is_promoted``, it is a store of its own again.
@@ -31,6 +34,17 @@ class Marker(_Answer):
     turn: _Number = 1
     is_returning: bool = False
     is_promoted: bool = False
+    source_identity: _Site | None = None
+    timeline: _Site | None = None
+
+    @property
+    def bookmark(self) -> Bookmark:
+        """The latest position in the source's history that the target depends on."""
+        if self.revision is not None:
+            return Bookmark(revision=self.revision, timeline=self.timeline)
+        if self.goal is not None and self.timeline is not None:
+            return Bookmark(revision=self.goal, timeline=self.timeline)
+        return Bookmark(revision=0)
 
 
 class Copied(_Answer):
@@ -59,11 +73,13 @@ class MarkerChange(_Request):
 
 class Lag(_Answer):
     """The changes of the source that a target lacks: the age of the oldest one, how many revisions they take, and the
-    sizes of the files that they write. Fewer bytes may have to travel."""
+    sizes of the files that they write. Fewer bytes may have to travel. With ``is_diverged``, replication has stopped,
+    because the source has lost changes that the target has."""
 
     seconds: float = Field(ge=0, le=limits.CLOCK_MS_MAX / 1000, allow_inf_nan=False)
     revisions: _Number
     bytes: _Number
+    is_diverged: bool = False
 
 
 class LagRequest(_Request):
@@ -88,7 +104,7 @@ class FollowStatus(_Answer):
     """A store's part in following. ``marker`` is null, and ``version`` 0, if it has never been a target. ``shown`` is
     its own revision for which the marker is true, and ``newest`` its newest one. With ``is_hidden``, readers do not see
     the changes after ``shown`` yet. ``copied`` is empty unless an administrator asks. ``lags`` has the reports about
-    this store as a source and as a target."""
+    this store as a source and as a target. ``identity``: as in ``ClusterStatus``."""
 
     cluster_id: str
     marker: Marker | None
@@ -99,3 +115,4 @@ class FollowStatus(_Answer):
     is_read_only: bool
     copied: Copied
     lags: list[LagReport]
+    identity: str | None = None

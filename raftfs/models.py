@@ -536,7 +536,10 @@ class ClusterStatus(_Answer):
     of which too few holders are reachable and have every chunk.
 
     ``total_bytes`` is how much the disks can hold of large contents, each counted once, and ``free_bytes`` how much
-    more fits. They are null if too few members answer."""
+    more fits. They are null if too few members answer.
+
+    ``identity`` is generated once, and distinguishes clusters with the same ``cluster_id``. It is null before data
+    format 5."""
 
     cluster_id: str
     revision: int
@@ -552,6 +555,7 @@ class ClusterStatus(_Answer):
     slots_short: int = 0
     total_bytes: int | None = None
     free_bytes: int | None = None
+    identity: str | None = None
 
 
 class MemberAddress(_Answer):

@@ -65,18 +65,18 @@ class InProcessNode:
 
 class InProcessCluster:
     """A cluster for ``async with``. The first node leads until a test calls ``cluster.log.lead(id)``; None stands for
-    no leader."""
+    no leader. ``version``: the active data format."""
 
     def __init__(
         self, path: Path, *, nodes: int = 3, deadline_s: float = 5.0, auth: AuthConfig | None = None,
-        verify: str = "always", cluster_id: str = "test",
+        verify: str = "always", cluster_id: str = "test", version: int = FORMAT_VERSION,
     ) -> None:  # fmt: skip
         ids, ports = [f"n{i + 1}" for i in range(nodes)], free_ports(2 * nodes)
         members = [
             MemberConfig(id=name, peer=f"127.0.0.1:{ports[nodes + i]}", url=f"http://127.0.0.1:{ports[i]}")
             for i, name in enumerate(ids)
         ]
-        self.network = FakeNetwork(ids)
+        self.network, self._version = FakeNetwork(ids), version
         self._machines: dict[str, StateMachine] = {}
         self.log = FakeLog(self.network, self._machines, ids[0], bootstrap(members))
         self.nodes: dict[str, InProcessNode] = {}
@@ -100,7 +100,7 @@ class InProcessCluster:
     async def __aenter__(self) -> Self:
         for config in self._configs:
             config.data_dir.mkdir(parents=True, exist_ok=True)
-            machine = self._machines[config.id] = StateMachine(config.data_dir / "state.db", version=FORMAT_VERSION)
+            machine = self._machines[config.id] = StateMachine(config.data_dir / "state.db", version=self._version)
             self.nodes[config.id] = InProcessNode(config, self.log, machine)
         for node in self.nodes.values():
             await node.start()

@@ -115,6 +115,17 @@ async def test_a_member_that_does_not_vote_yet_counts_too(tmp_path: Path) -> Non
         assert formats(trio) == [FORMAT_VERSION] * 3
 
 
+async def test_clusters_that_are_created_at_the_same_instant_have_different_identities(tmp_path: Path) -> None:
+    found = []
+    for name in "ab":
+        (tmp_path / name).mkdir()
+        async with undecided(tmp_path / name) as trio:
+            await trio.leader.versions.round(UNDECIDED)
+            found.append({(one.reader.identity(), one.reader.timeline(0)) for one in trio.services.values()})
+    (one,), (other,) = found
+    assert set(one).isdisjoint(other)
+
+
 async def test_nobody_but_the_leader_asks(tmp_path: Path) -> None:
     async with undecided(tmp_path) as trio:
         await trio.services["n2"].versions.round(UNDECIDED)

@@ -76,6 +76,23 @@ def test_revisions_from_before_the_switch_get_a_timeline(tmp_path: Path) -> None
         driver.reader.check_bookmark(1, None)
 
 
+def test_the_identity_comes_from_the_nonce_and_outlives_its_timeline(tmp_path: Path) -> None:
+    identities = set()
+    for nonce in (b"a", b"b"):
+        with Driver(tmp_path / nonce.hex(), partial(StateMachine, version=4)) as driver:
+            assert driver.reader.identity() is None
+            driver.do(SwitchVersion(4, 5, nonce))
+            identities.add(driver.reader.identity())
+    assert len(identities - {None}) == 2
+    with Driver(tmp_path / "state.db", partial(in_format, timelines_max=1)) as driver:
+        write(driver, 1, 1)
+        identity = driver.reader.identity()
+        driver.reopen()
+        for term in (2, 3):
+            write(driver, term, term)
+        assert driver.reader.identity() == identity is not None
+
+
 def test_a_bookmark_whose_timeline_was_pruned_is_rejected(tmp_path: Path) -> None:
     with Driver(tmp_path / "state.db", partial(in_format, timelines_max=2)) as driver:
         first, second, _ = (write(driver, term, term) for term in (1, 2, 3))

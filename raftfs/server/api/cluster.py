@@ -34,6 +34,7 @@ class ClusterRoutes(Routes):
     )  # fmt: skip
     async def status(self, request: Request) -> Response:
         status = await self.service.cluster.status()
+        status.identity = self.service.reader.identity()
         return json_response(status, headers={names.REVISION: str(status.revision)})
 
     @operation(

@@ -31,13 +31,17 @@ class FollowRoutes(Routes):
             lags = [
                 {
                     "source": one.source, "target": one.target, "age_s": max(0, now_ms - one.time_ms) / 1000,
-                    "lag": {"seconds": one.lag.ms / 1000, "revisions": one.lag.revisions, "bytes": one.lag.size},
+                    "lag": {
+                        "seconds": one.lag.ms / 1000, "revisions": one.lag.revisions, "bytes": one.lag.size,
+                        "is_diverged": one.lag.is_diverged,
+                    },
                 }
                 for one in (reader.lags() if may("reader", ROOT) else ())
             ]  # fmt: skip
             copied = reader.copied() if may("admin", ROOT) else Copied()
             return json_response({
                 "cluster_id": self.service.cluster.cluster_id,
+                "identity": reader.identity(),
                 "marker": None if stored is None else msgspec.structs.asdict(stored.marker),
                 "version": 0 if stored is None else stored.version,
                 "shown": reader.revision() if stored is None else stored.shown,
@@ -54,7 +58,8 @@ class FollowRoutes(Routes):
         body=shapes.LagRequest, answers={204: Answer("The report was taken.")},
     )  # fmt: skip
     async def note_lag(self, request: Request, write: WriteOptions, asked: shapes.LagRequest) -> Response:
-        lag = None if asked.lag is None else Lag(round(asked.lag.seconds * 1000), asked.lag.revisions, asked.lag.bytes)
+        sent = asked.lag
+        lag = None if sent is None else Lag(round(sent.seconds * 1000), sent.revisions, sent.bytes, sent.is_diverged)
         await self.service.proposer.write(NoteLag(asked.source, asked.target, lag), write)
         return Response(status=204)
 

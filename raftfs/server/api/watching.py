@@ -36,7 +36,10 @@ class WatchRoute(Routes):
     @operation(
         "GET /v1/bookmark", "Get the current position in the store's history, and verify an earlier one.",
         text="A client that remembers state calls this before it deletes or overwrites anything based on that state.",
-        query=(Parameter("since", "The revision of an earlier bookmark.", whole()), _TIMELINE),
+        query=(
+            Parameter("since", "The revision of an earlier bookmark.", whole()), _TIMELINE,
+            Parameter("at", "Get the bookmark of this revision instead of the current one.", whole()),
+        ),
         answers={200: Answer("The current position.", "Bookmark")}, refuses=(Diverged,),
     )  # fmt: skip
     async def bookmark(self, request: Request) -> Response:
@@ -47,7 +50,10 @@ class WatchRoute(Routes):
             self.service.access.confirm(reader)
             if since is not None:
                 reader.check_bookmark(since, timeline)
-            revision = reader.revision()
+            if (revision := request.query.get("at")) is None:
+                revision = reader.revision()
+            else:
+                reader.check_bookmark(revision, None)
             return json_response({"revision": revision, "timeline": reader.timeline(revision)})
 
     @operation(

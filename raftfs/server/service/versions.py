@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
 from collections.abc import Collection
 
 from raftfs import limits
@@ -72,4 +73,4 @@ class FormatSwitcher:
         version = next_version(present, answers.values(), patient=patient)
         if version is not None:
             log.info("switching from format %d to %d", present, version)
-            await self._proposer.propose(SwitchVersion(present, version))
+            await self._proposer.propose(SwitchVersion(present, version, secrets.token_bytes(16)))

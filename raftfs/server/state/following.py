@@ -19,10 +19,14 @@ from raftfs.server.state.markers import Copied, Lag, LagReport, Marker, MarkerCh
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.schema import Meta
 from raftfs.server.state.snapshots import SHOWN, release, shown_revision
+from raftfs.server.state.timelines import TIMELINES_SINCE
 from raftfs.server.state.versions import COMMANDS_SINCE, OWNERS_SINCE
 
 FOLLOWING_SINCE: Final = COMMANDS_SINCE[NoteLag]
 """The data format in which the tables were added."""
+
+_FORMAT_4_FIELDS: Final = 8
+"""Of a marker. Releases that know only format 4 ignore the others, so they are not stored under it."""
 
 FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
 """Added to the rejection of ``Forget`` on a standby, as forgetting at the source is not replicated."""
@@ -43,8 +47,11 @@ def load_copied(db: sqlite3.Connection) -> Copied:
 
 def list_lags(db: sqlite3.Connection) -> list[LagReport]:
     """Return the reports, without that about a direction which the marker has ended."""
-    rows = db.execute("SELECT source, target, ms, revisions, size, time_ms FROM lag ORDER BY source, target")
-    found = [LagReport(source, target, Lag(*lag), time_ms) for source, target, *lag, time_ms in rows]
+    rows = db.execute("SELECT * FROM lag ORDER BY source, target")
+    found = [
+        LagReport(source, target, msgspec.convert((ms, revisions, size, *since_format_5), Lag, strict=False), time_ms)
+        for source, target, ms, revisions, size, time_ms, *since_format_5 in rows
+    ]
     if (stored := load_marker(db)) is None:
         return found
     marker = stored.marker
@@ -68,7 +75,7 @@ def why_read_only(marker: Marker, path: str, *, with_all_below: bool = True) -> 
         if paths.is_inside(path, top) or (with_all_below and paths.is_inside(top, path)):
             return (
                 f"{top} is read-only here, as it follows the cluster {marker.source}: write there. If that one is "
-                "lost, `raftfs follow --promote` lets this one take over"
+                "lost, `raftfs follow --to URL --promote` lets this one take over"
             )
     return None
 
@@ -112,6 +119,9 @@ class Following:
         if change.present != (version := 0 if self._stored is None else self._stored.version):
             raise Refused(Code.PRECONDITION_FAILED, f"the marker has version {version}, not {change.present}")
         _check_name(marker.source, self._meta)
+        if self._meta.version >= TIMELINES_SINCE:
+            for name in filter(None, (marker.source_identity, marker.timeline)):
+                _check_name(name, self._meta)
         check_range("number of followed paths", len(marker.paths), 1, rules.followed_paths_max)
         for path in marker.paths:
             check_path(path, rules)
@@ -138,7 +148,9 @@ class Following:
         elif (kept := shown_revision(self._db)) is not None:
             release(self._db, SHOWN, kept)
         shown = shown_revision(self._db)
-        row = (change.present + 1, _encode(change.marker), self._meta.revision if shown is None else shown)
+        fields = msgspec.structs.astuple(change.marker)
+        data = _encode(fields if self._meta.version >= TIMELINES_SINCE else fields[:_FORMAT_4_FIELDS])
+        row = (change.present + 1, data, self._meta.revision if shown is None else shown)
         self._db.execute("REPLACE INTO marker VALUES (1, ?, ?, ?)", row)
         if change.copied is not None:
             self._db.execute("REPLACE INTO copied VALUES (1, ?)", (_encode(change.copied),))
@@ -154,7 +166,9 @@ class Following:
         numbers = (lag.ms, lag.revisions, lag.size)
         for number in numbers:
             check_range("lag", number, 0, rules.followed_revision_max)
-        self._db.execute("REPLACE INTO lag VALUES (?, ?, ?, ?, ?, ?)", (*key, *numbers, self._meta.clock_ms))
+        since_format_5 = (lag.is_diverged,) if self._meta.version >= TIMELINES_SINCE else ()
+        row = (*key, *numbers, self._meta.clock_ms, *since_format_5)
+        self._db.execute(f"REPLACE INTO lag VALUES ({', '.join('?' * len(row))})", row)
         self._db.execute(
             "DELETE FROM lag WHERE (source, target) NOT IN"
             " (SELECT source, target FROM lag ORDER BY time_ms DESC, source, target LIMIT ?)",

@@ -20,6 +20,8 @@ class Marker(_Data, frozen=True):
     turn: int = 1
     is_returning: bool = False
     is_promoted: bool = False
+    source_identity: str | None = None
+    timeline: str | None = None
 
 
 class Copied(_Data, frozen=True):
@@ -64,6 +66,7 @@ class Lag(_Data, frozen=True):
     ms: int
     revisions: int
     size: int
+    is_diverged: bool = False
 
 
 class LagReport(_Data, frozen=True):

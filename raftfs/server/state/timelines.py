@@ -4,6 +4,9 @@ A revision number alone is ambiguous: a cluster that was recovered, or restored 
 numbers again. It cannot do so without an election, or a clock step if its memory was restored too. So the first change
 after either starts a new timeline. Its id is taken from the state hash, which covers every command and its timestamp,
 and therefore differs between any two histories. The first timeline covers all revisions from before the table existed.
+
+The id of the first timeline is also the *identity* of the cluster, which never changes. It is random, because the hash
+covers the nonce of the command that switched to this format.
 """
 
 from __future__ import annotations
@@ -24,6 +27,12 @@ def find_timeline(db: sqlite3.Connection, revision: int) -> str | None:
     """Return the id of the timeline that contains a revision; None if that timeline is no longer kept."""
     query = "SELECT id FROM timeline WHERE first_revision <= ? ORDER BY first_revision DESC LIMIT 1"
     row = db.execute(query, (revision,)).fetchone()
+    return None if row is None else str(row[0].hex())
+
+
+def load_identity(db: sqlite3.Connection) -> str | None:
+    """Return the identity of the cluster; None before the first entry."""
+    row = db.execute("SELECT identity FROM cluster_identity").fetchone()
     return None if row is None else str(row[0].hex())
 
 
@@ -55,6 +64,7 @@ class Timelines:
         if self._term is None:
             row = self._db.execute("SELECT term FROM timeline ORDER BY first_revision DESC LIMIT 1").fetchone()
             if row is None:
+                self._db.execute("INSERT INTO cluster_identity VALUES (1, ?)", (meta.state_hash[:_ID_BYTES],))
                 self._start(0, _ENDED)
                 return
             self._term = row[0]

@@ -130,6 +130,8 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
     5: (
         # Which history each revision belongs to, see ``timelines``.
         "CREATE TABLE timeline (first_revision INTEGER PRIMARY KEY, term INTEGER NOT NULL, id BLOB NOT NULL)",
+        "CREATE TABLE cluster_identity (id INTEGER PRIMARY KEY CHECK (id = 1), identity BLOB NOT NULL)",
+        "ALTER TABLE lag ADD COLUMN is_diverged INTEGER NOT NULL DEFAULT 0",
         # Which token created an object, and whose limits it counts towards, see ``owners``. 0: no token of the state.
         """CREATE TABLE owner (
             kind TEXT NOT NULL, key BLOB NOT NULL, token INTEGER NOT NULL, account INTEGER NOT NULL,
