@@ -309,6 +309,9 @@ class FakeConsensus:
         """Only note the index, as the log in memory is never shortened."""
         self.retained_index = index
 
+    def shorten_log(self, segment_bytes: int) -> None:
+        """Does nothing, as the log is in memory."""
+
     @property
     def log_files(self) -> list[tuple[Path, int | None]]:
         """Empty, as the log is in memory."""

@@ -313,6 +313,11 @@ class Journal:
         """The number of the oldest segment that a cut leaves."""
         return min(max(self._segment - keep_segments, self._damaged) + 1, self._segment_of(below))
 
+    def end_segment(self, least_bytes: int) -> None:
+        """Begin a new segment with the next entry if the present one has at least ``least_bytes``."""
+        if self._offset >= least_bytes:
+            self._offset = max(self._offset, self._segment_bytes)
+
     def discard(self, path: Path) -> None:
         """Get rid of a durable segment that turned out to be damaged: the next entry begins a new segment, and ``cut``
         removes the damaged one, however few segments are to be kept, as soon as the state has all its entries."""

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Final
 
 from raftfs import limits
 from raftfs.errors import InvalidRequest, Pruned, RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore, CollectReport
-from raftfs.server.service.cluster import Cluster
+from raftfs.server.service.cluster import Cluster, NodeStatus
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import Prune, SnapshotCreate, SnapshotDelete, UploadExpire
@@ -86,7 +86,7 @@ class HoldKeeper:
         known = self._silent_since_s if present else {}  # without snapshots, there may have been no rounds for long
         self._silent_since_s = {key: known.get(key, now_s) for key in silent}
         wanted = {f"{HELD}{one}": one for answer in answers.values() if answer for one in answer.held_revisions}
-        if self._space.full:  # no reader may keep a full cluster from freeing space
+        if self._is_cluster_full(answers):  # no reader may keep it from freeing space
             wanted = {}
         elif any(now_s - since_s < limits.HOLD_GRACE_S for since_s in self._silent_since_s.values()):
             present &= wanted.keys()  # the others may be those of a silent member
@@ -95,6 +95,13 @@ class HoldKeeper:
                 await self._proposer.propose(SnapshotCreate(name, wanted[name], None))
         for name in sorted(present - wanted.keys()):
             await self._proposer.propose(SnapshotDelete(name))
+
+    def _is_cluster_full(self, answers: Mapping[str, NodeStatus | None]) -> bool:
+        """Return True if this leader's disk is full, or so many others that large files are rejected."""
+        voters = self._consensus.configuration.voters
+        full = [answer.full for name, answer in answers.items() if answer is not None and name in voters]
+        needed = max(len(voters) // 2 + 1, self._reader.placement().copies_min)
+        return self._space.full or (any(full) and full.count(False) < needed)
 
 
 class Expiry:

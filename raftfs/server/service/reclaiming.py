@@ -1,5 +1,5 @@
-"""Space reclamation on this member: repacking, and shrinking the database. It depends only on the member's own disk, so
-it needs no leader and no entry in the log."""
+"""Space reclamation on this member: repacking, shrinking the database, and shortening the log. It depends only on the
+member's own disk, so it needs no leader and no entry in the log."""
 
 from __future__ import annotations
 
@@ -27,6 +27,8 @@ class Reclaimer:
         backoff_s = limits.RECLAIM_RETRY_S
         while self._consensus.rejoining is None and backoff_s < limits.SPACE_POLL_S:
             began_s = self._clock.monotonic()
+            if self._space.is_reserve_low:
+                self._consensus.shorten_log(self._space.reserve_bytes // limits.RECLAIM_FREE_PARTS)
             result = await self._consensus.between_entries(self._step)
             if result is Reclaimed.ALL:
                 return
