@@ -36,7 +36,7 @@ def fsck(
 ) -> None:
     """Read all data and look for damage.
 
-    In a running cluster, every member reads all its data, and gets damaged chunks again from the others. With --config
+    In a running cluster, every member reads all its data, and repairs damaged data from the others. With --config
     or --data-dir, one stopped node is checked, and only changed with --repair.
 
     Exits with 9 if damage is left, and with 5 if a member cannot be reached.
@@ -95,7 +95,7 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
 def _may_change(report: ScrubReport) -> bool:
     """Return True if the report of a member may still change. A node that gets a new database restarts, and cannot be
     reached for a moment."""
-    return not report.reachable or _open_damages(report) > report.lost_chunks
+    return not report.reachable or _open_damages(report) > report.lost_chunks + report.lost_contents
 
 
 def _open_damages(report: ScrubReport) -> int:
@@ -112,6 +112,9 @@ def _member_lines(report: ScrubReport) -> list[str]:
     if report.lost_chunks:
         lines.append(f"  of {report.lost_chunks} chunks no member has an undamaged copy: the log of {report.id} names "
                      "the files")  # fmt: skip
+    if report.lost_contents:
+        lines.append(f"  of {report.lost_contents} small contents no member has an undamaged copy: restore the "
+                     "files from a backup, overwrite them or delete them, and forget their old versions")  # fmt: skip
     return lines
 
 

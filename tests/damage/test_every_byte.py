@@ -132,7 +132,7 @@ async def check_key(group: Nodes, image: Image) -> None:
 
 async def in_quorum(image: Image, group: Nodes, damage: Damage | None) -> str | None:
     """The damaged node and the lagging one, without the third. Why the node refused, or None."""
-    await group.stop(VICTIM, LAGGING)
+    await group.stop(FULL, VICTIM, LAGGING)
     restore(image.folder, group, VICTIM, LAGGING)
     if damage is not None:
         damage.inflict(group.data_dir(VICTIM))
@@ -145,6 +145,11 @@ async def in_quorum(image: Image, group: Nodes, damage: Damage | None) -> str | 
     except Refused as refused:
         return str(refused)
     assert await group.put(LAGGING, "/new", b"new", ledger, "new")
+    if damage is not None and damage.file.endswith(".pack"):  # only the third has the last small files undamaged
+        await check_old(group, ledger)
+        restore(image.folder, group, FULL)
+        await group.start(FULL)
+        await group.level(FULL, VICTIM, LAGGING)
     await check_current(group, ledger, VICTIM, LAGGING)
     await check_key(group, image)
     return None

@@ -19,7 +19,16 @@ from raftfs.server.consensus import Configuration, Journal, MemberRecord, Rejoin
 from raftfs.server.consensus.membership import encode_configuration
 from raftfs.server.datadir import Identity, check_identity, read_identity, write_identity
 from raftfs.server.offline.fsck import Report, examine, repair
-from raftfs.server.state import ChunkRef, Envelope, MakeDirectory, StateMachine, UploadBegin, UploadChunk, encode
+from raftfs.server.state import (
+    ChunkRef,
+    CommitFile,
+    Envelope,
+    MakeDirectory,
+    StateMachine,
+    UploadBegin,
+    UploadChunk,
+    encode,
+)
 from raftfs.versions import FORMAT_VERSION
 
 APPLIED, LAST = 8, 10
@@ -217,6 +226,32 @@ def test_a_state_that_is_lost_with_a_log_that_was_cut_takes_both(node: Path) -> 
     break_state(node)
     repair(examine(node), None)
     check_repaired(node, "log", log_kept=False, state_kept=False)
+
+
+@pytest.mark.parametrize(("file", "offset"), [("state.db", 20), ("state.db", 4096 * 3 + 50), ("state.db-sums", 4100)])
+def test_a_flipped_bit_is_corrected_if_the_log_cannot_rebuild_the_state(node: Path, file: str, offset: int) -> None:
+    segments(node)[0].unlink()
+    before = contents(node)
+    raw = bytearray(before[file])
+    raw[offset] ^= 0x10
+    (node / file).write_bytes(raw)
+    (done,) = repair(examine(node), None)
+    assert done.startswith("corrected a flipped bit in page")
+    assert contents(node) == before
+
+
+def test_a_damaged_small_file_is_named_and_left_to_the_running_node(node: Path) -> None:
+    state = StateMachine(node / "state.db")
+    state.apply(APPLIED + 1, 3, [encode(Envelope(CommitFile("/small", 1000, data=bytes(1000)), 9))])
+    state.close()
+    flip(node / "state.db-packs" / "1.pack", 500)
+    before = contents(node)
+    (finding,) = examine(node).findings
+    assert (finding.part, "1.pack is damaged at offset 0: /small (file of" in finding.detail) == ("pack", True)
+    repair(examine(node), config_of(node, MEMBERS[:1]))
+    after = contents(node)
+    assert b'"hurried":true' in after.pop("scrub.json")
+    assert after == before
 
 
 def test_everything_lost_at_once(node: Path) -> None:

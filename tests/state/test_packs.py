@@ -12,11 +12,15 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from blake3 import blake3
 
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.state import (
     Append,
+    ChunkRef,
+    Code,
     CommitFile,
+    CompactAppends,
     Envelope,
     Prune,
     Remove,
@@ -158,8 +162,34 @@ def test_damage_is_told_with_file_and_offset(driver: Driver) -> None:
     last, size, damages = driver.reader.verify_contents(0)
     assert (last, size, len(damages)) == (None, 6_000, 1)
     assert damages[0].detail.endswith(damaged)
-    with pytest.raises(CorruptData, match=damaged):
-        copy_database(driver.path, driver.path.with_name("copy.db"))
+    assert not copy_database(driver.path, driver.path.with_name("copy.db"))
+
+
+@pytest.mark.parametrize("how", ["flipped", "truncated", "deleted"])
+def test_damage_in_the_newest_bytes_does_not_prevent_a_start(driver: Driver, how: str) -> None:
+    """After a clean stop, the table still lists them as not synced."""
+    driver.put("/a", b"a" * 3_000)
+    driver.close()
+    (path,) = packs(driver.path)
+    if how == "deleted":
+        path.unlink()
+    else:
+        path.write_bytes(path.read_bytes().replace(b"aa", b"ab" if how == "flipped" else b"", 100))
+    driver.reopen()
+    driver.put("/b", b"b" * 3_000)
+    driver.reopen()
+    assert driver.read("/b") == b"b" * 3_000
+    with pytest.raises(CorruptData, match=r"1\.pack"):
+        driver.read("/a")
+
+
+def test_a_chunk_over_a_part_of_damaged_bytes_leaves_the_rest_unreadable(driver: Driver) -> None:
+    driver.put("/a", b"a" * 3_000)
+    content = driver.reader.open("/a").content
+    packs(driver.path)[0].unlink()
+    assert driver.do(CompactAppends(content, 0, ChunkRef(blake3(b"a" * 1_000).digest(), 1_000))).code is Code.OK
+    with pytest.raises(CorruptData):
+        driver.reader.read_pieces(content, 2_000, 3_000)
 
 
 def test_a_copy_has_all_bytes_in_its_rows(driver: Driver) -> None:

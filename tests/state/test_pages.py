@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.errors import CorruptData
-from raftfs.server.state import Reader, StateMachine, check_state, pages, schema
+from raftfs.server.state import Reader, StateMachine, pages, schema
 from raftfs.server.state.commands import CommitFile, Envelope, MakeDirectory, Remove, encode
 from raftfs.server.state.packing import PackSizes
 from raftfs.versions import FORMAT_VERSION
@@ -159,8 +159,8 @@ def judge(made: Made, folder: Path, opener: Callable[[Path], StateMachine] = mac
     except CorruptData as error:
         if "state.db-packs" not in error.detail:
             raise
-        with pytest.raises(CorruptData, match=r"state\.db-packs"):
-            check_state(folder / "state.db")
+        with closing(Reader(folder / "state.db")) as reader:
+            assert reader.verify_contents(0)[2], "the scrub does not find it"
         return "found by a read"
     finally:
         machine.close()

@@ -9,7 +9,10 @@ from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
 
+import pytest
+
 from raftfs import Client
+from raftfs.errors import CorruptData
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.exitcodes import DAMAGED, OK
@@ -113,15 +116,53 @@ def test_a_damaged_log_or_database_of_a_running_node_is_replaced() -> None:
                 assert fetch(url, path).sha256 == sha256(data)
 
 
-def test_a_small_file_that_turns_out_to_be_damaged_comes_back_with_a_copy_of_the_state() -> None:
-    with running(**CALM) as cluster:
+def test_damaged_small_files_on_all_members_are_repaired_without_an_election() -> None:
+    with running(**CALM) as cluster, Client(cluster.url) as client:
         files: dict[str, bytes] = {}
         _put_some(cluster, files)
         settle(cluster)
-        node = next(name for name in cluster.nodes if name != cluster.leader())
-        (pack,) = (cluster.data_dir(node) / "state.db-packs").glob("*.pack")
-        _flip_in_place(pack, 0.6)
-        with Client(cluster.node_urls[node], deadline_s=60.0) as client:
-            assert {path: client.read(path) for path in files} == files
-        assert b"raftfs_scrub_damages_total 1.0" in urlopen(f"{cluster.node_urls[node]}/metrics", timeout=30).read()
-        assert f"{pack} is damaged at offset " in cluster.log_tail(node, 100)
+        term = client.cluster_status().term
+        packs = {node: cluster.data_dir(node) / "state.db-packs" / "1.pack" for node in cluster.nodes}
+        for number, pack in enumerate(packs.values()):
+            _flip_in_place(pack, 0.12 + number / 10)
+        assert {path: fetch(cluster.node_urls["n1"], path).sha256 for path in files} == {
+            path: sha256(data) for path, data in files.items()
+        }
+        for node, found in _damages(_fsck(cluster, OK, "--json")).items():
+            ((what, source),) = found.items()
+            assert (what.startswith(f"{packs[node]} is damaged at offset "), source in packs) == (True, True)
+        assert client.cluster_status().term == term
+
+        for pack in packs.values():
+            _flip_in_place(pack, 0.0)
+        assert _fsck(cluster, DAMAGED).count("/small-0 (file of revision 1)") == 3
+        with pytest.raises(CorruptData, match="/small-0 is damaged, and no member has an undamaged copy"):
+            client.read("/small-0")
+        assert client.read("/small-1") == files["/small-1"]
+
+
+def test_a_flipped_bit_in_the_database_and_the_log_of_every_member_is_survived() -> None:
+    with running(**CALM) as cluster, Client(cluster.url) as client:
+        client.write("/tiny", tiny := random.randbytes(100))
+        settle(cluster)
+        _restart_all(cluster)  # now the databases have it all
+        for node in cluster.nodes:
+            database = cluster.data_dir(node) / "state.db"
+            _flip_in_place(database, (database.read_bytes().index(tiny) + 50) / database.stat().st_size)
+        assert all(len(found) == 1 for found in _damages(_fsck(cluster, OK, "--json")).values())
+        settle(cluster)
+        segments = [max((cluster.data_dir(node) / "journal").glob("*.segment")) for node in cluster.nodes]
+        for segment in segments:
+            _flip_in_place(segment, 60 / segment.stat().st_size)
+        _fsck(cluster, OK)
+        wait_until("the damaged segments to be deleted", lambda: not any(map(Path.exists, segments)))
+        for url in cluster.node_urls.values():
+            assert fetch(url, "/tiny").sha256 == sha256(tiny)
+
+
+def _restart_all(cluster: LocalCluster) -> None:
+    for node in cluster.nodes:
+        cluster.stop(node)
+    for node in cluster.nodes:
+        cluster.start(node, wait=False)
+    settle(cluster)

@@ -4,10 +4,12 @@ leader makes a chunk of them. Readers see no difference, and an append never wai
 from __future__ import annotations
 
 import logging
+from functools import partial
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
 from raftfs.server.chunks import hash_chunk
+from raftfs.server.service.content_repair import ContentRepair
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.replicas import Replicas
@@ -20,10 +22,10 @@ _log = logging.getLogger(__name__)
 class AppendCompactor:
     """Makes chunks of small appends, on the leader. What one leader leaves undone is done after a later append."""
 
-    def __init__(self, context: Context, proposer: Proposer, replicas: Replicas) -> None:
+    def __init__(self, context: Context, proposer: Proposer, replicas: Replicas, repair: ContentRepair) -> None:
         self._proposer, self._replicas, self._reader = proposer, replicas, context.housekeeping
         self._workers, self._background, self._clock = context.workers, context.background, context.clock
-        self._grace_s = context.config.chunk_grace_s
+        self._grace_s, self._repair = context.config.chunk_grace_s, repair
         self._compacting: set[int] = set()  # inodes of the files that are being compacted
 
     def note_append(self, inode: int, size: int, by: int) -> None:
@@ -45,8 +47,9 @@ class AppendCompactor:
         task.add_done_callback(lambda _: self._compacting.discard(inode))
 
     async def _compact(self, inode: int, stop: int, least: int) -> None:
+        read = partial(self._reader.call, lambda reader: reader.inline_run(inode, stop))
         while True:
-            found = await self._reader.call(lambda reader: reader.inline_run(inode, stop))
+            found = await self._repair.retrying(read, f"inode {inode}")
             if found is None or len(found.data) < least:
                 return
             try:

@@ -114,5 +114,4 @@ def _chunks(reader: Reader, path: str, revision: int) -> Iterator[bytes]:
         return
     at_once = limits.BACKFILL_PAGE_CHUNKS * limits.CHUNK_BYTES
     for start in range(0, version.stat.size, at_once):
-        pieces = reader.read_pieces(version.content, start, min(start + at_once, version.stat.size))
-        yield from (piece.digest for piece in pieces if piece.digest is not None)
+        yield from reader.chunk_digests(version.content, start, min(start + at_once, version.stat.size))

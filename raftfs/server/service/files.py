@@ -13,6 +13,7 @@ from raftfs.errors import DeadlineExceeded, NotFound
 from raftfs.paths import normalize
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.access import refuse_past, require_present, tops_below
+from raftfs.server.service.content_repair import ContentRepair
 from raftfs.server.service.download_slots import DownloadSlots
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.ports import Context
@@ -36,10 +37,11 @@ class Files:
     """
 
     def __init__(
-        self, context: Context, lists: ReaderThread, freshness: Freshness, proposer: Proposer, replicas: Replicas
-    ) -> None:
+        self, context: Context, lists: ReaderThread, freshness: Freshness, proposer: Proposer, replicas: Replicas,
+        repair: ContentRepair,
+    ) -> None:  # fmt: skip
         self._reader, self._lists, self._freshness = context.reader, lists, freshness
-        self._proposer, self._replicas = proposer, replicas
+        self._proposer, self._replicas, self._repair = proposer, replicas, repair
         self._read_memory, self._workers = ReadMemory(), context.workers
         self.holds, self.archive_slots = context.holds, DownloadSlots()
         self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``Exported``) → its digest
@@ -65,7 +67,7 @@ class Files:
 
     def _opened(self, version: FileVersion, info: ReadInfo, revision: int | None) -> OpenFile:
         hold = partial(self.holds.download, info.revision if revision is None else revision, "file")
-        return OpenFile(version, info, self._reader, self._replicas, self._read_memory, hold)
+        return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair, hold)
 
     async def _find(
         self, path: str, read: ReadOptions, get: Callable[[str, int | None], T | None]
@@ -115,12 +117,13 @@ class Files:
     ) -> tuple[ExportPage, ReadInfo]:
         """Return one page of a path and all below it, with the digests of the files' chunks, as ``Reader.export`` does.
         Raises as ``query``, and ChunkUnavailable."""
-        path = normalize(path)
-        page, info = await self.query(
-            path, read,
-            lambda reader: reader.export(path, limit=limit, cursor=cursor, revision=read.revision, since=since),
-            cursor=cursor,
-        )  # fmt: skip
+        path, lost = normalize(path), set[int]()
+
+        def get(reader: Reader) -> ExportPage:
+            return reader.export(path, limit=limit, cursor=cursor, revision=read.revision, since=since, lost=lost)
+
+        query = partial(self.query, path, read, get, cursor=cursor)
+        page, info = await self._repair.retrying(query, f"a file in {path}", lost)
         entries = [
             await self._with_digests(entry, page.revision, info) if entry.recipes else entry for entry in page.entries
         ]

@@ -17,6 +17,7 @@ import msgspec
 from raftfs import limits
 from raftfs.errors import TooLarge
 from raftfs.server.service.chunkwriter import ChunkSender
+from raftfs.server.service.content_repair import ContentRepair
 from raftfs.server.service.options import ReadInfo, WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.reads import OpenFile, ReadMemory
@@ -40,13 +41,15 @@ class Range(msgspec.Struct, frozen=True):
 class Filling:
     """Reads ranges, and fills uploads with them, on the leader."""
 
-    def __init__(self, reader: Reader, proposer: Proposer, replicas: Replicas, sender: ChunkSender) -> None:
+    def __init__(
+        self, reader: Reader, proposer: Proposer, replicas: Replicas, sender: ChunkSender, repair: ContentRepair
+    ) -> None:
         self.reader, self.proposer, self.sender = reader, proposer, sender
-        self._replicas, self._memory = replicas, ReadMemory()
+        self._replicas, self._memory, self._repair = replicas, ReadMemory(), repair
 
     def read(self, one: Range, start: int, stop: int) -> AsyncGenerator[bytes, None]:
-        opened = OpenFile(one.version, ReadInfo(0, False, None), self.reader, self._replicas, self._memory)
-        return opened.read(start, stop)
+        info = ReadInfo(0, False, None)
+        return OpenFile(one.version, info, self.reader, self._replicas, self._memory, self._repair).read(start, stop)
 
     async def fill(self, upload: int, ranges: Sequence[Range], write: WriteOptions, written_max: int) -> None:
         """Put ranges into an empty upload. It takes the memory of three chunks. Raises TooLarge if more than

@@ -38,3 +38,4 @@ class ScrubReport(Struct, frozen=True):
     finished_ms: int | None = None
     damages: list[Damage] = []
     lost_chunks: int = 0
+    lost_contents: int = 0

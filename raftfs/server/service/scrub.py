@@ -2,8 +2,9 @@
 good copy.
 
 Every byte is read from the disk itself and compared with its checksum, at a bounded rate. A damaged chunk is moved
-aside, and backfill fetches it from another member. A damaged part of the log is deleted as soon as the durable database
-holds its entries. A damaged database is replaced by a copy of the leader's; the node serves no reads until then.
+aside, and backfill fetches it from another member. A damaged small content is fetched at once. A damaged part of the
+log is deleted as soon as the durable database holds its entries. A damaged database is replaced by a copy of the
+leader's; the node serves no reads until then. If no member has one to give, single flipped bits are corrected.
 """
 
 from __future__ import annotations
@@ -11,28 +12,36 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
 
 from raftfs import limits
 from raftfs.disk import fsync
-from raftfs.errors import CorruptData, RaftfsError, Unavailable
+from raftfs.errors import CorruptData, RaftfsError
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkMissing
 from raftfs.server.consensus import verify_segment
 from raftfs.server.service.backfill import Backfill
+from raftfs.server.service.cluster import Cluster
+from raftfs.server.service.content_repair import ContentRepair
 from raftfs.server.service.ports import Context
+from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.replicas import Replicas
 from raftfs.server.service.reports import Damage, ScrubReport
 from raftfs.server.service.snapshots import SnapshotFetcher
 from raftfs.server.service.workers import Throttle
-from raftfs.server.state import PAGE_BYTES, Reader
+from raftfs.server.state import PAGE_BYTES, StateMachine, UploadAbort
+from raftfs.server.state.pages import PageDamaged
 
 _log = logging.getLogger(__name__)
 
 _START: Final = b"start"
+_ENTRY: Final = b"entry"
+_FILE: Final = "scrub.json"
 _decoder: Final = msgspec.json.Decoder(ScrubReport)
 
 
@@ -55,22 +64,38 @@ class _Pass(msgspec.Struct):
         return _Pass(now_ms, last_ms=self.last_ms, found=self.found, hurried=hurried, differed_ms=self.differed_ms)
 
 
+def _load_pass(path: Path, now_ms: int) -> _Pass:
+    """Return the stored progress of the last pass. If it cannot be read, a new pass begins, and nothing is lost."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=_Pass)
+    except (OSError, *UNDECODABLE):
+        return _Pass(now_ms)
+
+
+def request_pass(data_dir: Path, now_ms: int) -> None:
+    """Make a stopped node read all its data at full speed when it starts."""
+    path = data_dir / _FILE
+    fsync.write_durably(path, msgspec.json.encode(_load_pass(path, now_ms).next(now_ms, hurried=True)))
+
+
 class Scrub:
     """Reads all data of this node once in each period, and has damage repaired."""
 
-    def __init__(self, context: Context, replicas: Replicas, backfill: Backfill, snapshots: SnapshotFetcher) -> None:
+    def __init__(
+        self, context: Context, replicas: Replicas, backfill: Backfill, snapshots: SnapshotFetcher,
+        repair: ContentRepair, cluster: Cluster, proposer: Proposer,
+    ) -> None:  # fmt: skip
         config = context.config
-        self._me, self._path = config.id, config.data_dir / "scrub.json"
+        self._me, self._path = config.id, config.data_dir / _FILE
         self._replicas, self._backfill, self._snapshots = replicas, backfill, snapshots
         self._thread, self._workers, self._background = context.housekeeping, context.workers, context.background
         self._consensus, self._transport, self._clock = context.consensus, context.transport, context.clock
-        self._verify_pages = context.verify_pages
+        self._verify_pages, self._cluster, self._proposer = context.verify_pages, cluster, proposer
         self._throttle, self._period_s = Throttle(config.scrub_mb_per_s * 1e6), config.scrub_period_days * 86400
-        self._pass = self._load_pass()
+        self._pass = _load_pass(self._path, self._clock.wall_ms())
         self._stored_s = 0.0  # monotonic time at which the pass was last stored
         self._running: asyncio.Task[None] | None = None
-        self._loop = asyncio.get_running_loop()
-        self._renews = False  # whether a copy for the state here is being fetched
+        self._repair, repair.on_found = repair, self._count_damage
         self.bytes_read = 0  # since the start of this process
         # Pauses: until the next look whether a pass is due, between two stores of the pass, and before another try.
         self.look_s, self.note_s, self.retry_s = limits.SCRUB_LOOK_S, limits.SCRUB_NOTE_S, limits.SCRUB_RETRY_S
@@ -115,13 +140,6 @@ class Scrub:
     def _begin(self) -> None:
         self._running = self._background.spawn(self._read_all(), "scrub")
 
-    def _load_pass(self) -> _Pass:
-        """Return the stored progress of the last pass. If it cannot be read, a new pass begins, and nothing is lost."""
-        try:
-            return msgspec.json.decode(self._path.read_bytes(), type=_Pass)
-        except (OSError, *UNDECODABLE):
-            return _Pass(self._clock.wall_ms())
-
     async def _store_pass(self) -> None:
         self._stored_s = self._clock.monotonic()
         await self._workers.run(fsync.write_durably, self._path, msgspec.json.encode(self._pass))
@@ -155,6 +173,21 @@ class Scrub:
                 self._pass.damages.append((error.detail, self._me))
                 self._pass.found += 1
                 self._consensus.discard_log(path)
+                self._background.spawn(self._replace_segment(path), "new log segment")
+
+    async def _replace_segment(self, path: Path) -> None:
+        """Have entries written until a damaged segment is deleted. The newest segment can only be deleted after another
+        entry, and on an idle cluster it would stay, and keep the node from starting again."""
+        while any(path == present for present, _ in self._consensus.log_files):
+            if (leader := self._consensus.leader_id) == self._me:
+                await self._write_entry()
+            elif leader is not None:
+                await self._ask(leader, _ENTRY)
+            await asyncio.sleep(self.retry_s)
+
+    async def _write_entry(self) -> None:
+        with suppress(RaftfsError):  # no upload has this id, so the command changes nothing
+            await self._proposer.propose(UploadAbort(0))
 
     async def _read_state(self) -> None:
         """Read the database, then the contents in packs. The place is the next page, or ``+`` and the last content."""
@@ -168,38 +201,20 @@ class Scrub:
 
         async def look() -> int:
             nonlocal last
-            last, size, damages = await self._thread.call(partial(Reader.verify_contents, after=last or 0))
-            for error in damages:
-                self._note_damaged_content(error)
+            last, size = await self._repair.verify(last or 0)
             return size
 
         while last is not None:
             self._pass.place = f"+{last}"
             await self._verify(look)
+        await self._repair.settle()
 
-    def _note_damaged_content(self, error: CorruptData) -> None:
-        """Raises the error if another member can help. If there is none, only this file is lost."""
-        if not self._is_alone:
-            raise error
-        _log.error("%s, and there is no other member: this file cannot be read", error.detail)
-        self._pass.damages.append((error.detail, None))
+    def _count_damage(self) -> None:
         self._pass.found += 1
 
     @property
     def _is_alone(self) -> bool:
         return self._consensus.configuration.voters == {self._me}
-
-    def on_damage(self, error: CorruptData) -> RaftfsError:
-        """Have the state replaced, as a client's read has found a damaged content. Returns the error for the client.
-        May be called from any thread."""
-        if self._is_alone:
-            return error
-        self._loop.call_soon_threadsafe(self._renew_once, error)
-        return Unavailable(f"{error.detail}; a copy of another member's is to come")
-
-    def _renew_once(self, error: CorruptData) -> None:
-        if not self._renews:
-            self._background.spawn(self.renew_state(error), "renewal")
 
     async def replace_state(self, error: CorruptData) -> None:
         """Replace the state because it differs from the others', as ``renew_state``. If that happens again within
@@ -217,22 +232,53 @@ class Scrub:
         await self.renew_state(error)
 
     async def renew_state(self, error: CorruptData) -> None:
-        """Replace the state here, which is damaged or wrong, by a copy from another member. The node restarts on the
-        copy, which ends this service."""
-        if self._is_alone:
-            return self._consensus.fail(error)
-        self._renews = True
-        _log.error("%s: no reads here until a copy has come from another member", error.detail)
+        """Replace the state here, which is damaged or wrong, by a copy from another member, or else correct it. The
+        node restarts afterwards, which ends this service."""
+        _log.error("%s: this member serves no reads until its database is repaired", error.detail)
         damages = self._pass.damages
         damages.append((error.detail, None))
         self._pass.found += 1
         self._consensus.withdraw(f"{error.detail}; a copy of another member's is to come")
-        source = await self._snapshots.renew()
-        _log.warning("%s: repaired from %s", error.detail, source)
+        if self._is_alone and not await self._correct(error):
+            return self._consensus.fail(error)
+        source = self._me if self._is_alone else await self._copy_or_correct(error)
+        _log.warning("%s: repaired from %s", error.detail, "its checksum" if source == self._me else source)
         damages[-1], self._pass.place = (error.detail, source), ""
         await self._store_pass()
         self._snapshots.ready.set()
         return None
+
+    async def _copy_or_correct(self, error: CorruptData) -> str:
+        """Fetch a copy of the state. If no member has one to give, try to correct the damage instead. Return the member
+        that had the right data."""
+        copying = self._background.spawn(self._snapshots.renew(), "copy of the state")
+        try:
+            while not copying.done() and await self._has_undamaged_peer():
+                await asyncio.wait([copying], timeout=limits.SNAPSHOT_RETRY_S)
+            if not copying.done():
+                if await self._correct(error):
+                    return self._me
+                _log.critical(
+                    "no reachable member has an undamaged database to copy. Start the members that are down; if all "
+                    "are damaged, see 'Damage on all members' in the manual's page on operations"
+                )
+            return await copying
+        finally:
+            copying.cancel()
+
+    async def _has_undamaged_peer(self) -> bool:
+        statuses, voters = await self._cluster.ask_all(), self._consensus.configuration.voters
+        return any(status is not None and status.rejoining is None for status in map(statuses.get, voters))
+
+    async def _correct(self, error: CorruptData) -> bool:
+        """Correct single flipped bits in the database. Return False if that does not repair the damage: also if the
+        page was rewritten meanwhile, perhaps with the damage in it."""
+        if not isinstance(error, PageDamaged):
+            return False
+        try:
+            return error.page in await self._consensus.between_entries(StateMachine.correct_pages)
+        except (CorruptData, OSError):
+            return False
 
     def _check_pages(self, first: int) -> int:
         return PAGE_BYTES * self._verify_pages(first, limits.SCRUB_PAGES)
@@ -274,7 +320,7 @@ class Scrub:
 
     @property
     def found(self) -> int:
-        """The number of damages of log and database that were ever found on this node."""
+        """The number of damages of log, database and packs that were ever found on this node."""
         return self._pass.found
 
     def report(self) -> ScrubReport:
@@ -289,11 +335,13 @@ class Scrub:
             began_ms=self._pass.began_ms,
             finished_ms=self._pass.last_ms,
             damages=[Damage(what=what, repaired_from=source) for what, source in self._damages()],
+            lost_contents=self._repair.lost,
             lost_chunks=self._backfill.lost,
         )
 
     def _damages(self) -> Iterator[tuple[str, str | None]]:
         yield from self._pass.damages
+        yield from self._repair.damages()
         for digest, source in self._replicas.damages.items():
             yield f"chunk {digest.hex()}", source
 
@@ -315,4 +363,6 @@ class Scrub:
     async def _on_ask(self, peer: str, payload: memoryview) -> bytes:
         if bytes(payload) == _START:
             self.now()
+        elif bytes(payload) == _ENTRY:
+            await self._write_entry()
         return msgspec.json.encode(self.report())

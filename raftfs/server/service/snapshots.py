@@ -27,6 +27,7 @@ from raftfs.disk import fsync
 from raftfs.errors import CorruptData, DataTooNew, InvalidRequest, NotFound, RaftfsError, StorageFull
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import NO_OP, Journal
+from raftfs.server.service.content_repair import ContentRepair
 from raftfs.server.service.ports import Context
 from raftfs.server.state import StateMachine, check_copy, copied_bytes, copy_database
 
@@ -73,11 +74,12 @@ class SnapshotSource:
     wrong. ``on_damage``: called when the database turns out to be damaged."""
 
     def __init__(
-        self, context: Context, *, require_agreement: Callable[[], Awaitable[None]], on_damage: Callable[[], None]
-    ) -> None:
+        self, context: Context, repair: ContentRepair, *, require_agreement: Callable[[], Awaitable[None]],
+        on_damage: Callable[[], None],
+    ) -> None:  # fmt: skip
         self._state, self._space = context.config.data_dir / "state.db", context.space
         self._verify_pages, self._on_damage = context.verify_pages, on_damage
-        self._require_agreement = require_agreement
+        self._require_agreement, self._repair = require_agreement, repair
         self._folder = context.config.data_dir / "snapshot-out"
         shutil.rmtree(self._folder, ignore_errors=True)
         self._consensus, self._workers = context.consensus, context.workers
@@ -121,7 +123,7 @@ class SnapshotSource:
             self._consensus.retain_log(self._consensus.status().applied_index)
             self._copy = None
             try:
-                self._copy = await self._workers.run(self._make_copy, number)
+                self._copy = await self._make_repaired_copy(number)
             except CorruptData:
                 self._on_damage()
                 raise
@@ -133,18 +135,30 @@ class SnapshotSource:
             self._background.spawn(self._delete_unused(number), "snapshot copy")
             return self._copy
 
-    def _make_copy(self, number: int) -> _Copy:
+    async def _make_repaired_copy(self, number: int) -> _Copy:
+        """Make a copy without the damage that can be repaired: the state that it replaces may have the only undamaged
+        bytes of a content."""
+        copy, is_complete = await self._workers.run(self._make_copy, number)
+        if not is_complete:
+            repaired = self._repair.repaired
+            await self._repair.scan()
+            if self._repair.repaired > repaired:
+                copy, _ = await self._workers.run(self._make_copy, number)
+        return copy
+
+    def _make_copy(self, number: int) -> tuple[_Copy, bool]:
+        """Return a new copy, and whether it has all contents."""
         shutil.rmtree(self._folder, ignore_errors=True)
         path = self._folder / f"{number}.db"
         try:
             with self._space.taking(copied_bytes(self._state)):
                 self._folder.mkdir(mode=0o700)
-                copy_database(self._state, path)
+                is_complete = copy_database(self._state, path)
             applied = check_copy(path)
             for first in itertools.count(1, limits.SCRUB_PAGES):  # a damaged page must not reach another member
                 if not self._verify_pages(first, limits.SCRUB_PAGES):
                     break
-            return _Copy(number, applied.index, applied.term, path.stat().st_size, _digest(path))
+            return _Copy(number, applied.index, applied.term, path.stat().st_size, _digest(path)), is_complete
         except BaseException:
             shutil.rmtree(self._folder, ignore_errors=True)
             raise

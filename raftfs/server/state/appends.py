@@ -9,6 +9,7 @@ from raftfs import paths
 from raftfs.server.state import namespace
 from raftfs.server.state.attributes import after_append
 from raftfs.server.state.commands import Append, Code, CompactAppends, Result
+from raftfs.server.state.damaged_contents import add_placeholder
 from raftfs.server.state.namespace import Version
 from raftfs.server.state.patches import find_patched
 from raftfs.server.state.pieces import append_inline, content_size, read_pieces
@@ -126,7 +127,11 @@ class Appends:
         if (patched := find_patched(self._db, old.content)) is not None:
             row = (content, patched.series, patched.last, patched.size)
             self._db.execute("INSERT INTO patched VALUES (?, ?, ?, ?)", row)
-        for piece in read_pieces(self._db, old.content, 0, old.size):
+        with self._db.packs.tolerating_damage() as damages:
+            pieces = read_pieces(self._db, old.content, 0, old.size)
+        if damages:
+            add_placeholder(self._db, content, min(damages[0].length, old.size))
+        for piece in pieces:
             length = min(piece.length, old.size - piece.offset)
             if piece.data is not None:
                 self._append_inline(content, piece.offset, piece.data[:length])
@@ -144,14 +149,18 @@ class Appends:
         self._uploads.places.check_copies(command.held_by)
         check_range("offset", start, 0, self._meta.rules.file_bytes_max)
         check_range("content", command.content, 1, self._meta.last_content)
-        pieces = read_pieces(self._db, command.content, start, stop)
+        with self._db.packs.tolerating_damage() as damages:
+            pieces = read_pieces(self._db, command.content, start, stop)
         data = pieces[0].data if pieces and pieces[0].offset == start else None
         if data is None or len(data) < chunk.length:
             raise Refused(Code.NOT_FOUND, f"content {command.content} has no inline bytes from {start} to {stop}")
-        if blake3(data[: chunk.length]).digest() != chunk.digest:
+        # Damaged bytes cannot be compared. The leader has hashed its own copy, so the other members find them equal.
+        if not damages and blake3(data[: chunk.length]).digest() != chunk.digest:
             raise Refused(Code.INVALID, f"chunk {chunk.digest.hex()} does not hold the bytes that it would replace")
         if start == 0:
             self._tree.contents.drop_first(command.content)
+            if damages and damages[0].length > stop:
+                add_placeholder(self._db, command.content, damages[0].length)
         self._db.execute(
             "DELETE FROM content_appended WHERE content = ? AND offset >= ? AND offset < ?",
             (command.content, start, stop),

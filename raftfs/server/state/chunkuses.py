@@ -1,4 +1,5 @@
-"""Finds the files, old versions and uploads that use given chunks, so that an operator learns what is lost with them.
+"""Finds the files, old versions and uploads that use given chunks or contents, so that an operator learns
+what is lost with them.
 
 The tables have indexes from paths to chunks, but not back. So this reads them as a whole, once for each level of
 directories; it is meant for a node that is not running.
@@ -6,6 +7,7 @@ directories; it is meant for a node that is not running.
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from collections.abc import Iterable, Set
 from typing import Literal, NamedTuple
@@ -54,6 +56,31 @@ def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUs
     for content, offset, digest, length in db.execute("SELECT content, offset, digest, length FROM content_chunk"):
         if digest in digests:
             places.setdefault(content, []).append((offset, length))
+    return sorted(use for _, use in _find_uses(db, places))
+
+
+def find_content_uses(db: sqlite3.Connection, contents: Iterable[int]) -> dict[int, list[ChunkUse]]:
+    """Return the uses of each of these small contents: the first bytes of files, or patches."""
+    wanted = set(contents)
+    users = {content: {content} for content in wanted}  # content of a version → the wanted ones that it shows
+    if has_patches(db):
+        shown = (
+            "SELECT patched.content, base FROM patched JOIN series ON id = series UNION ALL"
+            " SELECT patched.content, patch.content FROM patch JOIN patched USING (series)"
+            " WHERE patch.content IN (SELECT value FROM json_each(?)) AND patch.content <= last"
+        )
+        for user, content in db.execute(shown, (json.dumps([*wanted]),)):
+            if content in wanted:
+                users.setdefault(user, set()).add(content)
+    found: dict[int, list[ChunkUse]] = {}
+    for user, use in sorted(_find_uses(db, {user: [(0, 1)] for user in users}), key=lambda pair: pair[1]):
+        for content in users.get(user, ()):
+            found.setdefault(content, []).append(use)
+    return found
+
+
+def _find_uses(db: sqlite3.Connection, places: dict[int, list[tuple[int, int]]]) -> list[tuple[int, ChunkUse]]:
+    """Return the uses of some bytes, each with its content. ``places``: content → (offset, length) of these bytes."""
     if has_patches(db):
         for content, base, size in db.execute("SELECT content, base, size FROM patched JOIN series ON id = series"):
             if base in places:
@@ -64,20 +91,20 @@ def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUs
         # After appends, an old version shows only the beginning of the content.
         lengths = [min(length, size - offset) for offset, length in places.get(content, ()) if offset < size]
         if lengths:
-            found.append((inode, revision, size, live, lengths))
+            found.append((inode, content, revision, size, live, lengths))
     names = _names(db, {row[0] for row in found})
     holders = []
-    for inode, revision, size, live, lengths in found:
+    for inode, content, revision, size, live, lengths in found:
         path = _path(names, inode, None) if live else None
         # An old version is listed under the path at which it was made, as it certainly had that one.
         kind: Literal["file", "version"] = "version" if path is None else "file"
         path = path or _path(names, inode, _first_named(names, inode, revision)) or f"inode {inode}"
-        holders.append(ChunkUse(kind, path, size, revision, len(lengths), sum(lengths)))
+        holders.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
     for upload, path, offset in db.execute("SELECT id, path, offset FROM upload"):
         if upload in places:
             lengths = [length for _, length in places[upload]]
-            holders.append(ChunkUse("upload", path, offset, 0, len(lengths), sum(lengths)))
-    return sorted(holders)
+            holders.append((upload, ChunkUse("upload", path, offset, 0, len(lengths), sum(lengths))))
+    return holders
 
 
 def _names(db: sqlite3.Connection, inodes: Iterable[int]) -> dict[int, list[_Name]]:

@@ -8,15 +8,16 @@ from contextlib import closing
 from pathlib import Path
 
 from raftfs.errors import CorruptData
-from raftfs.server.state.packs import PACKS_SINCE, Packs
+from raftfs.server.state.packs import PACKS_SINCE, ContentDamaged, Packs, without_bytes
 from raftfs.server.state.pages import PageSums, read_log
 from raftfs.server.state.reader import Reader
 from raftfs.server.state.schema import SQLITE_ERRORS, Applied, find_damage, open_reader, refers_to_lost, translate
 
 
-def copy_database(source: Path, target: Path) -> None:
+def copy_database(source: Path, target: Path) -> bool:
     """Copy the database as of now into the new file ``target`` (blocking; the writer and readers go on meanwhile). The
-    copy needs no packs, as its rows have all bytes.
+    copy needs no packs, as its rows have all bytes. Damaged contents are marked as missing in it, so that its recipient
+    fetches them separately. Returns False if there are any.
 
     The copy is not fsynced. Raises StorageFull, CorruptData.
     """
@@ -26,7 +27,7 @@ def copy_database(source: Path, target: Path) -> None:
             before.execute("BEGIN")
             before.execute("SELECT 1 FROM meta").fetchone()
             db.execute("VACUUM INTO ?", (str(target),))
-            _fill_in(target, before.packs)
+            return _fill_in(target, before.packs)
         except SQLITE_ERRORS as error:
             raise translate(source, error) from error
 
@@ -36,11 +37,12 @@ def copied_bytes(source: Path) -> int:
     return source.stat().st_size + sum(path.stat().st_size for path in Packs(source).folder.glob("*.pack"))
 
 
-def _fill_in(copy: Path, packs: Packs) -> None:
-    """Replace the places of contents in a copied database by their bytes."""
+def _fill_in(copy: Path, packs: Packs) -> bool:
+    """Replace the places of contents in a copied database by their bytes. Return False if some are damaged."""
+    is_complete = True
     with closing(sqlite3.connect(copy, isolation_level=None)) as db:
         if db.execute("PRAGMA user_version").fetchone()[0] < PACKS_SINCE:
-            return
+            return True
         for pragma in ("journal_mode = OFF", "synchronous = OFF"):  # what is left after an error is deleted
             db.execute(f"PRAGMA {pragma}")
         db.execute("BEGIN")
@@ -48,14 +50,20 @@ def _fill_in(copy: Path, packs: Packs) -> None:
         db.execute("ALTER TABLE content RENAME TO placed")
         db.execute(layout)
 
-        def filled() -> Iterator[tuple[int, bytes]]:
+        def filled() -> Iterator[tuple[int, bytes | int]]:
+            nonlocal is_complete
             for content, stored in db.execute("SELECT id, data FROM placed ORDER BY id"):
-                yield content, packs.read(content, stored)
+                try:
+                    yield content, packs.read(content, stored)
+                except ContentDamaged:
+                    is_complete = False
+                    yield content, without_bytes(stored)
 
         db.executemany("INSERT INTO content VALUES (?, ?)", filled())
         db.execute("DROP TABLE placed")
         db.execute("DELETE FROM pack")
         db.execute("COMMIT")
+    return is_complete
 
 
 def check_copy(path: Path, check: str = "quick_check") -> Applied:
@@ -79,7 +87,7 @@ def check_copy(path: Path, check: str = "quick_check") -> Applied:
 
 def check_state(path: Path) -> Applied | None:
     """Check a whole database that is not in use (blocking) without changing its data, and return up to which entry it
-    has the log.
+    has the log. The contents in its packs are not read.
 
     Returns None if the database is whole without its write-ahead log, and this has lost its end, or refers to bytes
     that were lost: only the next start can repair that and tell. Raises CorruptData with file and offset, DataTooNew or
@@ -99,10 +107,4 @@ def check_state(path: Path) -> Applied | None:
             return None
     if refers_to_lost(path):
         return None
-    with closing(Reader(path)) as reader:
-        after: int | None = 0
-        while after is not None:
-            after, _, damages = reader.verify_contents(after)
-            if damages:
-                raise damages[0]
     return check_copy(path, "integrity_check")

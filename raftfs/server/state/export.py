@@ -7,7 +7,9 @@ too many bytes for it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
+from contextlib import suppress
+from functools import partial
 from itertools import islice
 
 import msgspec
@@ -19,7 +21,7 @@ from raftfs.server.state import namespace
 from raftfs.server.state.commands import ChunkRef, Stat
 from raftfs.server.state.listing import Query, Tree, Walk, decode_place, encode_place
 from raftfs.server.state.namespace import Version
-from raftfs.server.state.packs import Database
+from raftfs.server.state.packs import ContentDamaged, Database
 from raftfs.server.state.patches import find_patched, read_content
 from raftfs.server.state.pieces import Piece
 
@@ -72,7 +74,8 @@ class Export(msgspec.Struct, frozen=True):
 
     ``at``: the revision to read, None for the present one. ``shown``: its number, also for the present one. ``since``:
     add the bytes of small files that changed after this revision; None: of none. A page ends when its response has
-    about ``page_bytes``.
+    about ``page_bytes``. ``lost``: contents without an undamaged copy; their files are listed with digests that no
+    bytes have, so that only the transfer of these files fails.
     """
 
     path: str
@@ -80,6 +83,7 @@ class Export(msgspec.Struct, frozen=True):
     shown: int
     since: int | None
     page_bytes: int = limits.PAGE_BYTES_MAX
+    lost: Container[int] = ()
 
     def read(self, db: Database, top: Version, cursor: str | None, limit: int) -> ExportPage:
         """Return the page after ``cursor`` (None: the first), of up to ``limit`` entries. ``top``: what is at ``path``.
@@ -139,7 +143,12 @@ class Export(msgspec.Struct, frozen=True):
             return Exported(stat), 0
         if find_patched(db, version.content) is not None:
             room = min(room, _PATCHED_CHUNKS_MAX)
-        pieces = read_content(db, version.content, offset, version.size, room + 1)
+        try:
+            pieces = read_content(db, version.content, offset, version.size, room + 1)
+        except ContentDamaged as damage:
+            if damage.content not in self.lost:
+                raise
+            return _unreadable(stat, version.content, offset, room), 0
         chunks, recipes, hashed = list[ChunkRef](), list[bytes](), 0
         for piece in pieces[:room]:
             if hashed >= budget:
@@ -172,14 +181,29 @@ class Export(msgspec.Struct, frozen=True):
 
 
 def _small_contents(db: Database, group: list[tuple[list[str], Version, int]]) -> dict[int | None, bytes]:
-    """Return the inline bytes with which these files were made, by content id; large files have none. A single query
-    for all of them takes a quarter of the time."""
+    """Return the inline bytes with which these files were made, by content id; large files have none, and damaged
+    ones are left out. A single query for all of them takes a quarter of the time."""
     wanted = msgspec.json.encode([version.content for _, version, _ in group if version.content is not None])
     rows = db.execute(
         "SELECT id, data FROM content WHERE id IN (SELECT value FROM json_each(?))",
         (wanted.decode(),),
     )
-    return {content: db.packs.read(content, stored) for content, stored in rows}
+    found: dict[int | None, bytes] = {}
+    for content, stored in rows:
+        with suppress(ContentDamaged):
+            found[content] = db.packs.read(content, stored)
+    return found
+
+
+def _unreadable(stat: Stat, content: int, offset: int, count: int) -> Exported:
+    """Return up to ``count`` chunks of a file that cannot be read, from byte ``offset`` on."""
+    starts = range(offset, stat.size, limits.CHUNK_BYTES)
+    digest = partial(blake3, derive_key_context="raftfs unreadable content")
+    chunks = tuple(
+        ChunkRef(digest(f"{content} {start}".encode()).digest(), min(limits.CHUNK_BYTES, stat.size - start))
+        for start in starts[:count]
+    )
+    return Exported(stat, offset, chunks, len(starts) > count)
 
 
 def _described(db: Database, piece: Piece, begin: int, size: int) -> Iterator[ChunkRef]:

@@ -15,12 +15,13 @@ import google_crc32c
 from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.disk.space import no_room
-from raftfs.errors import StorageFull
+from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.state.packs import (
     PACK_BYTES_LIMIT,
     PACKS_LIMIT,
     PACKS_SINCE,
     PLACE_BYTES_MAX,
+    ContentDamaged,
     Packs,
     Place,
     delete_pack,
@@ -79,12 +80,24 @@ class PackWriter(Packs):
         self.stayed: int | None = 0
         """The first content whose bytes may be in its row, and should be in a pack; None if there is none."""
         self._has_written_again = False
+        self.damages: dict[int, ContentDamaged] = {}
+        """The damage that entries and repacking have found, by content."""
         self._load()
 
     def _load(self) -> None:
         known = unsynced(self._db)
         number, size, synced, crc = known[-1] if known else (1, 0, 0, 0)
-        self._packs = [_Pack(number, size, synced, crc, size)]
+        is_usable = not self.is_incomplete(number, size)
+        self._packs = [_Pack(number, size, synced, crc, size) if is_usable else _Pack(number + 1)]
+
+    def leave_incomplete_pack(self) -> None:
+        """Continue with a new pack if the newest one is missing or truncated. Nothing may be waiting to be written."""
+        if self.is_incomplete(self.newest, self._packs[-1].size):
+            self._load()
+
+    def note_damage(self, damage: ContentDamaged) -> None:
+        if len(self.damages) < limits.UNREPAIRED_CONTENTS_MAX:
+            self.damages[damage.content] = damage.detached()
 
     # --- within an entry -----------------------------------------------------------------------------------------
 
@@ -216,7 +229,7 @@ class PackWriter(Packs):
         its file when the database is durable without them."""
         synced = min(size, self._db.execute("SELECT synced FROM pack WHERE number = ?", (number,)).fetchone()[0])
         crc = 0
-        with suppress(FileNotFoundError):  # reads report that
+        with suppress(FileNotFoundError, CorruptData):  # reads report that
             for _, part in read_parts(self.path(number), synced, size):
                 crc = google_crc32c.extend(crc, part)
         self._db.execute("UPDATE pack SET size = ?, synced = ?, crc = ? WHERE number = ?", (size, synced, crc, number))
@@ -244,7 +257,7 @@ class PackWriter(Packs):
         for number, size, synced, _ in unsynced(self._db):
             if synced < size:
                 path = self.path(number)
-                with path.open("r+b") as file:
+                with suppress(FileNotFoundError, CorruptData), path.open("r+b") as file:  # reads report damage
                     for offset, part in read_parts(path, synced, size):
                         self._write_out(path, file.fileno(), part, offset)
         self._has_written_again = True
@@ -254,7 +267,11 @@ class PackWriter(Packs):
         if not self._has_written_again:
             self._write_again()
         for path in sorted(self._unsynced):
-            file = os.open(path, os.O_RDONLY)
+            try:
+                file = os.open(path, os.O_RDONLY)
+            except FileNotFoundError:  # deleted under the running node; its contents are repaired
+                self.leave_incomplete_pack()
+                continue
             try:
                 fsync.sync_data(file, path)
             finally:

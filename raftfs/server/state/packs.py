@@ -17,8 +17,8 @@ from __future__ import annotations
 import os
 import sqlite3
 import struct
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -42,6 +42,8 @@ _READ_BYTES: Final = 1024 * 1024
 PLACE_BYTES_MAX: Final = 2**_LENGTH_BITS - 1
 PACK_BYTES_LIMIT: Final = _ALIGNED * 2**_OFFSET_BITS
 PACKS_LIMIT: Final = 2 ** (63 - _OFFSET_BITS - _LENGTH_BITS)
+NO_PACK: Final = 0
+"""The number in the place of a content whose bytes this node lacks."""
 
 
 class Place(NamedTuple):
@@ -60,6 +62,36 @@ class Place(NamedTuple):
 def encode_place(number: int, offset: int, length: int) -> int:
     """Return the integer that stands for a ``Place`` with these values."""
     return (number << _OFFSET_BITS | offset // _ALIGNED) << _LENGTH_BITS | length
+
+
+def placeholder(length: int) -> int:
+    """Return the place that marks the first ``length`` appended bytes as unknown, see ``damaged_contents``."""
+    return encode_place(NO_PACK, _ALIGNED, length)
+
+
+def is_placeholder(stored: int) -> bool:
+    return stored == placeholder(stored & PLACE_BYTES_MAX)
+
+
+def without_bytes(stored: int) -> int:
+    """Return the place of a damaged content in a database without packs."""
+    return stored if is_placeholder(stored) else encode_place(NO_PACK, 0, stored & PLACE_BYTES_MAX)
+
+
+class ContentDamaged(CorruptData):
+    """The first ``length`` bytes of ``content`` cannot be read from the pack ``pack``."""
+
+    content = length = pack = 0
+
+    @classmethod
+    def at(cls, detail: str, content: int, place: Place) -> ContentDamaged:
+        error = cls(detail)
+        error.content, error.length, error.pack = content, place.length, place.number
+        return error
+
+    def detached(self) -> ContentDamaged:
+        """Return a copy without the traceback, which would keep buffers alive."""
+        return self.at(self.detail, self.content, Place(self.pack, 0, self.length))
 
 
 LENGTH: Final = f"CASE typeof(data) WHEN 'integer' THEN data & {PLACE_BYTES_MAX} ELSE length(data) END"
@@ -92,15 +124,43 @@ class Packs:
     def __init__(self, database: Path) -> None:
         self.folder = beside(database, "-packs")
         self._files: dict[int, tuple[int, Path]] = {}  # number → open file, and its path
+        self._tolerated: list[ContentDamaged] | None = None
+        self.substitutes: Mapping[int, bytes] = {}
+        """Content → the right bytes, which are read if those in its pack are damaged."""
 
     def path(self, number: int) -> Path:
         return self.folder / f"{number}.pack"
 
     def read(self, content: int, stored: bytes | int) -> bytes:
-        """Return the bytes of a content whose row has ``stored``. Raises CorruptData with file and offset."""
+        """Return the bytes of a content whose row has ``stored``. Raises ContentDamaged."""
         if not isinstance(stored, int):
             return stored
+        try:
+            return self.read_record(content, stored)
+        except ContentDamaged as damage:
+            self.note_damage(damage)
+            if not is_placeholder(stored) and (data := self.substitutes.get(content)) is not None:
+                return data
+            if self._tolerated is None:
+                raise
+            self._tolerated.append(damage)
+            return b"" if is_placeholder(stored) else bytes(damage.length)
+
+    def read_record(self, content: int, stored: int) -> bytes:
+        """Return the bytes that the disk has for a content. Raises ContentDamaged."""
         place = Place.decode(stored)
+        if place.number == NO_PACK:
+            raise self.missing(content, stored)
+        try:
+            try:
+                return self._read_at(content, place)
+            except CorruptData:  # the file may have been replaced since it was opened
+                self.close_files()
+                return self._read_at(content, place)
+        except CorruptData as error:
+            raise ContentDamaged.at(error.detail, content, place) from None
+
+    def _read_at(self, content: int, place: Place) -> bytes:
         size = _SUM.size + place.length
         try:
             file, path = self._file(place.number)
@@ -112,6 +172,31 @@ class Packs:
         if len(record) < size or _SUM.unpack_from(record)[0] != _checksum(content, data):
             raise CorruptData(f"{path} is damaged at offset {place.offset}")
         return data
+
+    def missing(self, content: int, stored: int) -> ContentDamaged:
+        """Return the error for a content whose place is in no pack."""
+        detail = f"{self.folder} lacks content {content}, which was copied from damaged data"
+        return ContentDamaged.at(detail, content, Place.decode(stored))
+
+    def note_damage(self, damage: ContentDamaged) -> None:
+        """Called with each damage that ``read`` finds."""
+
+    @contextmanager
+    def tolerating_damage(self) -> Iterator[list[ContentDamaged]]:
+        """Within this context, ``read`` returns zeros for a damaged content, and no bytes for a placeholder. Yields the
+        list to which it adds their errors."""
+        self._tolerated = found = list[ContentDamaged]()
+        try:
+            yield found
+        finally:
+            self._tolerated = None
+
+    def is_incomplete(self, number: int, size: int) -> bool:
+        """Return True if a pack is missing, or has fewer than ``size`` bytes."""
+        try:
+            return self.path(number).stat().st_size < size
+        except FileNotFoundError:
+            return size > 0
 
     def forget_pages(self, stored: Iterable[int]) -> None:
         """Have the next reads at these places come from the disk itself, and not from the system's memory."""
@@ -140,6 +225,10 @@ class Packs:
         """The log was copied and emptied: the database alone has the state, and every transaction sees it."""
 
     def close(self) -> None:
+        self.close_files()
+
+    def close_files(self) -> None:
+        """Close the packs that are open for reading; they are opened again when needed."""
         while self._files:
             os.close(self._files.popitem()[1][0])
 
@@ -154,19 +243,19 @@ class Database(sqlite3.Connection):
         self.packs.close()
 
 
-def check_packs(db: Database) -> None:
-    """Check that the packs have all bytes to which the rows refer, and compare with their checksum those that may not
-    have been synced. Raises CorruptData with file and offset."""
+def find_lost_tails(db: Database) -> dict[int, int]:
+    """Return number and size of the packs whose bytes that may not have been synced differ from their checksum."""
+    lost = {}
     for number, size, synced, crc in unsynced(db):
-        path = db.packs.path(number)
-        found = path.stat().st_size if path.exists() else 0
-        if found < size:
-            raise CorruptData(f"{path} ends at offset {found}, and should have {size} bytes")
         value = 0
-        for _, part in read_parts(path, synced, size):
-            value = google_crc32c.extend(value, part)
-        if value != crc:
-            raise CorruptData(f"{path} is damaged after offset {synced}")
+        try:
+            for _, part in read_parts(db.packs.path(number), synced, size):
+                value = google_crc32c.extend(value, part)
+        except (FileNotFoundError, CorruptData):
+            value = -1
+        if synced < size and (value != crc or db.packs.is_incomplete(number, size)):
+            lost[number] = size
+    return lost
 
 
 def unsynced(db: sqlite3.Connection) -> list[tuple[int, int, int, int]]:

@@ -17,7 +17,8 @@ from __future__ import annotations
 import os
 import struct
 from collections.abc import Iterator
-from itertools import groupby
+from contextlib import suppress
+from itertools import groupby, product
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
@@ -46,6 +47,12 @@ _INDEX_FRAMES_AT: Final = 16
 _INDEX_SALTS: Final = slice(32, 40)
 _INDEX_HEADER_BYTES: Final = 48
 _READ_PAGES: Final = 256
+
+
+class PageDamaged(CorruptData):
+    """A page of the database in use does not have its checksum."""
+
+    page = 0
 
 
 class Log(NamedTuple):
@@ -136,13 +143,51 @@ class PageSums:
         # If a reader kept a part of the log from being copied, pages are newer than their checksums, and in the log.
         if damaged := set(odd) - (self._logged() if odd else set()):
             page = min(damaged)
-            raise CorruptData(f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is damaged")
+            error = PageDamaged(f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is damaged")
+            error.page = page
+            raise error
         return count
+
+    def correct(self, fd: int) -> list[int]:
+        """Correct every page in which a single bit has flipped, durably, and return these pages. Raises CorruptData at
+        the first page with other damage. ``fd``: as for ``verify``, but writable.
+
+        A CRC32C over a page locates one flipped bit, and never mistakes two for one. It mistakes arbitrary damage for
+        one flipped bit once in 130,000 cases, so a copy from another member is preferable.
+        """
+        corrected, first = list[int](), 1
+        while True:
+            try:
+                if not self.verify(fd, first, _READ_PAGES):
+                    return corrected
+                first += _READ_PAGES
+            except PageDamaged as damage:
+                if damage.page in corrected or not self._correct_page(fd, damage.page):
+                    raise
+                corrected.append(damage.page)
+
+    def _correct_page(self, fd: int, page: int) -> bool:
+        with self.path.open("rb") as file:
+            header, (stored,) = self._header(file.read(_SUMS_AT)), _read_sums(file, page, 1)
+        offset = (page - 1) * PAGE_BYTES
+        data = bytearray(_read_disk(self._database, fd, offset, PAGE_BYTES))
+        if ((found := _checksum(page, bytes(data))) ^ stored).bit_count() == 1:  # the bit is in the checksum
+            self._write(header, {page: found})
+            return True
+        for at, bit in product(range(len(data)), range(8)):
+            data[at] ^= 1 << bit
+            if _checksum(page, bytes(data)) == stored:
+                with fsync.writing(self._database):
+                    os.pwrite(fd, data[at : at + 1], offset + at)
+                fsync.sync_data(fd, self._database)
+                return True
+            data[at] ^= 1 << bit
+        return False
 
     def _logged(self) -> set[int]:
         """Return the numbers of all pages that are in the log now."""
         pages = set()
-        with beside(self._database, "-wal").open("rb") as file:
+        with suppress(FileNotFoundError), beside(self._database, "-wal").open("rb") as file:
             salts = file.read(_LOG_HEADER_BYTES)[_SALTS]
             while len(frame := file.read(_FRAME.size)) == _FRAME.size and frame[_FRAME_SALTS] == salts:
                 pages.add(_FRAME.unpack(frame)[0])

@@ -149,7 +149,7 @@ def _read_patches(db: Database, patched: Patched, start: int, stop: int) -> list
         f"SELECT offset, id, data FROM (SELECT offset, max(content) AS newest {_WITHIN} GROUP BY offset, length)"
         " JOIN content ON id = newest ORDER BY id",
         {"series": patched.series, "last": patched.last, "start": start, "stop": stop},
-    )
+    ).fetchall()  # as in ``read_pieces``
     return [Patch(offset, db.packs.read(content, stored)) for offset, content, stored in rows]
 
 

@@ -70,13 +70,15 @@ def read_pieces(db: Database, content: int, start: int, stop: int, limit: int = 
     not cut at ``start`` and ``stop``, and adjacent inline pieces are joined."""
     # Each of the two tables may return a first row that ends before ``start``.
     rows = db.execute(_PIECES, {"id": content, "start": start, "stop": stop, "rows": limit + 2 if limit > 0 else -1})
+    # All rows first: after an error, an unfinished query would keep the connection at this state.
     found = [
         Piece(offset, length, digest, None if data is None else db.packs.read(content, data))
-        for offset, length, digest, data in rows
+        for offset, length, digest, data in rows.fetchall()
         if offset + length > start
     ]
     pieces: list[Piece] = []
-    for inline, group in groupby(found, key=lambda piece: piece.digest is None):
+    # Only a placeholder is empty, see ``Packs.tolerating_damage``.
+    for inline, group in groupby((one for one in found if one.data != b""), key=lambda piece: piece.digest is None):
         if inline:
             first, *others = group
             data = b"".join(piece.data or b"" for piece in (first, *others))
@@ -129,4 +131,7 @@ def find_inline_run(db: Database, content: int, begin: int, stop: int) -> Inline
     stop = min(stop, start + CHUNK_BYTES)
     pieces = read_pieces(db, content, start, stop)
     data = pieces[0].data if pieces else None
-    return InlineRun(content, start, data[: stop - start]) if data else None
+    first = db.execute(f"SELECT {LENGTH} FROM content WHERE id = ?", (content,)).fetchone()
+    if not data or (first is not None and stop < first[0]):  # ``stop`` belongs to an earlier content of the file
+        return None
+    return InlineRun(content, start, data[: stop - start])

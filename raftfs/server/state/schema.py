@@ -10,11 +10,11 @@ from __future__ import annotations
 import logging
 import re
 import sqlite3
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, fields
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from raftfs.disk import fsync
 from raftfs.disk.privatefiles import close_to_others, open_private
@@ -26,13 +26,14 @@ from raftfs.limits import (
     STATE_WAL_BYTES,
     STATE_WRITER_CACHE_BYTES,
 )
-from raftfs.server.state.packs import Database, Packs, check_packs
+from raftfs.server.state.packs import Database, Packs, find_lost_tails, unsynced
 from raftfs.server.state.pages import PAGE_BYTES, Log, PageSums, beside, read_log
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.versions import LAYOUT_CHANGES
 from raftfs.versions import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 
 log = logging.getLogger(__name__)
+T = TypeVar("T")
 
 ROOT_INODE: Final = 1
 INTEGER_MAX: Final = 2**63 - 1
@@ -283,29 +284,26 @@ def _check_pages(path: Path, sums: PageSums) -> None:
 
 def refers_to_lost(path: Path) -> bool:
     """Return True if the log refers to bytes that are not in the packs, as a power cut took them before they were
-    synced. Nothing of such a log was copied into the database, so it can be deleted. Raises CorruptData if packs are
-    damaged otherwise."""
+    synced. Nothing of such a log was copied into the database, so it can be deleted. Other damage of packs concerns
+    single contents, which the running node repairs."""
     sums = PageSums(path)
-    if sums.path.exists() and sums.is_empty():
+    if not sums.path.exists() or sums.is_empty() or not beside(path, "-wal").exists():
         return False  # packs are used only after the first checkpoint
+    if not (lost := _query_packs(path, "mode=ro", find_lost_tails)):
+        return False
     try:
-        _check_packs(path, "mode=ro")
-    except CorruptData as lost:
-        if not beside(path, "-wal").exists() or not sums.path.exists():
-            raise
-        try:
-            sums.check(Log(b"", 0))
-            _check_packs(path, "mode=ro&immutable=1")  # so SQLite does not look at the log
-        except CorruptData:
-            raise lost from None
-        return True
-    return False
+        sums.check(Log(b"", 0))
+        packs = _query_packs(path, "mode=ro&immutable=1", unsynced)  # so SQLite does not look at the log
+    except CorruptData:  # a part of the log was copied, before which the packs were synced
+        return False
+    durable = {number: size for number, size, _, _ in packs}
+    return any(size > durable.get(number, 0) for number, size in lost.items())
 
 
-def _check_packs(path: Path, how: str) -> None:
+def _query_packs(path: Path, how: str, query: Callable[[Database], T]) -> T:
     db = _connect(path, how)
     try:
-        check_packs(db)
+        return query(db)
     except SQLITE_ERRORS as error:
         raise translate(path, error) from error
     finally:
