@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
+import time
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Annotated, Final
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from raftfs.models import ClusterStatus, FormatRange, Member, PlacementReport
 
 _POLL_S: Final = 0.5
+_QUIET_S: Final = 3.0  # before the first reason for waiting is shown, and between two of them
 
 app = typer.Typer(help="Show and change the members of a cluster.")
 
@@ -55,24 +56,28 @@ def place(
         str | None, typer.Option(metavar="N", help='On how many members each large file lies; "all": on every one.')
     ] = None,
     without: Annotated[
-        list[str] | None, typer.Option(metavar="ID", help="Let this member give all to the others; repeatable.")
+        list[str] | None, typer.Option(metavar="ID", help="Drain this member, before its removal; repeatable.")
     ] = None,
-    with_all: Annotated[bool, typer.Option("--with-all", help="Let no member leave any more.")] = False,
+    with_members: Annotated[
+        list[str] | None, typer.Option("--with", metavar="ID", help="Cancel the drain of this member; repeatable.")
+    ] = None,
+    with_all: Annotated[bool, typer.Option("--with-all", help="Cancel all drains.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would move.")] = False,
 ) -> None:
     """Choose on which members large files lie, so that the cluster holds more than its smallest disk.
 
     Run it after machines were added, and before one is removed. The members then move what has to move in the
-    background, and files can be read and written meanwhile. What is not given stays as it is.
+    background, and files can be read and written meanwhile. What is not given stays as it is: a draining member
+    keeps draining until --with or --with-all cancels that.
     """
     if without and with_all:
         raise typer.BadParameter("--without and --with-all exclude each other")
     number, leaving = _parse_copies(copies), [] if with_all else without or None
     call = connection.run(
         lambda client: (
-            client.cluster_placement(copies=number, without=leaving, plan=True)
+            client.cluster_placement(copies=number, without=leaving, with_members=with_members or (), plan=True)
             if dry_run
-            else client.cluster_place(copies=number, without=leaving)
+            else client.cluster_place(copies=number, without=leaving, with_members=with_members or ())
         )
     )
     output.result(call, *_placement_lines(call))
@@ -121,7 +126,9 @@ def replace(
 ) -> None:
     """Replace a lost member by a node with an empty data directory. The cluster never accepts the old data directory
     again."""
-    _change_and_wait(lambda client: client.cluster_replace(member, peer, url, force=force), wait)
+    _change_and_wait(
+        lambda client: client.cluster_replace(member, peer, url, force=force, on_wait=_Reasons().show), wait
+    )
 
 
 @app.command()
@@ -143,8 +150,11 @@ def move(
 def remove(
     member: Annotated[str, typer.Argument(metavar="ID", help="Id of the member to remove.")], force: Force = False
 ) -> None:
-    """Remove a member. Then stop its node and delete its data directory."""
-    connection.run(lambda client: client.cluster_remove(member, force=force))
+    """Remove a member. Then stop its node and delete its data directory.
+
+    The command waits until the other members have every chunk of this one, for at most --timeout.
+    """
+    connection.run(lambda client: client.cluster_remove(member, force=force, on_wait=_Reasons().show))
     output.result({"removed": member}, f"{member}: removed")
 
 
@@ -173,9 +183,11 @@ def wait(
     ] = None,
 ) -> None:
     """Wait until all members are reachable and have all data. Only then can you stop another one safely."""
-    found = connection.run(lambda client: client.cluster_wait(away or ()))
+    found = connection.run(lambda client: client.cluster_wait(away or (), on_wait=_Reasons().show))
     there = ", ".join(member.id for member in found.members if member.id not in (away or ()))
-    output.result(found, f"{there}: complete")
+    lost = max((member.lost_chunks or 0 for member in found.members), default=0)
+    but = f", except for at least {lost} lost chunks, which no member has (see raftfs doctor)" if lost else ""
+    output.result(found, f"{there}: complete{but}")
 
 
 @app.command()
@@ -203,23 +215,39 @@ def _parse_setting(text: str) -> tuple[str, int | None]:
     return name, int(value) if value else None
 
 
+class _Reasons:
+    """Shows why a command waits, at a pace that can be read."""
+
+    def __init__(self) -> None:
+        self._shown, self._shown_s = "", time.monotonic()
+
+    def show(self, reason: str) -> None:
+        if reason != self._shown and time.monotonic() - self._shown_s >= _QUIET_S:
+            self._shown, self._shown_s = reason, time.monotonic()
+            output.say(f"waiting: {reason}")
+
+
 def _change_and_wait(change: Callable[[AsyncClient], Awaitable[Member]], wait: bool) -> None:
     """Make the change, and show the progress of the new member until it votes."""
 
     async def work(client: AsyncClient) -> Member:
         patience, said = Patience(), ""
         member = await change(client)
+        line = _progress_text(member)
         while wait and member.role == "learner":
-            line = _progress_text(member)
             if line != said:
                 output.say(line)
                 said = line
             await patience.pause(_POLL_S, line, line)
-            with contextlib.suppress(Unavailable, DeadlineExceeded):
+            try:
                 found = {one.id: one for one in (await client.cluster_status()).members}
-                if member.id not in found:
-                    raise NotFound(f"{member.id} was removed meanwhile")
-                member = found[member.id]
+            except (Unavailable, DeadlineExceeded) as error:
+                line = f"{member.id}: progress unknown: {error.detail}"
+                continue
+            if member.id not in found:
+                raise NotFound(f"{member.id} was removed meanwhile")
+            member = found[member.id]
+            line = _progress_text(member)
         return member
 
     member = connection.run(work)
@@ -231,7 +259,10 @@ def _progress_text(member: Member) -> str:
     if not member.reachable:
         reason = f" ({member.refused})" if member.refused else ""
         return f"{member.id}: waiting for its node at {member.peer}{reason}"
-    return f"{member.id}: {member.lag} entries and {member.missing_chunks} chunks behind"
+    if member.missing_chunks is None:
+        return f"{member.id}: {member.lag or 0} entries behind, chunks not counted yet"
+    full = "; its disk is full" if member.full else ""
+    return f"{member.id}: {member.lag or 0} entries and {member.missing_chunks} chunks behind{full}"
 
 
 def _status_lines(found: ClusterStatus) -> list[str]:
@@ -312,6 +343,8 @@ def _placement_lines(found: PlacementReport) -> list[str]:
             f"with {plan.copies or 'all'} copies, {size(plan.capacity_bytes)} fit; "
             f"{output.human_bytes(plan.moved_bytes)} move, which takes about {timedelta(seconds=plan.moved_s)}"
         )
+        if plan.capacity_bytes is not None and plan.capacity_bytes < found.used_bytes:
+            lines.append("warning: the files do not fit, so disks will fill up; add a member, or delete files")
     if found.with_one_more_bytes is not None:
         lines.append(f"with one more member, {output.human_bytes(found.with_one_more_bytes)} fit")
     return lines

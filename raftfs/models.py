@@ -214,11 +214,13 @@ class MemberPlacement(_Answer):
 
 class PlacementRequest(_Request):
     """The body of ``POST /v1/cluster/placement``. ``copies`` is the number of members that hold each large content; 0:
-    all. ``without`` names members that are to be removed: they give all up to the others. What is left out stays as it
-    is. With ``number``, the placement must still have this number."""
+    all. ``without`` names members to drain before their removal, in addition to those that are draining; an empty
+    list cancels all drains. ``with_members`` names members whose drain is cancelled. What is left out stays as it is.
+    With ``number``, the placement must still have this number."""
 
     copies: int | None = Field(default=None, ge=0, le=limits.MEMBERS_MAX)
     without: list[str] | None = None
+    with_members: list[str] | None = None
     number: int | None = None
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -65,7 +66,7 @@ class ClusterCalls(Calls):
 
     async def cluster_replace(
         self, member: str, peer: str | None = None, url: str | None = None, *, force: bool = False,
-        timeout: float | None = None,
+        on_wait: Callable[[str], None] | None = None, timeout: float | None = None,
     ) -> Member:  # fmt: skip
         """Put a machine with an empty data directory in the place of a lost member, and return the member. The old data
         directory can never take part again.
@@ -73,13 +74,15 @@ class ClusterCalls(Calls):
         - ``peer`` and ``url``: as in ``cluster_add``; None: the addresses of the lost member.
         - ``force``: replace it even if the remaining members lack chunks. Those of which it had the only copy are lost.
           A majority of the others must run in any case.
+        - ``on_wait``: called with the reason whenever the change has to be requested again.
 
         Raises NotFound, Unavailable if too few of the remaining members run or have every chunk, and Conflict if the
         member still runs.
         """
         lost, left_s = await self._find_directory_uuid(member, timeout)
         target, moved = f"{_member_target(member)}/replace", made(MoveMemberRequest, peer=peer, url=url, uuid=lost)
-        return await self._json(change("POST", target, moved, left_s, query=encoding.flags(force=force)), Member)
+        request = change("POST", target, moved, left_s, query=encoding.flags(force=force))
+        return await self._json(replace(request, on_retry=on_wait), Member)
 
     async def cluster_move(
         self, member: str, peer: str | None = None, url: str | None = None, *, timeout: float | None = None
@@ -94,16 +97,22 @@ class ClusterCalls(Calls):
         moved = made(MoveMemberRequest, peer=peer, url=url, uuid=moving)
         return await self._json(change("POST", f"{_member_target(member)}/move", moved, left_s), Member)
 
-    async def cluster_remove(self, member: str, *, force: bool = False, timeout: float | None = None) -> None:
+    async def cluster_remove(
+        self, member: str, *, force: bool = False, on_wait: Callable[[str], None] | None = None,
+        timeout: float | None = None,
+    ) -> None:  # fmt: skip
         """Remove a member from the cluster.
 
         ``force``: remove it even if the remaining members lack chunks. Those of which it has the only copy are lost. A
-        majority of the others must run in any case. Raises NotFound, Conflict if it is the only voter or has to hand
-        its chunks over first, Unavailable.
+        majority of the others must run in any case. ``on_wait``: as in ``cluster_replace``. Raises NotFound, Conflict
+        if it is the only voter or has to be drained first, Unavailable.
         """
         gone, left_s = await self._find_directory_uuid(member, timeout)
         query = encoding.flags(force=force) | ({} if gone is None else {"uuid": gone})
-        await self._delete(_member_target(member), left_s, query=query)
+        request = Request(
+            "DELETE", _member_target(member), query=query, mutation=True, timeout_s=left_s, on_retry=on_wait
+        )
+        await self._transport.send(request, read_answer)
 
     async def cluster_transfer(self, to: str | None = None, *, timeout: float | None = None) -> None:
         """Transfer the leadership to the member ``to``; None: to the one with the newest log. Raises NotFound, Conflict
@@ -119,12 +128,15 @@ class ClusterCalls(Calls):
         present = (await self.cluster_status(timeout=timeout)).members
         return next((one.uuid for one in present if one.id == member), None), max(0.1, ends_s - loop.time())
 
-    async def cluster_wait(self, away: Collection[str] = (), *, timeout: float | None = None) -> ClusterStatus:
+    async def cluster_wait(
+        self, away: Collection[str] = (), *, on_wait: Callable[[str], None] | None = None, timeout: float | None = None
+    ) -> ClusterStatus:
         """Wait until every member is reachable, votes, and has all data that the cluster had at the time of this call.
-        Stop or restart a member only then, one at a time.
+        Stop or restart a member only then, one at a time. Chunks that every member was asked for in vain are not waited
+        for: see ``lost_chunks`` in the result.
 
-        ``away``: ids of members that are not waited for. Returns the cluster's status. Raises DeadlineExceeded, whose
-        text says what was missing.
+        ``away``: ids of members that are not waited for. ``on_wait``: called with the reasons after each check that
+        fails. Returns the cluster's status. Raises DeadlineExceeded, whose text says what was missing.
         """
         time_s = asyncio.get_running_loop().time
         end_s = time_s() + (self._transport.options.deadline_s if timeout is None else timeout)
@@ -132,20 +144,23 @@ class ClusterCalls(Calls):
         while (left_s := end_s - time_s()) > 0:
             try:
                 status = await self.cluster_status(timeout=left_s)
-            except (Unavailable, DeadlineExceeded):
-                pass
+            except (Unavailable, DeadlineExceeded) as error:
+                if goal is None or left_s > limits.CLIENT_LOOK_S_MAX:  # else the time was too short for a response
+                    missing = [f"no node answers: {error.detail}"]
             else:
                 if goal is None:
                     goal = max((member.applied_index or 0 for member in status.members), default=0)
                 missing = list(unsettled(status, away, goal))
                 if not missing:
                     return status
+            if on_wait is not None:
+                on_wait("; ".join(missing))
             await asyncio.sleep(limits.SETTLED_POLL_S)
         raise DeadlineExceeded(f"waited in vain: {'; '.join(missing)}")
 
     async def cluster_placement(
         self, *, plan: bool = False, copies: int | None = None, without: Collection[str] | None = None,
-        timeout: float | None = None,
+        with_members: Collection[str] = (), timeout: float | None = None,
     ) -> PlacementReport:  # fmt: skip
         """Return which members hold the large contents, and how much the cluster can hold of them.
 
@@ -153,31 +168,36 @@ class ClusterCalls(Calls):
         move, and the capacity after it.
 
         - ``copies``: on how many members each content would lie; 0: on all.
-        - ``without``: members that would hold nothing, as they are to be removed.
+        - ``without``: members to drain before their removal, in addition to those that are draining. An empty list
+          cancels all drains.
+        - ``with_members``: members whose drain is cancelled.
 
         Raises InvalidRequest for unknown members, Conflict if there is no room for so many copies.
         """
         query = encoding.flags(plan=plan) | ({} if copies is None else {"copies": str(copies)})
         query |= {} if without is None else {"without": ",".join(without)}
+        query |= {"with_members": ",".join(with_members)} if with_members else {}
         return await self._json(
             Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout), PlacementReport
         )
 
     async def cluster_place(
-        self, *, copies: int | None = None, without: Collection[str] | None = None, number: int | None = None,
-        timeout: float | None = None,
+        self, *, copies: int | None = None, without: Collection[str] | None = None, with_members: Collection[str] = (),
+        number: int | None = None, timeout: float | None = None,
     ) -> PlacementReport:  # fmt: skip
         """Change on which members the large contents lie, and return the old placement with the new one as its plan. It
         returns at once; ``cluster_wait`` waits until all members have what they should.
 
-        - ``copies`` and ``without``: as in ``cluster_placement``; None: as now.
+        - ``copies``, ``without`` and ``with_members``: as in ``cluster_placement``; None: as now.
         - ``number``: only if the placement still has this number.
 
         Raises InvalidRequest for unknown members, PreconditionFailed if the number is another one, Conflict if there is
         no room for so many copies, and Unavailable if a member does not answer.
         """
         members = None if without is None else [*without]
-        asked = made(PlacementRequest, copies=copies, without=members, number=number)
+        asked = made(
+            PlacementRequest, copies=copies, without=members, with_members=[*with_members] or None, number=number
+        )
         return await self._json(change("POST", "/v1/cluster/placement", asked, timeout), PlacementReport)
 
     async def cluster_settings(self, *, timeout: float | None = None) -> Settings:
@@ -296,7 +316,14 @@ def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) 
         elif (member.applied_index or 0) < goal:
             yield f"{member.id} has applied {member.applied_index or 0} of {goal} entries"
         elif (member.complete_index or 0) < goal:
-            yield f"{member.id} has every chunk up to entry {member.complete_index or 0} only, not {goal}"
+            yield _describe_incomplete(member, goal)
+
+
+def _describe_incomplete(member: Member, goal: int) -> str:
+    text = f"{member.id} has every chunk up to entry {member.complete_index or 0} only, not {goal}"
+    if member.missing_chunks and member.full:
+        return f"{text}: it lacks {member.missing_chunks} chunks, and its disk is full (see raftfs cluster capacity)"
+    return f"{text}: it lacks {member.missing_chunks} chunks" if member.missing_chunks else text
 
 
 def _parse_grants(grants: Iterable[str]) -> list[Grant]:

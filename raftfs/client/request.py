@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode
@@ -26,7 +26,7 @@ class Request:
     """A request of the client. ``target``: the encoded path below the endpoint. ``expect``: the expected status of the
     answer; empty: the usual ones for the method. ``transfer``: without a timeout, it may take as long as bytes move.
     ``upload``: the store keeps the bytes that arrive, and the next attempt sends the rest. ``begun``: the first
-    attempt, if it was made already."""
+    attempt, if it was made already. ``on_retry``: called with the reason before the request is sent again."""
 
     method: str
     target: str
@@ -39,6 +39,7 @@ class Request:
     timeout_s: float | None = None
     upload: Upload | None = None
     begun: BegunRead | None = None
+    on_retry: Callable[[str], None] | None = None
 
     def is_answered_by(self, status: int) -> bool:
         return status in (self.expect or _USUAL.get(self.method, _WRITTEN))

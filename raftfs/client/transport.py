@@ -140,6 +140,8 @@ class Transport:
                 raise retries.verdict(last) from last.__cause__
             if self._preferred == index:  # unless another call moved on already
                 self._preferred = (index + 1) % len(options.endpoints)
+            if request.on_retry is not None:
+                request.on_retry(last.error.detail)
             await asyncio.sleep(delay_s)
         late = DeadlineExceeded("the deadline passed before the request was sent")
         raise retries.verdict(last or Failure(late, _NOT_SENT))

@@ -96,3 +96,24 @@ async def test_a_placement_is_changed_and_changed_back(cluster: InProcessCluster
     now = await client.cluster_placement()
     assert [(member.slots, member.leaving) for member in now.members] == [(256, False)] * 4
     assert await client.read("/large") == bytes(BYTES)
+
+
+async def test_a_drain_lasts_until_it_is_cancelled(cluster: InProcessCluster, client: AsyncClient) -> None:
+    async def draining() -> list[str]:
+        return [member.id for member in (await client.cluster_placement()).members if member.leaving]
+
+    await client.cluster_place(copies=2, without=["n4"])
+    await client.cluster_place(without=["n3"])
+    assert await draining() == ["n3", "n4"]
+    with pytest.raises(Conflict, match="n3, n4 is draining, which --with cancels"):
+        await client.cluster_place(copies=3)
+    with pytest.raises(InvalidRequest, match="n3 is named both"):
+        await client.cluster_place(without=["n3"], with_members=["n3"])
+    with pytest.raises(InvalidRequest, match="n9 is no member"):
+        await client.cluster_place(with_members=["n9"])
+    planned = await client.cluster_placement(with_members=["n3"])
+    assert [bool(member.planned_slots) for member in planned.members] == [True, True, True, False]
+    await client.cluster_place()
+    assert await draining() == ["n3", "n4"]
+    await client.cluster_place(with_members=["n3"])
+    assert await draining() == ["n4"]

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 
+from raftfs.models import Member
 from raftfs_cli import exitcodes
+from raftfs_cli.cluster import _progress_text
 
 from .conftest import Raftfs
 
@@ -21,6 +23,9 @@ def test_large_files_are_placed_on_two_of_three_members_and_back(raftfs: Raftfs)
     now = json.loads(raftfs("cluster", "capacity", "--json").out)
     assert (now["copies"], [member["slots"] for member in now["members"]]) == (2, [256, 256, 0])
     assert "leaves" in raftfs("cluster", "capacity").out
+    assert raftfs("cluster", "place", "--with", "n3", "--without", "n2").code == 0
+    members = json.loads(raftfs("cluster", "capacity", "--json").out)["members"]
+    assert [member["leaving"] for member in members] == [False, True, False]
     assert raftfs("cluster", "place", "--copies", "all", "--with-all").code == 0
     assert raftfs("cluster", "capacity").out.startswith("large files are on every member: ")
 
@@ -35,3 +40,10 @@ def test_mistakes_are_named(raftfs: Raftfs) -> None:
     ):
         done = raftfs("cluster", "place", *words)
         assert (done.code != exitcodes.OK, reason in done.err) == (True, True), done
+
+
+def test_the_progress_of_a_member_that_has_not_counted_its_chunks() -> None:
+    member = Member(
+        id="n4", url="u", peer="p", role="learner", reachable=True, applied_index=0, lag=7, missing_chunks=None
+    )
+    assert _progress_text(member) == "n4: 7 entries behind, chunks not counted yet"

@@ -19,21 +19,24 @@ _COPIES: Final = Parameter(
     "copies", "Plan for so many copies of each large content; 0: one on every member.", whole(0, limits.MEMBERS_MAX)
 )
 _WITHOUT: Final = Parameter("without", "Plan without these members, which are to be removed: their ids, with commas.")
+_WITH: Final = Parameter("with_members", "Plan with these members, which are draining now: their ids, with commas.")
 
 
 class PlacementRoutes(Routes):
     @operation(
         "GET /v1/cluster/placement", "Show which members hold large contents, and how much the cluster can hold.",
         text="With `plan`, `copies` or `without`, the answer says what a change would move, and the capacity after it.",
-        query=(_PLAN, _COPIES, _WITHOUT), answers={200: Answer("As the node that answers sees it.", "PlacementReport")},
+        query=(_PLAN, _COPIES, _WITHOUT, _WITH),
+        answers={200: Answer("As the node that answers sees it.", "PlacementReport")},
         refuses=(Conflict,),
     )  # fmt: skip
     async def show(self, request: Request) -> Response:
         copies, without = request.query.get("copies"), request.query.get("without")
-        if not (request.query.get("plan") or copies is not None or without is not None):
+        kept = _names(request.query.get("with_members") or "")
+        if not (request.query.get("plan") or copies is not None or without is not None or kept):
             return json_response(await self.service.placing.report())
-        members = None if without is None else [name for name in without.split(",") if name]
-        return json_response(await self.service.placing.report(Wish(copies, members)))
+        members = None if without is None else _names(without)
+        return json_response(await self.service.placing.report(Wish(copies, members, kept)))
 
     @change(
         "POST /v1/cluster/placement", "Change on which members large contents lie.", headers=(),
@@ -42,5 +45,9 @@ class PlacementRoutes(Routes):
         answers={200: Answer("What was there before, and as its plan what holds from now on.", PlacementReport)},
     )  # fmt: skip
     async def place(self, request: Request, write: WriteOptions, asked: PlacementRequest) -> Response:
-        wish = Wish(asked.copies, asked.without)
+        wish = Wish(asked.copies, asked.without, asked.with_members or ())
         return json_response(await self.service.placing.place(wish, asked.number, timeout_s=write.timeout_s))
+
+
+def _names(text: str) -> list[str]:
+    return [name for name in text.split(",") if name]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import statistics
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from typing import Final
 
 import msgspec
@@ -24,10 +24,12 @@ _KNOWN_S: Final = 60.0  # for so long the sum of all chunks is not computed agai
 
 class Wish(msgspec.Struct, frozen=True):
     """A placement that an administrator asks for. ``copies``: on how many members each chunk lies; 0: on all, None: as
-    now. ``without``: members that are to be removed; None: those that leave now."""
+    now. ``without``: members to drain, in addition to those that are draining; empty: cancel all drains.
+    ``with_members``: members whose drain is cancelled."""
 
     copies: int | None = None
     without: Sequence[str] | None = None
+    with_members: Sequence[str] = ()
 
 
 class Placing:
@@ -51,6 +53,7 @@ class Placing:
         """Replace the table, and return what that changes. ``present``: only if the table still has this number. Raises
         PreconditionFailed, and as ``plan``."""
         self._proposer.require_leader()
+        self._used_until_s = 0.0  # a member's size includes its chunks, so a stale sum would distort the plan
         table, used, answers = self._reader.placement(), await self._used_bytes(), await self._cluster.ask_all()
         if present not in (None, table.number):
             raise PreconditionFailed(f"the table has the number {table.number} by now, not {present}")
@@ -67,29 +70,30 @@ class Placing:
         if self._reader.applied().version < PLACEMENT_SINCE:
             raise Conflict("not all members run a release that can do this, see `raftfs cluster status`")
         copies = wish.copies if wish.copies is not None else table.copies or limits.COPIES_DEFAULT
-        asked = table.leaving if wish.without is None else wish.without
-        if unknown := sorted({*asked} - sizes.keys() - {*table.leaving}):
-            raise InvalidRequest(f"{', '.join(unknown)} is no member; members are {', '.join(sorted(sizes))}")
-        # Members that were removed stay in the list, as an upload that is under way may count their copies.
-        gone = [name for name in table.leaving if name not in sizes and name not in asked]
-        leaving = [*gone, *sorted({*asked})][-limits.MEMBERS_LEAVING_MAX :]
+        leaving = _leaving(wish, table, sizes.keys())
         if copies == 1:
             raise InvalidRequest("one copy would be lost with its disk: 2 is the least, and 0 means all members")
         if copies == 0:
             if {*leaving} & sizes.keys():
-                raise InvalidRequest("with all chunks on all members, none can leave before it is removed")
+                raise InvalidRequest(
+                    "with all chunks on all members, none can leave before it is removed; to cancel the drain of "
+                    f"{', '.join(sorted({*leaving} & sizes.keys()))}, pass --with-all"
+                )
             return Placement(table.number + 1)
         rest = {name: size for name, size in sizes.items() if name not in leaving}
         if silent := sorted(name for name, size in rest.items() if size is None):
             raise Unavailable(
-                f"{', '.join(silent)} does not say how large its disk is: start it, or place the chunks without it",
+                f"{', '.join(silent)} does not say how large its disk is: start it, or pass "
+                f"{' '.join(f'--without {name}' for name in silent)}",
                 outcome="not_applied",
             )
         known = {name: size for name, size in rest.items() if size is not None}
         try:
             slots = await self._workers.run(planning.plan, known, copies, table)
         except ValueError as error:
-            raise Conflict(str(error), outcome="not_applied") from None
+            draining = ", ".join(name for name in table.leaving if name in sizes and name in leaving)
+            hint = f"; {draining} is draining, which --with cancels" if draining else ""
+            raise Conflict(f"{error}{hint}", outcome="not_applied") from None
         return Placement(table.number + 1, copies, slots, leaving)
 
     async def _used_bytes(self) -> int:
@@ -98,6 +102,20 @@ class Placing:
             self._used = await self._thread.call(lambda reader: reader.chunk_bytes())
             self._used_until_s = self._clock.monotonic() + _KNOWN_S
         return self._used
+
+
+def _leaving(wish: Wish, table: Placement, members: Set[str]) -> list[str]:
+    """Return the members that leave by the new table. Raises InvalidRequest."""
+    drained, kept = {*(wish.without or ())}, {*wish.with_members}
+    if unknown := sorted((drained | kept) - members - {*table.leaving}):
+        raise InvalidRequest(f"{', '.join(unknown)} is no member; members are {', '.join(sorted(members))}")
+    if both := sorted(drained & kept):
+        raise InvalidRequest(f"{', '.join(both)} is named both with --with and with --without")
+    if wish.without is None or wish.without:
+        drained |= {*table.leaving} - kept
+    # Members that were removed stay in the list, as an upload that is under way may count their copies.
+    gone = [name for name in table.leaving if name not in members]
+    return [*gone, *sorted(drained & members)][-limits.MEMBERS_LEAVING_MAX :]
 
 
 def _disk_sizes(table: Placement, used: int, answers: Mapping[str, NodeStatus | None]) -> dict[str, int | None]:
