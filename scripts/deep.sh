@@ -25,6 +25,7 @@ planted() { "$bin/python" -m pytest -m deep tests/nemesis; }
 
 nemesis() {
     "$bin/raftfs-nemesis" --nodes 3 --duration 180 --seed 1 &&
+        "$bin/raftfs-nemesis" --nodes 3 --duration 5 --faults fill-store && # alone, so that no restart helps
         "$bin/raftfs-nemesis" --nodes 5 --duration 60 --seed 1 &&
         "$bin/raftfs-nemesis" --nodes 3 --duration 180 # with a new random seed
 }

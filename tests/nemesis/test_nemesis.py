@@ -26,6 +26,7 @@ PLANTED: dict[str, tuple[tuple[Kind, ...], float]] = {
     "lying_disk": (("kill-all",), 20),
     "no_memory": (("break-connections", "kill"), 30),
     "no_names": (("replace",), 20),
+    "no_repacking": (("fill-store",), 5),
 }
 
 

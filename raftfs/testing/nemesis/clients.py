@@ -8,8 +8,11 @@ history short enough for the checker.
 from __future__ import annotations
 
 import asyncio
+import math
 import random
+import time
 import uuid
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, Literal
 
@@ -123,20 +126,21 @@ class Clients:
         return dice.randrange(20, 4_000) if dice.random() < 0.9 else dice.randrange(33_000, 200_000)
 
     async def _make_directory(self, path: str, dice: random.Random) -> None:
-        """Create a directory; try again until it succeeds. Raises TimeoutError."""
+        """Create a directory; try again until it succeeds. It is an error if that takes long, unless disks are full."""
         headers = {**self._servers.headers, "Idempotency-Key": str(uuid.uuid4()), "Raftfs-Timeout": "3"}
-        async with asyncio.timeout(_MAKE_DIRECTORY_S_MAX), aiohttp.ClientSession() as session:
+        end = time.monotonic() + _MAKE_DIRECTORY_S_MAX
+        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=4, connect=1)) as session:
             while True:
-                url = self._servers.urls[self._servers.pick(dice)]
-                try:
-                    timeout = aiohttp.ClientTimeout(total=4, connect=1)
-                    async with session.put(
-                        f"{url}/v1/dirs{path}", headers=headers, timeout=timeout, ssl=self._servers.tls
-                    ) as answer:
-                        if answer.status in (200, 201):
+                url = f"{self._servers.urls[self._servers.pick(dice)]}/v1/dirs{path}"
+                with suppress(aiohttp.ClientError, TimeoutError):
+                    async with session.put(url, headers=headers, ssl=self._servers.tls) as response:
+                        if response.status in (200, 201):
                             return
-                except (aiohttp.ClientError, TimeoutError):
-                    pass
+                        if response.status == 507:
+                            end = time.monotonic() + _MAKE_DIRECTORY_S_MAX
+                if time.monotonic() > end:
+                    self.notes.wrong.append(f"{path} could not be created in {_MAKE_DIRECTORY_S_MAX:g} s")
+                    end = math.inf
                 await asyncio.sleep(0.2)
 
 

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from raftfs.testing.nemesis.clock import can_be_seen
+from raftfs.testing.nemesis.full_store import FullStore
 from raftfs.testing.nemesis.membership import Members
 from raftfs.testing.nemesis.network import HUB, Drop, Network
 from raftfs.testing.nemesis.schedule import CLOCK_JUMPS_S, Fault, Kind
@@ -18,6 +19,8 @@ from raftfs.testing.nemesis.watch import Watch
 READY_S_MAX: Final = 20.0
 _BREAKS_EVERY_S: Final = 0.3
 _LOSS_PERCENT: Final = (5, 30)
+_RATES_KBIT_PER_S: Final = (2_000, 20_000, 100_000)
+_ONE_WAY_DELAYS_S: Final = (0.01, 0.05, 0.15)
 
 _JUMP_SEEN_S: Final = 0.5
 
@@ -29,6 +32,7 @@ class Nemesis:
     def __init__(self, servers: Servers, network: Network, watch: Watch) -> None:
         self._servers, self._network, self._watch = servers, network, watch
         self._members = Members(servers, watch)
+        self._full_store = FullStore(servers)
         self._clocks_wrong: list[str] = []
         self._jumps_seen, self._jumps_unseen = 0, 0
         self.done: Counter[str] = Counter()
@@ -37,7 +41,7 @@ class Nemesis:
     @property
     def complaints(self) -> list[str]:
         """Errors that showed during faults, and faults that had no effect."""
-        found = [*self._members.complaints, *self._clocks_wrong]
+        found = [*self._members.complaints, *self._full_store.complaints, *self._clocks_wrong]
         if self.done["replace"] and not self._members.refused:
             found.append("members were emptied, and not one was seen to be refused under its old name")
         if self._jumps_unseen and not self._jumps_seen:
@@ -62,8 +66,11 @@ class Nemesis:
             "bridge": self._bridge,
             "break-connections": self._break_connections,
             "loss": self._loss,
+            "slow-link": self._slow_link,
+            "delay": self._delay,
             "full-disk": self._full_disk,
             "full-disks": self._full_disks,
+            "fill-store": self._fill_store,
             "clock": self._clock,
             "clocks": self._clocks,
             "rolling-restart": self._rolling_restart,
@@ -211,7 +218,33 @@ class Nemesis:
                 await asyncio.shield(asyncio.to_thread(self._network.lose, host, -percent))
         return f"{percent} % of the packets to {' '.join(hosts)} lost"
 
+    async def _slow_link(self, node: str, fault: Fault, dice: random.Random) -> str:
+        rate = dice.choice(_RATES_KBIT_PER_S)
+        hosts = await self._shape(node, fault, dice, lambda host, on: self._network.limit_rate(host, rate, on=on))
+        return f"{rate / 1000:g} Mbit/s for {hosts}"
+
+    async def _delay(self, node: str, fault: Fault, dice: random.Random) -> str:
+        delay_s = dice.choice(_ONE_WAY_DELAYS_S)
+        hosts = await self._shape(node, fault, dice, lambda host, on: self._network.delay(host, delay_s, on=on))
+        return f"round trips of {2000 * delay_s:g} ms for {hosts}"
+
+    async def _shape(self, node: str, fault: Fault, dice: random.Random, switch: Callable[[str, bool], None]) -> str:
+        """Degrade the link of one node, or of all. Return their names."""
+        hosts = list(self._servers.nodes) if dice.random() < 0.5 else [node]
+        for host in hosts:
+            await asyncio.to_thread(switch, host, True)
+        try:
+            await asyncio.sleep(fault.lasts_s)
+        finally:
+            for host in hosts:
+                await asyncio.shield(asyncio.to_thread(switch, host, False))
+        return " ".join(hosts)
+
     # Disks and clocks
+
+    async def _fill_store(self, node: str, fault: Fault, dice: random.Random) -> str | None:
+        async with self._members.one_at_a_time:  # a new member would need a disk of its own size
+            return None if self._full_store.complaints else await self._full_store.run(dice)
 
     async def _full_disk(self, node: str, fault: Fault, dice: random.Random) -> str:
         return await self._fill([node], fault)

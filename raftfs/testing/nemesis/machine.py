@@ -62,7 +62,7 @@ def check_machine() -> None:
     """Raise CannotRun if a program or a right is missing, with a hint how to get it."""
     if os.geteuid() != 0:
         raise CannotRun("network namespaces need root: run it with sudo")
-    missing = [program for program in ("ip", "nft", "ss", "mount") if shutil.which(program) is None]
+    missing = [program for program in ("ip", "nft", "ss", "tc", "mount") if shutil.which(program) is None]
     if missing:
         raise CannotRun(f"no {' and no '.join(missing)} here; on Debian: apt install iproute2 nftables mount")
     faketime()
@@ -98,27 +98,34 @@ class Disk:
     """A small file system in memory for the data of one node."""
 
     def __init__(self, folder: Path) -> None:
-        self.folder = folder
+        self.folder, self._capacity = folder, DISK_BYTES
         folder.mkdir(parents=True)
         call("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=700", f"{NEMESIS.prefix}-disk", str(folder))
 
     def fill(self) -> None:
         """Leave no free space. The file system shrinks to its present content, so this needs no memory."""
         for number in range(_FILL_TRIES):
-            found = os.statvfs(self.folder)
-            used = (found.f_blocks - found.f_bfree) * found.f_frsize
             with contextlib.suppress(CannotRun):  # the node has written more meanwhile
-                return self._resize(used + (_SLACK_BYTES << number))
+                return self._resize(min(self._used() + (_SLACK_BYTES << number), self._capacity))
         raise CannotRun(f"the disk {self.folder} could not be filled")
 
     def free(self) -> None:
         """Restore the free space."""
-        self._resize(DISK_BYTES)
+        self._resize(self._capacity)
+
+    def limit(self, free_bytes: int | None) -> None:
+        """Make the disk so small that it has ``free_bytes`` left. None restores its size."""
+        self._capacity = DISK_BYTES if free_bytes is None else min(self._used() + free_bytes, DISK_BYTES)
+        self.free()
 
     def wipe(self) -> None:
         """Remove all files, as if the disk was new. No process may be using it."""
         for one in self.folder.iterdir():
             shutil.rmtree(one) if one.is_dir() else one.unlink()
+
+    def _used(self) -> int:
+        found = os.statvfs(self.folder)
+        return (found.f_blocks - found.f_bfree) * found.f_frsize
 
     def _resize(self, size: int) -> None:
         call("mount", "-o", f"remount,size={size}", str(self.folder))

@@ -30,7 +30,7 @@ class Members:
 
     def __init__(self, servers: Servers, watch: Watch, copies: int = _COPIES) -> None:
         self._servers, self._watch = servers, watch
-        self._one_at_a_time = asyncio.Lock()
+        self.one_at_a_time = asyncio.Lock()
         self._copies_asked = copies
         self._copies = 0  # members that hold each chunk now; 0: all
         self.complaints: list[str] = []
@@ -50,7 +50,7 @@ class Members:
     async def replace(self, node: str, lasts_s: float, dice: random.Random) -> str | None:
         """Let a member lose its disk. The cluster must refuse it under its old name; then it is replaced, and votes
         again. Returns None if nothing was done."""
-        async with self._one_at_a_time:
+        async with self.one_at_a_time:
             if self.complaints:
                 return None  # the previous member may not have its data again
             if node not in self._servers.first:
@@ -72,7 +72,7 @@ class Members:
 
     async def grow_and_shrink(self, lasts_s: float, dice: random.Random) -> str | None:
         """Add a member, wait until it votes, and remove it. Its process continues. Returns None if nothing was done."""
-        async with self._one_at_a_time:
+        async with self.one_at_a_time:
             if self.complaints:
                 return None
             new = self._servers.spare
@@ -97,7 +97,7 @@ class Members:
 
     async def place(self, dice: random.Random) -> str | None:
         """Let large files lie on some of the members, or on all again. Returns None if nothing was done."""
-        async with self._one_at_a_time:
+        async with self.one_at_a_time:
             if self.complaints:
                 return None
             self._copies = dice.choice([self._copies_asked, self._copies_asked, 0])

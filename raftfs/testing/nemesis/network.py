@@ -3,23 +3,29 @@ run.
 
 It is not connected to the machine's own network, so its addresses (from the block that RFC 2544 reserves for tests)
 cannot conflict with others. Packets are dropped by nftables in the namespace of the receiver. Connections therefore
-stay half-open, as when a cable is unplugged.
+stay half-open, as when a cable is unplugged. Bandwidth is limited by the token bucket filter of ``tc``, and latency is
+added by ``delay_line``.
 """
 
 from __future__ import annotations
 
 import ctypes
 import os
+import threading
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
 from typing import Final
 
+from raftfs.testing.nemesis import delay_line
 from raftfs.testing.nemesis.machine import NEMESIS, CannotRun, Tool, call
 
 HUB: Final = "hub"
 _CLONE_NEWNET: Final = 0x40000000
 _SUBNET: Final = "198.18.7"
+_QUEUE: Final = ("burst", "64k", "latency", "100ms")
+_DELAYED_PACKETS_MAX: Final = 20_000
 
 Drop = tuple[str, str]
 """(sender, receiver) whose packets are dropped."""
@@ -34,6 +40,10 @@ class Network:
         self.addresses = {host: f"{_SUBNET}.{number}" for number, host in enumerate([HUB, *self.hosts], start=1)}
         self._drops: Counter[Drop] = Counter()
         self._losses: Counter[str] = Counter()
+        self._rates_kbit: dict[str, list[int]] = {host: [] for host in self.hosts}
+        self._delays_s: dict[str, list[float]] = {host: [] for host in self.hosts}
+        self._delay_line: delay_line.DelayLine | None = None
+        self._shaping = threading.Lock()
         self._can_kill_sockets = True
 
     def up(self) -> None:
@@ -58,21 +68,24 @@ class Network:
         """Return the words to put before a command so that it runs in the namespace of ``host``."""
         return ["ip", "netns", "exec", self.namespace(host)]
 
-    @contextmanager
-    def enter_hub(self) -> Iterator[None]:
+    def enter_hub(self) -> AbstractContextManager[None]:
         """Move this thread, and threads that it starts from now on, into the hub during the ``with`` block. Call it
         before there are other threads."""
+        return self._enter(HUB)
+
+    @contextmanager
+    def _enter(self, host: str) -> Iterator[None]:
         libc = ctypes.CDLL(None, use_errno=True)
-        own = os.open("/proc/self/ns/net", os.O_RDONLY)
-        hub = os.open(f"/run/netns/{self.namespace(HUB)}", os.O_RDONLY)
+        own = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+        other = os.open(f"/run/netns/{self.namespace(host)}", os.O_RDONLY)
         try:
-            if libc.setns(hub, _CLONE_NEWNET):
+            if libc.setns(other, _CLONE_NEWNET):
                 raise CannotRun(f"setns: {os.strerror(ctypes.get_errno())}")
             yield
         finally:
             libc.setns(own, _CLONE_NEWNET)
             os.close(own)
-            os.close(hub)
+            os.close(other)
 
     # Faults. Packets that two faults drop are dropped until both are over.
 
@@ -90,6 +103,51 @@ class Network:
         """Drop ``percent`` more of the packets from other servers to ``host``."""
         self._losses[host] += percent
         self._apply([host])
+
+    def limit_rate(self, host: str, kbit_per_s: int, *, on: bool) -> None:
+        """Start or end a limit on the bandwidth of a host, in both directions. Of several, the lowest applies."""
+        with self._shaping:
+            rates = self._rates_kbit[host]
+            rates.append(kbit_per_s) if on else rates.remove(kbit_per_s)
+            for namespace, device in ((host, "eth0"), (HUB, f"to-{host}")):
+                queue = ("tbf", "rate", f"{min(rates)}kbit", *_QUEUE) if rates else ()
+                self._in(namespace, "tc", "qdisc", "replace" if rates else "del", "dev", device, "root", *queue)
+
+    def delay(self, host: str, one_way_s: float, *, on: bool) -> None:
+        """Start or end a delay of the packets between a host and all other servers. Of several, the longest applies.
+        Delayed packets bypass the limits of ``limit_rate``."""
+        with self._shaping:
+            line = self._delay_line = self._delay_line or self._start_delay_line()
+            delays = self._delays_s[host]
+            delays.append(one_way_s) if on else delays.remove(one_way_s)
+            line.set_delay(self.addresses[host], max(delays, default=0.0))
+            for sender in self.hosts:
+                routes = [
+                    f"route replace {self.addresses[to]}/32 src {self.addresses[sender]} dev "
+                    + (delay_line.DEVICE if self._delays_s[sender] or self._delays_s[to] else "eth0")
+                    for to in self.hosts
+                    if to != sender
+                ]
+                self._in(sender, "ip", "-batch", "-", text="\n".join(routes) + "\n")
+
+    def _start_delay_line(self) -> delay_line.DelayLine:
+        devices = {}
+        for host in self.hosts:
+            try:
+                with self._enter(host):
+                    devices[self.addresses[host]] = delay_line.open_device()
+                    for device in ("all", "eth0", delay_line.DEVICE):  # packets in flight arrive by the earlier route
+                        Path(f"/proc/sys/net/ipv4/conf/{device}/rp_filter").write_text("0", encoding="ascii")
+            except OSError as error:
+                raise CannotRun(f"the fault `delay` needs TUN devices: {error}") from error
+            self._in(host, "ip", "link", "set", delay_line.DEVICE, "txqueuelen", str(_DELAYED_PACKETS_MAX), "up")
+        return delay_line.DelayLine(devices)
+
+    def close(self) -> None:
+        """Stop the thread that ``delay`` has started."""
+        if self._delay_line is not None:
+            self._delay_line.close()
+            self._delay_line = None
 
     def heal(self) -> None:
         """Drop no more packets."""

@@ -17,13 +17,16 @@ from raftfs.testing.nemesis.machine import Claim, Disk, check_machine, clean_up
 from raftfs.testing.nemesis.network import Network
 from raftfs.testing.nemesis.operations import Notes
 from raftfs.testing.nemesis.schedule import KINDS, Fault, Kind, draw
-from raftfs.testing.nemesis.servers import FRONTENDS, Servers
+from raftfs.testing.nemesis.servers import FRONTENDS, NODE_OPTIONS, Servers
 from raftfs.testing.nemesis.trial import Report, Trial
 
 _FAULT_TAIL_S_MAX: Final = 600.0
 """The last fault may continue for so long after the end of the run, as replacing a member takes its time."""
 
 _OK_PER_S_MIN: Final = 2.0
+
+_OPTIONS: Final = {**NODE_OPTIONS, "reserve_bytes": 12 * 1024 * 1024}
+"""The reserve is smaller than the live data of a pack, so that reclaiming space cannot rely on it alone."""
 
 
 @dataclass(frozen=True)
@@ -56,13 +59,14 @@ def run(options: Options) -> Report:
         with network.enter_hub():
             disks = {name: Disk(claim.folder / name) for name in [*names, spare]}
             places = {name: disk.folder for name, disk in disks.items()}
-            servers = Servers(folder, network, places, options.node_script, spare=spare, disks=disks)
+            servers = Servers(folder, network, places, options.node_script, spare=spare, disks=disks, options=_OPTIONS)
             try:
                 report = asyncio.run(_run(options, network, servers))
             except ExceptionGroup as errors:
                 raise errors.exceptions[0] from errors  # a fault that could not be caused
             finally:
                 servers.close()
+                network.close()
             if report.verdict == "clean" and (found := lacking({name: places[name] / "data" for name in names})):
                 report.complaints, report.verdict = found, "violated"
         report.claim = claim.run

@@ -20,8 +20,11 @@ Kind = Literal[
     "bridge",
     "break-connections",
     "loss",
+    "slow-link",
+    "delay",
     "full-disk",
     "full-disks",
+    "fill-store",
     "clock",
     "clocks",
     "rolling-restart",
@@ -51,8 +54,11 @@ _LASTS_S: Final[dict[Kind, tuple[float, float]]] = {
     "bridge": (2.0, 6.0),
     "break-connections": (0.5, 3.0),
     "loss": (2.0, 5.0),
+    "slow-link": (3.0, 8.0),
+    "delay": (3.0, 7.0),
     "full-disk": (2.0, 6.0),
     "full-disks": (2.0, 4.0),
+    "fill-store": (2.0, 2.0),  # as long as it takes
     "clock": (1.0, 4.0),
     "clocks": (1.0, 4.0),
     "rolling-restart": (1.0, 1.0),  # as long as the restarts take

@@ -14,6 +14,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -174,6 +175,18 @@ class Servers:
         self._disks[name].free()
         if name in self._full_until:
             self._full_until[name] = time.monotonic() + _FULL_TAIL_S
+
+    def limit_disk(self, name: str, free_bytes: int | None) -> None:
+        """Leave a node only ``free_bytes`` of free space. None ends the limit."""
+        self._disks[name].limit(free_bytes)
+
+    def packed_bytes(self, name: str) -> int:
+        """Return the disk space that the packs of a node occupy."""
+        total = 0
+        for pack in (self._places[name] / "data" / "state.db-packs").glob("*"):
+            with suppress(FileNotFoundError):
+                total += pack.stat().st_blocks * 512
+        return total
 
     def set_clock(self, name: str, ahead_s: int) -> None:
         """Make a node's wall clock ``ahead_s`` seconds ahead (or behind). Its monotonic clock is not affected."""

@@ -1,0 +1,87 @@
+"""The faults `slow-link` and `delay` really slow the traffic down, and end without breaking a connection.
+
+Only lower bounds of times are asserted, which a busy machine cannot violate.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import time
+
+import pytest
+
+from raftfs.testing.nemesis.machine import Claim, check_machine, clean_up
+from raftfs.testing.nemesis.network import Network
+
+pytestmark = pytest.mark.deep
+
+SERVER = """
+import socket
+connection, _ = socket.create_server(("", 7000)).accept()
+for line in connection.makefile("rb"):
+    connection.sendall(b"x" * int(line))
+"""
+
+CLIENT = """
+import socket, sys, time
+while (connection := socket.socket()).connect_ex((sys.argv[1], 7000)):
+    time.sleep(0.1)
+responses = connection.makefile("rb")
+for line in sys.stdin.buffer:
+    connection.sendall(line)
+    print(len(responses.read(int(line))), flush=True)
+"""
+
+
+@pytest.fixture
+def network():
+    check_machine()
+    claim = Claim()
+    network = Network(claim.run, ["a", "b"])
+    try:
+        network.up()
+        yield network
+    finally:
+        network.close()
+        claim.release()
+        clean_up(claim.run)
+
+
+@pytest.fixture
+def fetch(network):
+    """A function by which host a fetches a number of bytes from host b. It returns the seconds that this took."""
+    server = [*network.inside("b"), sys.executable, "-c", SERVER]
+    client = [*network.inside("a"), sys.executable, "-c", CLIENT, network.addresses["b"]]
+    with subprocess.Popen(server), subprocess.Popen(client, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+
+        def fetch(size):
+            begin = time.monotonic()
+            process.stdin.write(b"%d\n" % size)
+            process.stdin.flush()
+            assert int(process.stdout.readline()) == size
+            return time.monotonic() - begin
+
+        fetch(1)
+        yield fetch
+
+
+@pytest.mark.parametrize("host", ["a", "b"])
+def test_a_delay_applies_in_both_directions(network, fetch, host):
+    network.delay(host, 0.2, on=True)
+    assert fetch(1) >= 0.4
+    fetch(1_000_000)
+    network.delay(host, 0.2, on=False)
+    network.close()
+    fetch(1)  # no longer needs the delay line
+
+
+@pytest.mark.parametrize("host", ["a", "b"])
+def test_the_lowest_limit_on_bandwidth_applies(network, fetch, host):
+    network.limit_rate(host, 8_000, on=True)
+    network.limit_rate(host, 100_000, on=True)
+    assert fetch(1_100_000) >= 1
+    network.limit_rate(host, 8_000, on=False)
+    network.limit_rate(host, 100_000, on=False)
+    queues = subprocess.run([*network.inside(host), "tc", "qdisc"], capture_output=True, text=True, check=True).stdout
+    assert "tbf" not in queues
