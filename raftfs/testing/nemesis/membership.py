@@ -21,7 +21,7 @@ _CHANGE_S_MAX: Final = 300.0  # while one of three members is a learner, every f
 _TRANSFER_S_MAX: Final = 20.0
 _REFUSAL_S_MAX: Final = 60.0  # on a busy machine, a process may take half of that to start
 _POLL_S: Final = 0.3
-_COPIES: Final = 3  # with fewer, a member whose disk was lost could not be replaced before its slots are elsewhere
+_COPIES: Final = 3
 
 
 class Members:
@@ -102,7 +102,9 @@ class Members:
                 return None
             self._copies = dice.choice([self._copies_asked, self._copies_asked, 0])
             without = [dice.choice(self._servers.first)] if len(self._servers.first) > self._copies > 0 else []
-            await self._place({"copies": self._copies, "without": without if dice.random() < 0.5 else []}, dice)
+            without = without if dice.random() < 0.5 else []
+            undrained = [name for name in self._servers.first if name not in without]
+            await self._place({"copies": self._copies, "without": without, "with_members": undrained}, dice)
             return f"{self._copies or 'all'} copies, without {', '.join(without) or 'none'}"
 
     async def _place(self, wish: dict[str, Any], dice: random.Random) -> None:
