@@ -160,7 +160,8 @@ class Member(_Answer):
     ``missing_chunks`` and ``missing_bytes`` count chunks that the member should have and lacks, or has not checked yet.
     For ``lost_chunks`` of them, no member has an undamaged copy. ``complete_index`` is a log index: the member has all
     chunks of the files that were referenced when it had applied this entry. To wait until chunks that are missing now
-    have arrived, wait until ``complete_index`` reaches the present ``applied_index``.
+    have arrived, wait until ``complete_index`` reaches the present ``applied_index``. ``damaged_contents`` counts the
+    small files and patches that are damaged on the member, and that it could not repair so far.
 
     ``refused`` is the reason why the member refuses connections of the answering node. ``rejoining`` is the progress of
     a member that recovers damaged data and does not vote until it has them. ``differs`` is true if the member's state
@@ -181,6 +182,7 @@ class Member(_Answer):
     missing_chunks: int | None
     missing_bytes: int | None = None
     lost_chunks: int | None = None
+    damaged_contents: int | None = None
     complete_index: int | None = None
     formats: FormatRange | None = None
     refused: str | None = None
@@ -586,7 +588,8 @@ class MemberList(_Answer):
 
 
 class Damage(_Answer):
-    """Damaged data. ``what`` is a chunk, named by its digest, or a place in the log or the database of a node.
+    """Damaged data. ``what`` is a chunk, named by its digest, or a place in the log, the database or a pack of a
+    node; for a small file that is not repaired, it begins with the file's path.
     ``repaired_from`` is the member that supplied a good copy, null if none has yet."""
 
     what: str
@@ -596,7 +599,8 @@ class Damage(_Answer):
 class ScrubReport(_Answer):
     """The progress and the results of scrubbing on one node. ``part`` is what the latest pass is reading, ``bytes`` how
     much it has read. ``finished_ms`` is the time at which the last complete pass ended. ``damages`` are the latest ones
-    since the node's start. For ``lost_chunks``, no member has an undamaged copy."""
+    since the node's start. For ``lost_chunks``, and for ``lost_contents`` (small files and patches), no member has an
+    undamaged copy."""
 
     id: str
     reachable: bool
@@ -607,6 +611,7 @@ class ScrubReport(_Answer):
     finished_ms: int | None = None
     damages: list[Damage] = Field(default_factory=list)
     lost_chunks: int = 0
+    lost_contents: int = 0
 
 
 class ScrubReports(_Answer):

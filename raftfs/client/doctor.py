@@ -86,6 +86,12 @@ _REJOINING: Final = Kind("warning", "rejoining", "wait, and keep the others runn
 _LAG: Final = Kind(
     "warning", "lag", "wait until it has caught up; if the number grows, its disk or network is too slow"
 )
+_DAMAGED: Final = Kind(
+    "critical",
+    "damaged",
+    "`raftfs fsck` names the files. Start the members that are down; if none has an undamaged copy, restore or delete "
+    "the files, and `raftfs forget` their old versions",
+)
 _LOST: Final = Kind("critical", "lost", "its log names the files; restore them from a backup, or put them again")
 _CHUNKS: Final = Kind("warning", "chunks", "wait until it has fetched them; if the number stays, its log says why")
 _SLOTS: Final = Kind(
@@ -377,6 +383,8 @@ def _check_members(best: ClusterStatus, views: list[View], goal: int | None) -> 
             yield _LAG.at(member.id, f"is {member.lag} log entries behind")
         if member.lost_chunks:
             yield _LOST.at(member.id, f"lacks {member.lost_chunks} chunks of which no member has an undamaged copy")
+        if member.damaged_contents:
+            yield _DAMAGED.at(member.id, f"has {member.damaged_contents} damaged small files that it could not repair")
         if member.missing_chunks and not _has_chunks(member, goal):
             yield _CHUNKS.at(member.id, f"lacks {member.missing_chunks} chunks, which have a copy less")
 

@@ -50,13 +50,14 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     complete: bool = False  # it lacks none of the chunks that it looked for, but for those that came last
     held_revisions: tuple[int, ...] = ()  # revisions that slow reads on it still need
     reserve_low: bool | None = None  # see Space.is_reserve_low; None from releases that do not report it
+    damaged_contents: int | None = None  # small contents that it could not repair so far
 
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(NodeStatus)
 _SHARED_FIELDS: Final = (
     "applied_index", "missing_chunks", "missing_bytes", "lost_chunks", "complete_index", "rejoining", "free_bytes",
-    "total_bytes", "full", "term", "clock_ahead_ms",
+    "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents",
 )  # fmt: skip
 """Fields of ``NodeStatus`` that clients see under the same names, in ``models.Member``."""
 
@@ -73,6 +74,7 @@ class Cluster:
         self._backfill, self._certificates, self._hashes = backfill, certificates, hashes
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
         self.traffic, self._holds = Traffic(), context.holds
+        self.count_damaged_contents: Callable[[], int] = lambda: 0
         context.transport.handle("status", self._on_status)
 
     @property
@@ -193,6 +195,7 @@ class Cluster:
             hashes=self._hashes() if self._consensus.rejoining is None else (), peer=self._config.me.peer,
             clock_ahead_ms=self._consensus.clocks.ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
             placement=self._backfill.placement, complete=self._backfill.is_complete,
+            damaged_contents=self.count_damaged_contents(),
             held_revisions=self._holds.revisions(), reserve_low=self._space.is_reserve_low,
         )  # fmt: skip
 

@@ -251,9 +251,9 @@ class Scrub:
     async def _copy_or_correct(self, error: CorruptData) -> str:
         """Fetch a copy of the state. If no member has one to give, try to correct the damage instead. Return the member
         that had the right data."""
-        copying = self._background.spawn(self._snapshots.renew(), "copy of the state")
+        copying = self._background.spawn(self._snapshots.renew(self._undamaged_voters), "copy of the state")
         try:
-            while not copying.done() and await self._has_undamaged_peer():
+            while not copying.done() and await self._undamaged_voters():
                 await asyncio.wait([copying], timeout=limits.SNAPSHOT_RETRY_S)
             if not copying.done():
                 if await self._correct(error):
@@ -266,9 +266,9 @@ class Scrub:
         finally:
             copying.cancel()
 
-    async def _has_undamaged_peer(self) -> bool:
+    async def _undamaged_voters(self) -> list[str]:
         statuses, voters = await self._cluster.ask_all(), self._consensus.configuration.voters
-        return any(status is not None and status.rejoining is None for status in map(statuses.get, voters))
+        return [name for name in sorted(voters) if (status := statuses.get(name)) and status.rejoining is None]
 
     async def _correct(self, error: CorruptData) -> bool:
         """Correct single flipped bits in the database. Return False if that does not repair the damage: also if the

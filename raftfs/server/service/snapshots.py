@@ -209,15 +209,16 @@ class SnapshotFetcher:
         if not (self.ready.is_set() or self._renews) and (self._task is None or self._task.done()):
             self._task = self._background.spawn(self._catch_up(leader), "snapshot")
 
-    async def renew(self) -> str:
+    async def renew(self, sources: Callable[[], Awaitable[list[str]]]) -> str:
         """Fetch a copy from the leader that replaces the damaged state of this node, but not its undamaged log. Returns
-        the member from which it came; the caller then sets ``ready``. Further calls wait for the same copy."""
+        the member from which it came; the caller then sets ``ready``. Further calls wait for the same copy.
+        ``sources``: returns the other voters that could give one; if this node leads, it hands over to one of them."""
         async with self._renew_lock:
             if not self._source:
-                self._source = await self._renew()
+                self._source = await self._renew(sources)
             return self._source
 
-    async def _renew(self) -> str:
+    async def _renew(self, sources: Callable[[], Awaitable[list[str]]]) -> str:
         self._renews = True
         if self._task is not None:
             self._task.cancel()
@@ -226,8 +227,7 @@ class SnapshotFetcher:
         self._least_index = consensus.status().applied_index
         consensus.retain_log(self._least_index)  # the node applies the entries after the copy again
         for tries in itertools.count():
-            if consensus.is_leader:
-                others = sorted(consensus.configuration.voters - {consensus.leader_id})
+            if consensus.is_leader and (others := await sources()):
                 await consensus.transfer(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=others[tries % len(others)])
             leader = consensus.leader_id
             if leader is not None and not consensus.is_leader and await self._fetch(leader):
