@@ -56,11 +56,21 @@ class Copied(_Answer):
     tokens: list[str] = Field(default_factory=list)
 
 
+class FailedPath(_Answer):
+    """A path at or below which the target may differ from the source, because replicators have skipped about so many
+    ``files`` there. ``reason`` explains the first of them."""
+
+    path: str
+    reason: str = Field(max_length=limits.FAILURE_REASON_CHARACTERS_MAX)
+    files: _Number = 1
+
+
 class MarkerChange(_Request):
     """The marker after a replicator's transaction. ``if_match`` is the version that the marker must have before, 0 if
     there is none; the new one is higher by one. With ``is_hidden``, readers go on seeing the tree as it was, until a
-    transaction without it. ``copied`` stays as it is if it is left out. Each of ``dates`` has the number of an
-    operation, and ``created_ms`` and ``modified_ms`` for the file or directory that it writes."""
+    transaction without it. ``copied`` and ``failures`` stay as they are if they are left out; ``failures`` needs data
+    format 5. Each of ``dates`` has the number of an operation, and ``created_ms`` and ``modified_ms`` for the file or
+    directory that it writes."""
 
     if_match: _Number
     marker: Marker
@@ -69,17 +79,20 @@ class MarkerChange(_Request):
     dates: list[tuple[_Number, _Date, _Date]] = Field(
         default_factory=list, max_length=limits.TRANSACTION_OPERATIONS_MAX
     )
+    failures: list[FailedPath] | None = Field(None, max_length=limits.FAILED_PATHS_MAX)
 
 
 class Lag(_Answer):
     """The changes of the source that a target lacks: the age of the oldest one, how many revisions they take, and the
     sizes of the files that they write. Fewer bytes may have to travel. With ``is_diverged``, replication has stopped,
-    because the source has lost changes that the target has."""
+    because the source has lost changes that the target has. ``failed_files``: how many files replicators have skipped;
+    the other numbers do not include them."""
 
     seconds: float = Field(ge=0, le=limits.CLOCK_MS_MAX / 1000, allow_inf_nan=False)
     revisions: _Number
     bytes: _Number
     is_diverged: bool = False
+    failed_files: _Number = 0
 
 
 class LagRequest(_Request):
@@ -104,7 +117,8 @@ class FollowStatus(_Answer):
     """A store's part in following. ``marker`` is null, and ``version`` 0, if it has never been a target. ``shown`` is
     its own revision for which the marker is true, and ``newest`` its newest one. With ``is_hidden``, readers do not see
     the changes after ``shown`` yet. ``copied`` is empty unless an administrator asks. ``lags`` has the reports about
-    this store as a source and as a target. ``identity``: as in ``ClusterStatus``."""
+    this store as a source and as a target. ``identity``: as in ``ClusterStatus``. ``failures``: the paths that were
+    skipped up to the marker's revision, as far as the caller may read them; null in data format 4."""
 
     cluster_id: str
     marker: Marker | None
@@ -116,3 +130,4 @@ class FollowStatus(_Answer):
     copied: Copied
     lags: list[LagReport]
     identity: str | None = None
+    failures: list[FailedPath] | None = None

@@ -209,6 +209,17 @@ groups:
           summary: Target {{ $labels.target }} is {{ $value | humanizeDuration }} behind its source {{ $labels.source }}
           description: So much is missing if the source is lost now. See the replicator's rate, its log, and the line between the sites.
 
+      # The smallest number counts: a node that is cut off has an old report.
+      - alert: RaftfsFilesNotReplicated
+        expr: min by (cluster, source, target) (raftfs_follow_failed_files) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Replication from {{ $labels.source }} to {{ $labels.target }} has skipped {{ $value }} files
+          description: >-
+            They are missing or outdated at the target, and retries have failed. `raftfs follow --to TARGET --status`
+            lists the paths and the reasons.
+
       # The youngest report counts: a node that is cut off has an old one.
       - alert: RaftfsReplicatorSilent
         expr: min by (cluster, source, target) (raftfs_follow_report_age_seconds) > 60

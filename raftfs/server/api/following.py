@@ -12,7 +12,7 @@ from raftfs.server.api.operations import Answer, Routes, operation
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.access import may, readable
 from raftfs.server.state import NoteLag
-from raftfs.server.state.markers import Copied, Dated, Lag, Marker, MarkerChange, StoredMarker
+from raftfs.server.state.markers import Copied, Dated, FailedPath, Lag, Marker, MarkerChange, StoredMarker
 
 
 class FollowRoutes(Routes):
@@ -33,12 +33,13 @@ class FollowRoutes(Routes):
                     "source": one.source, "target": one.target, "age_s": max(0, now_ms - one.time_ms) / 1000,
                     "lag": {
                         "seconds": one.lag.ms / 1000, "revisions": one.lag.revisions, "bytes": one.lag.size,
-                        "is_diverged": one.lag.is_diverged,
+                        "is_diverged": one.lag.is_diverged, "failed_files": one.lag.failed_files,
                     },
                 }
                 for one in (reader.lags() if may("reader", ROOT) else ())
             ]  # fmt: skip
             copied = reader.copied() if may("admin", ROOT) else Copied()
+            failures = reader.failures()
             return json_response({
                 "cluster_id": self.service.cluster.cluster_id,
                 "identity": reader.identity(),
@@ -50,6 +51,7 @@ class FollowRoutes(Routes):
                 "is_read_only": stored is not None and reader.is_read_only(),
                 "copied": msgspec.structs.asdict(copied),
                 "lags": lags,
+                "failures": failures and [msgspec.structs.asdict(one) for one in failures if may("reader", one.path)],
             })  # fmt: skip
 
     @change(
@@ -58,8 +60,9 @@ class FollowRoutes(Routes):
         body=shapes.LagRequest, answers={204: Answer("The report was taken.")},
     )  # fmt: skip
     async def note_lag(self, request: Request, write: WriteOptions, asked: shapes.LagRequest) -> Response:
-        sent = asked.lag
-        lag = None if sent is None else Lag(round(sent.seconds * 1000), sent.revisions, sent.bytes, sent.is_diverged)
+        lag = None
+        if (sent := asked.lag) is not None:
+            lag = Lag(round(sent.seconds * 1000), sent.revisions, sent.bytes, sent.is_diverged, sent.failed_files)
         await self.service.proposer.write(NoteLag(asked.source, asked.target, lag), write)
         return Response(status=204)
 
@@ -78,4 +81,7 @@ def marker_change(asked: shapes.MarkerChange) -> MarkerChange:
     """Return the marker of a transaction as its command has it. Raises InvalidPath."""
     marker = Marker(**asked.marker.model_dump() | {"paths": [normalize(path) for path in asked.marker.paths]})
     copied = None if asked.copied is None else Copied(**asked.copied.model_dump())
-    return MarkerChange(asked.if_match, marker, asked.is_hidden, copied, [Dated(*one) for one in asked.dates])
+    dates, failures = [Dated(*one) for one in asked.dates], None
+    if asked.failures is not None:
+        failures = [FailedPath(normalize(one.path), one.reason, one.files) for one in asked.failures]
+    return MarkerChange(asked.if_match, marker, asked.is_hidden, copied, dates, failures)

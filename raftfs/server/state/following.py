@@ -15,12 +15,12 @@ import msgspec
 from raftfs import paths
 from raftfs.server.state import commands
 from raftfs.server.state.commands import Code, Command, Done, NoteLag, Result
-from raftfs.server.state.markers import Copied, Lag, LagReport, Marker, MarkerChange, StoredMarker
+from raftfs.server.state.markers import Copied, FailedPath, Lag, LagReport, Marker, MarkerChange, StoredMarker
 from raftfs.server.state.refusals import Refused, check_path, check_range
 from raftfs.server.state.schema import Meta
 from raftfs.server.state.snapshots import SHOWN, release, shown_revision
 from raftfs.server.state.timelines import TIMELINES_SINCE
-from raftfs.server.state.versions import COMMANDS_SINCE, OWNERS_SINCE
+from raftfs.server.state.versions import COMMANDS_SINCE, FAILURES_SINCE, OWNERS_SINCE
 
 FOLLOWING_SINCE: Final = COMMANDS_SINCE[NoteLag]
 """The data format in which the tables were added."""
@@ -43,6 +43,13 @@ def load_marker(db: sqlite3.Connection) -> StoredMarker | None:
 def load_copied(db: sqlite3.Connection) -> Copied:
     row = db.execute("SELECT data FROM copied").fetchone()
     return Copied() if row is None else msgspec.msgpack.decode(row[0], type=Copied)
+
+
+def list_failures(db: sqlite3.Connection, version: int) -> list[FailedPath] | None:
+    """Return the paths that replicators have skipped; None if the format ``version`` cannot store them."""
+    if version < FAILURES_SINCE:
+        return None
+    return [FailedPath(*row) for row in db.execute("SELECT path, reason, files FROM failed_path ORDER BY path")]
 
 
 def list_lags(db: sqlite3.Connection) -> list[LagReport]:
@@ -127,6 +134,11 @@ class Following:
             check_path(path, rules)
         for revision in (marker.revision, marker.goal):
             check_range("revision of the source", revision or 0, 0, rules.followed_revision_max)
+        check_range("number of failed paths", len(change.failures or ()), 0, rules.failed_paths_max)
+        for failed in change.failures or ():
+            check_path(failed.path, rules)
+            check_range("length of a reason", len(failed.reason), 0, rules.failure_reason_characters_max)
+            check_range("number of failed files", failed.files, 0, rules.followed_revision_max)
         for dated in change.dates:
             check_range("number of a dated operation", dated.operation, 0, operations - 1)
             for date in (dated.created_ms, dated.modified_ms):
@@ -154,6 +166,11 @@ class Following:
         self._db.execute("REPLACE INTO marker VALUES (1, ?, ?, ?)", row)
         if change.copied is not None:
             self._db.execute("REPLACE INTO copied VALUES (1, ?)", (_encode(change.copied),))
+        if change.failures is not None:
+            self._db.execute("DELETE FROM failed_path")
+            self._db.executemany(
+                "REPLACE INTO failed_path VALUES (?, ?, ?)", map(msgspec.structs.astuple, change.failures)
+            )
         self.reload()
 
     def note_lag(self, command: NoteLag) -> Result:
@@ -166,7 +183,8 @@ class Following:
         numbers = (lag.ms, lag.revisions, lag.size)
         for number in numbers:
             check_range("lag", number, 0, rules.followed_revision_max)
-        since_format_5 = (lag.is_diverged,) if self._meta.version >= TIMELINES_SINCE else ()
+        failed_files = max(0, min(lag.failed_files, rules.followed_revision_max))
+        since_format_5 = (lag.is_diverged, failed_files) if self._meta.version >= TIMELINES_SINCE else ()
         row = (*key, *numbers, self._meta.clock_ms, *since_format_5)
         self._db.execute(f"REPLACE INTO lag VALUES ({', '.join('?' * len(row))})", row)
         self._db.execute(

@@ -40,16 +40,25 @@ class Dated(_Data, frozen=True):
     modified_ms: int
 
 
+class FailedPath(_Data, frozen=True):
+    """A path that replicators have skipped. The fields are those of ``raftfs.markers.FailedPath``."""
+
+    path: str
+    reason: str
+    files: int
+
+
 class MarkerChange(_Data, frozen=True):
     """The marker after a transaction. ``present``: the version that the marker must have before; 0 if there is none.
-    ``is_hidden``: readers go on seeing the tree as it was before, until a transaction without it. ``copied``: None
-    leaves it as it is."""
+    ``is_hidden``: readers go on seeing the tree as it was before, until a transaction without it. ``copied`` and
+    ``failures``: None leaves them as they are."""
 
     present: int
     marker: Marker
     is_hidden: bool = False
     copied: Copied | None = None
     dates: list[Dated] = []
+    failures: list[FailedPath] | None = None
 
 
 class StoredMarker(_Data, frozen=True):
@@ -67,6 +76,7 @@ class Lag(_Data, frozen=True):
     revisions: int
     size: int
     is_diverged: bool = False
+    failed_files: int = 0
 
 
 class LagReport(_Data, frozen=True):

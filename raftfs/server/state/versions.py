@@ -56,6 +56,9 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
 OWNERS_SINCE: Final = 5
 """The first format that records which token created an object (see ``owners``), and checks the grants of tokens."""
 
+FAILURES_SINCE: Final = 5
+"""The first format in which a standby stores the paths that its replicators have skipped."""
+
 FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     CommitFile: {"sources": 2},
     UploadChunk: {"held_by": 4},
@@ -132,6 +135,9 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
         "CREATE TABLE timeline (first_revision INTEGER PRIMARY KEY, term INTEGER NOT NULL, id BLOB NOT NULL)",
         "CREATE TABLE cluster_identity (id INTEGER PRIMARY KEY CHECK (id = 1), identity BLOB NOT NULL)",
         "ALTER TABLE lag ADD COLUMN is_diverged INTEGER NOT NULL DEFAULT 0",
+        "ALTER TABLE lag ADD COLUMN failed_files INTEGER NOT NULL DEFAULT 0",
+        # The paths that the replicators of a standby have skipped, see ``following``.
+        "CREATE TABLE failed_path (path TEXT PRIMARY KEY, reason TEXT NOT NULL, files INTEGER NOT NULL)",
         # Which token created an object, and whose limits it counts towards, see ``owners``. 0: no token of the state.
         """CREATE TABLE owner (
             kind TEXT NOT NULL, key BLOB NOT NULL, token INTEGER NOT NULL, account INTEGER NOT NULL,
@@ -159,6 +165,8 @@ def required_version(command: Command) -> int:
             needed = max(needed, version)
     if isinstance(command, Transaction):
         needed = max([needed, *map(required_version, command.operations)])
+        if command.marker is not None and command.marker.failures is not None:
+            needed = max(needed, FAILURES_SINCE)
     return needed
 
 
