@@ -272,3 +272,17 @@ def test_checksums_that_a_crash_took_are_made_again(tmp_path: Path, shorter: boo
         machine.apply(index, 1, [entry(index)])
         machine.checkpoint()
         machine.close()
+
+
+@pytest.mark.deep
+def test_a_database_of_more_than_a_gibibyte_opens(tmp_path: Path) -> None:
+    """SQLite skips the page at that offset, so it never gets a checksum."""
+    path = tmp_path / "state.db"
+    with closing(StateMachine(path, version=FORMAT_VERSION)) as machine:
+        for content in range(1, 18):
+            with machine.local_transaction() as (db, _):
+                db.execute("INSERT INTO content VALUES (?, zeroblob(?))", (content, 2**26))
+            assert machine.empty_log()
+    with closing(StateMachine(path)) as machine:
+        assert machine.verify_pages(pages.LOCK_PAGE - 1, 3) == 3
+    path.unlink()

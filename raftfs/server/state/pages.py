@@ -28,6 +28,8 @@ from raftfs.disk import fsync, system
 from raftfs.errors import CorruptData
 
 PAGE_BYTES: Final = 4096
+LOCK_PAGE: Final = 2**30 // PAGE_BYTES + 1
+"""SQLite never writes this page, as it locks bytes of it. So it is in no log, and gets no checksum."""
 _HEADER: Final = struct.Struct("<8sQ8sIII")  # magic, generation, salts, frames, pages, crc of the fields before it
 _MAGIC: Final = b"RFSPAGE1"
 _SLOT_BYTES: Final = 512
@@ -114,7 +116,7 @@ class PageSums:
         lost = log.salts == header.salts and log.frames < header.frames
         newer = set() if lost else self._scan_log(log.frames)[0].keys()
         for page, data in self._pages(header.pages):
-            if page not in newer and _checksum(page, data) != sums[page - 1]:
+            if page not in newer and page != LOCK_PAGE and page_checksum(page, data) != sums[page - 1]:
                 raise CorruptData(
                     f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is damaged: its checksum is "
                     f"not the one at offset {_SUMS_AT + (page - 1) * _SUM.size} of {self.path.name}"
@@ -138,10 +140,10 @@ class PageSums:
         odd = [
             first + at
             for at in range(count)
-            if _checksum(first + at, block[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]) != sums[at]
+            if page_checksum(first + at, block[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]) != sums[at]
         ]
         # If a reader kept a part of the log from being copied, pages are newer than their checksums, and in the log.
-        if damaged := set(odd) - (self._logged() if odd else set()):
+        if damaged := set(odd) - {LOCK_PAGE} - (self._logged() if odd else set()):
             page = min(damaged)
             error = PageDamaged(f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is damaged")
             error.page = page
@@ -171,18 +173,23 @@ class PageSums:
             header, (stored,) = self._header(file.read(_SUMS_AT)), _read_sums(file, page, 1)
         offset = (page - 1) * PAGE_BYTES
         data = bytearray(_read_disk(self._database, fd, offset, PAGE_BYTES))
-        if ((found := _checksum(page, bytes(data))) ^ stored).bit_count() == 1:  # the bit is in the checksum
+        if ((found := page_checksum(page, bytes(data))) ^ stored).bit_count() == 1:  # the bit is in the checksum
             self._write(header, {page: found})
             return True
         for at, bit in product(range(len(data)), range(8)):
             data[at] ^= 1 << bit
-            if _checksum(page, bytes(data)) == stored:
+            if page_checksum(page, bytes(data)) == stored:
                 with fsync.writing(self._database):
                     os.pwrite(fd, data[at : at + 1], offset + at)
                 fsync.sync_data(fd, self._database)
                 return True
             data[at] ^= 1 << bit
         return False
+
+    def read(self, first: int, count: int) -> tuple[int, ...]:
+        """Return the stored checksums of ``count`` pages, from page ``first`` on."""
+        with self.path.open("rb") as file:
+            return _read_sums(file, first, count)
 
     def _logged(self) -> set[int]:
         """Return the numbers of all pages that are in the log now."""
@@ -198,7 +205,7 @@ class PageSums:
         """Create the file with the checksums of the database as it is now, which may not exist yet. Its log must be
         empty, and no connection of this process may be open."""
         pages = self._database.stat().st_size // PAGE_BYTES if self._database.exists() else 0
-        sums = b"".join(_SUM.pack(_checksum(page, data)) for page, data in self._pages(pages))
+        sums = b"".join(_SUM.pack(page_checksum(page, data)) for page, data in self._pages(pages))
         head = b"".join(_encode(_NONE._replace(generation=n, pages=pages)).ljust(_SLOT_BYTES, b"\0") for n in (0, 1))
         fsync.write_durably(self.path, head.ljust(_SUMS_AT, b"\0") + sums)
 
@@ -227,7 +234,7 @@ class PageSums:
             old = self._header(file.read(_SUMS_AT))
         newest, pages = self._scan_log(frames)
         with beside(self._database, "-wal").open("rb", buffering=0) as file:
-            sums = {page: _checksum(page, os.pread(file.fileno(), PAGE_BYTES, at)) for page, at in newest.items()}
+            sums = {page: page_checksum(page, os.pread(file.fileno(), PAGE_BYTES, at)) for page, at in newest.items()}
         self._write(_Header(old.generation + 1, salts, frames, pages or old.pages), sums)
 
     def _header(self, raw: bytes) -> _Header:
@@ -286,7 +293,7 @@ def _encode(header: _Header) -> bytes:
     return head + _SUM.pack(google_crc32c.value(head))
 
 
-def _checksum(page: int, data: bytes) -> int:
+def page_checksum(page: int, data: bytes) -> int:
     """Return the CRC32C of a page, combined with its number, so that a page in the wrong place is noticed, too."""
     return int(google_crc32c.value(data)) ^ page
 
