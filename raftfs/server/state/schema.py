@@ -453,6 +453,7 @@ def _prepare_writer(db: sqlite3.Connection, version: int) -> None:
     db.execute("PRAGMA wal_autocheckpoint = 0")  # see copy_log
     db.execute(f"PRAGMA journal_size_limit = {STATE_WAL_BYTES}")
     db.execute("PRAGMA cell_size_check = ON")
+    db.execute("PRAGMA secure_delete = ON")  # the default depends on how SQLite was built
     db.execute("PRAGMA temp_store = MEMORY")  # so that a rollback needs no room on another disk
     if db.execute("SELECT count(*) FROM sqlite_master").fetchone()[0] or _pragma(db, "application_id"):
         return
