@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import random
 from collections.abc import Callable, Iterable
+from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -168,8 +169,11 @@ class GuardedCluster(Cluster):
 
     def damage(self, name: str, *, log: bool = False, state: bool = False, term: bool = False) -> None:
         """A stopped node loses parts of its data and is repaired as ``raftfs fsck --repair`` does it: without its log
-        it has nothing beyond its state; a whole log (which is never cut here) makes the state anew."""
+        it has nothing beyond its state; a whole log makes the state anew."""
         directory, kept = self.directory / name, self.states[name]
+        if state and not log:  # an earlier repair may have cut the log
+            with closing(Journal(directory, commit_floor=None, read_only=True)) as journal:
+                log = journal.first_index > 1
         stages: list[Stage] = ["terms" if term else "log" if log else "state", kept.mark.stage or "state"]
         kept.mark.set_stage(min(stages, key=STAGES.index))
         kept.damages += 1

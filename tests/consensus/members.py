@@ -46,6 +46,9 @@ class Wire:
     def refusal(self, peer: str) -> str | None:
         return None
 
+    def clone_host(self, peer: str) -> str | None:
+        return None
+
     def set_cut(self, cut: bool) -> None:
         """Cut this node off, or connect it again, and tell all nodes."""
         if cut == self.cut:

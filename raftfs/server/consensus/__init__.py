@@ -17,6 +17,7 @@ from raftfs.server.consensus.member import Consensus
 from raftfs.server.consensus.membership import Configuration, MemberRecord, decode_configuration, encode_configuration
 from raftfs.server.consensus.parts import ConsensusStatus, LogSizes, PeerStatus
 from raftfs.server.consensus.peers import PeerTransport
+from raftfs.server.consensus.positionfile import PositionFile
 from raftfs.server.consensus.rejoin import Stage
 from raftfs.server.consensus.rejoinfile import RejoinFile
 from raftfs.server.consensus.roster import Roster
@@ -36,6 +37,7 @@ __all__ = [
     "MemberRecord",
     "PeerStatus",
     "PeerTransport",
+    "PositionFile",
     "RejoinFile",
     "Roster",
     "Stage",

@@ -37,9 +37,19 @@ class WireEntry(msgspec.Struct, frozen=True, array_like=True):
     data: bytes
 
 
+class Position(msgspec.Struct, frozen=True, array_like=True):
+    """What the data directory with the UUID ``directory`` has durably stored: the term ``term``, that term's entry
+    ``index`` (0: none is known), and all committed entries up to ``committed``."""
+
+    directory: Annotated[str, msgspec.Meta(max_length=64)]
+    term: Count
+    index: Count = 0
+    committed: Count = 0
+
+
 class Append(_Message, frozen=True):
     """AppendEntries, also the heartbeat if it has no entries. The first entry has index ``prev_index + 1``.
-    ``time_ms``: the cluster's time in ms since 1970."""
+    ``time_ms``: the cluster's time in ms since 1970. ``positions``: those of all members, if they have advanced."""
 
     seq: Count
     prev_index: Count
@@ -47,6 +57,7 @@ class Append(_Message, frozen=True):
     commit_index: Count
     entries: list[WireEntry]
     time_ms: Count | None = None
+    positions: list[Position] | None = None
 
 
 class SnapshotRequired(_Message, frozen=True, tag="Behind"):
@@ -140,6 +151,18 @@ class RejoinQuestion(_Message, frozen=True):
     number: Count
 
 
+class LogSummary(msgspec.Struct, frozen=True, array_like=True):
+    """A member's log: its last entry, and the ``voters`` of its newest configuration, which is at
+    ``configuration_index``. ``rolled_back``: the log is undamaged, but older than the member had reported."""
+
+    last_term: Count
+    last_index: Count
+    configuration_index: Count
+    configuration_committed: bool
+    voters: list[str]
+    rolled_back: bool
+
+
 class RejoinAnswer(_Message, frozen=True):
     """Answer to ``RejoinQuestion``. ``term`` is the sender's current one; with ``sure``, the sender has never voted in
     a later one. ``last_index``: the end of the leader's log, None if the sender does not lead. ``commit_index``: the
@@ -149,6 +172,7 @@ class RejoinAnswer(_Message, frozen=True):
     sure: bool
     last_index: Count | None
     commit_index: Count | None
+    log: LogSummary | None = None
 
 
 Message = (

@@ -88,6 +88,8 @@ class PeerStatus(msgspec.Struct, frozen=True):
     """the index up to which its durable log equals the leader's; None if this node does not lead or is not connected"""
     refused: str | None
     """why there is no connection, if that member refuses this node or this node refuses it"""
+    clone_host: str | None = None
+    """the host of a second process that connects with a copy of the member's data directory, and is rejected"""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True):
@@ -104,3 +106,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     """whether this node leads, or has heard the leader within the longest election timeout"""
     peers: dict[str, PeerStatus]
     """the other members by id"""
+    outdated: str | None = None
+    """the problem and its remedy, if the members have changed while this node was away and it cannot find them"""
+    rollback_ms: int = 0
+    """when this node last found that it runs on an older copy of its data directory, in ms since 1970; 0 if never"""

@@ -13,8 +13,9 @@ import asyncio
 import logging
 import random
 import ssl
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final, Literal
 
 import msgspec
@@ -27,7 +28,9 @@ from raftfs.net.frames import Connection
 from raftfs.net.listener import TlsListener
 from raftfs.net.sockets import Adjustable, end_when_unacked
 from raftfs.net.tls import Contexts, dns_names, explain
+from raftfs.server.consensus import clones
 from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.clones import CloneGuard, Instance, OwnInstance
 from raftfs.server.consensus.compatibility import Versions, disagreement, our_versions
 from raftfs.server.consensus.membership import Configuration
 from raftfs.server.consensus.roster import Roster
@@ -60,11 +63,20 @@ class Hello(msgspec.Struct, frozen=True):
     """UUID of the sender's data directory"""
     fresh: bool = False
     """whether that directory has no data yet"""
+    instance: Instance | None = None
+    """the sender's process"""
+    configuration_index: m.Count = 0
+    receiver_uuid: str = ""
+    """UUID of the receiver's data directory by the sender's configuration, which is at ``configuration_index``"""
+    receiver_position: m.Position | None = None
+    """the log position that this directory is known to have reached"""
 
 
 class Welcome(msgspec.Struct, frozen=True):
     """The answer to a greeting. ``refused``: why the connection is refused, None if it is accepted. ``configuration``:
-    the newest one in the sender's log, at ``configuration_index``. ``uuid`` and ``fresh``: as in ``Hello``."""
+    the newest one in the sender's log, at ``configuration_index``. ``uuid``, ``fresh`` and ``instance``: as in
+    ``Hello``. ``positions``: those of all members. ``rival_uptime_s``: if the receiver is refused as a clone, the
+    uptime of the process that is kept."""
 
     refused: str | None = None
     versions: Versions | None = None
@@ -72,6 +84,9 @@ class Welcome(msgspec.Struct, frozen=True):
     fresh: bool = False
     configuration_index: int = 0
     configuration: Configuration | None = None
+    instance: Instance | None = None
+    positions: list[m.Position] = []
+    rival_uptime_s: float | None = None
 
 
 class _Peer(msgspec.Struct):
@@ -79,6 +94,7 @@ class _Peer(msgspec.Struct):
 
     id: str
     address: tuple[str, int]
+    guard: CloneGuard
     uuid: str = ""
     """UUID of its data directory by the configuration, empty if its name is not bound to one yet"""
     tasks: list[asyncio.Task[None]] = msgspec.field(default_factory=list)
@@ -147,6 +163,9 @@ class PeerTransport:
         self._ungreeted: list[Connection] = []  # those of ``_incoming`` that have not greeted yet, oldest first
         self._ending: set[asyncio.Task[None]] = set()  # cancelled tasks that ``stop`` waits for
         self._bulk = BulkServer()
+        self._bulk.handlers[clones.CHECK] = clones.respond_to_check
+        self._instance = OwnInstance()
+        self._greetings: dict[object, asyncio.Task[None]] = {}  # tasks that a greeting has started, by their subject
         self.on = Callbacks()
 
     def __repr__(self) -> str:
@@ -175,11 +194,15 @@ class PeerTransport:
                 peer.uuid = record.uuid
         for record in book.values():
             if record.id not in self._peers:
-                peer = self._peers[record.id] = _Peer(record.id, split_address(record.peer), record.uuid)
+                peer = self._peers[record.id] = self._new_peer(record.id, split_address(record.peer), record.uuid)
                 peer.tasks = [
                     asyncio.create_task(self._keep_dialing(peer, channel), name=f"dial-{peer.id}-{channel}")
                     for channel in _CHANNELS
                 ]
+
+    def _new_peer(self, name: str, address: tuple[str, int], uuid: str) -> _Peer:
+        check = partial(self.request, name, clones.CHECK, timeout_s=clones.CHECK_S_MAX)
+        return _Peer(name, address, CloneGuard(name, check), uuid)
 
     def _drop_peer(self, peer: _Peer) -> None:
         """Close the connections with a member that was removed, or got another address or data directory."""
@@ -203,6 +226,9 @@ class PeerTransport:
             self._server.close()
         for connection in list(self._incoming):
             connection.abort()
+        for task in self._greetings.values():
+            task.cancel()
+        await asyncio.gather(*self._greetings.values(), return_exceptions=True)
         await self._bulk.close()
         if self._server is not None:
             await self._server.wait_closed()
@@ -217,6 +243,11 @@ class PeerTransport:
         """Return why the last try to connect to ``peer`` was refused, by either side; None if it was not."""
         found = self._peers.get(peer)
         return None if found is None else found.refused
+
+    def clone_host(self, peer: str) -> str | None:
+        """Return the host of a running clone of ``peer`` that this node rejects; None if there is none."""
+        found = self._peers.get(peer)
+        return None if found is None else found.guard.clone_host
 
     def send(self, peer: str, message: m.Message) -> None:
         """Send a Raft message, or drop it if there is no connection. Never blocks."""
@@ -282,18 +313,51 @@ class PeerTransport:
             log.warning("closed a connection to the peer port from %s: no greeting", connection.extra("peername"))
             connection.abort()
             return
-        refused = self._check_hello(hello, connection)
-        answer = Welcome(refused, self._versions(), self._roster.uuid, self._roster.fresh())
-        if refused is None:  # refused senders learn nothing about the members
-            answer = msgspec.structs.replace(
-                answer, configuration_index=self._roster.index, configuration=self._roster.configuration
-            )
-        connection.send(msgspec.msgpack.encode(answer))
-        if refused is not None:
+        if (refused := self._check_hello(hello, connection)) is not None:
+            self._refuse(connection, refused)
             self._note_refusal(hello.sender, connection, refused)
-            connection.close()
-            return
-        self._welcome(connection, self._peers[hello.sender], hello.channel)
+        elif (peer := self._peers[hello.sender]).guard.is_contested(hello.instance):
+            connection.on_frame = lambda c, _raw: c.abort()  # nothing may follow the greeting before its answer
+            self._spawn(connection, self._arbitrate(connection, peer, hello))
+        else:
+            self._admit(connection, peer, hello)
+
+    def _spawn(self, subject: object, work: Coroutine[None, None, None]) -> None:
+        self._greetings[subject] = task = asyncio.create_task(work, name="greeting")
+        task.add_done_callback(lambda _: self._greetings.pop(subject))
+
+    async def _arbitrate(self, connection: Connection, peer: _Peer, hello: Hello) -> None:
+        """Answer the greeting of a second process of a member, which is a clone or has replaced the first."""
+        host = _host(connection)
+        if await peer.guard.is_clone(hello.instance, host):
+            self._refuse(connection, clones.describe_clone(peer.id, host), peer.guard.uptime_s)
+        elif connection.closed or self._peers.get(peer.id) is not peer:
+            connection.abort()
+        else:
+            self._admit(connection, peer, hello)
+
+    def _introduction(self) -> Welcome:
+        roster = self._roster
+        return Welcome(None, self._versions(), roster.uuid, roster.fresh(), instance=self._instance.describe())
+
+    def _refuse(self, connection: Connection, reason: str, rival_uptime_s: float | None = None) -> None:
+        """Answer a greeting with a refusal. The sender learns nothing about the members."""
+        answer = msgspec.structs.replace(self._introduction(), refused=reason, rival_uptime_s=rival_uptime_s)
+        connection.send(msgspec.msgpack.encode(answer))
+        connection.close()
+
+    def _admit(self, connection: Connection, peer: _Peer, hello: Hello) -> None:
+        """Accept a greeting. A rollback is detected here, before the first message on the connection."""
+        roster = self._roster
+        if hello.receiver_position is not None:
+            roster.positions.merge([hello.receiver_position])
+        answer = msgspec.structs.replace(
+            self._introduction(), configuration_index=roster.index, configuration=roster.configuration,
+            positions=roster.positions.all(),
+        )  # fmt: skip
+        connection.send(msgspec.msgpack.encode(answer))
+        peer.guard.add(connection, hello.instance, dialed=False)
+        self._welcome(connection, peer, hello.channel)
 
     def _note_refusal(self, sender: str, connection: Connection, reason: str) -> None:
         """Log a refusal: as a warning the first time, then only for debugging until the reason changes, as refused
@@ -333,7 +397,22 @@ class PeerTransport:
         if hello.receiver != self._me:
             return f"this is member {self._me!r}, not {hello.receiver!r}; check the addresses of the members"
         disagreed = disagreement(self._me, self._versions(), hello.sender, hello.versions)
-        return disagreed or self._roster.admit(hello.sender, hello.uuid, hello.fresh)
+        if disagreed is not None:
+            return disagreed
+        refused = self._roster.admit(hello.sender, hello.uuid, hello.fresh)
+        if refused and self._roster.note_newer_member(hello.sender, hello.configuration_index, hello.receiver_uuid):
+            if hello.sender in self._configured and hello.sender not in self._greetings:
+                self._spawn(hello.sender, self._fetch_configuration(hello.sender))
+            return self._roster.outdated
+        if refused is None and any(peer.guard.makes_yield for peer in self._peers.values()):
+            return f"the process at this address is a clone of {self._me}, which runs elsewhere; stop the clone"
+        return refused
+
+    async def _fetch_configuration(self, name: str) -> None:
+        """Learn the present members from one that joined while this node was away, by a greeting. It is trusted because
+        the configuration file lists it."""
+        address = self._configured[name]
+        await self._dial(self._new_peer(name, address, ""), address, "bulk", asyncio.Queue())
 
     def _raft_frame(self, connection: Connection, peer: str, raw: memoryview) -> None:
         try:
@@ -395,13 +474,11 @@ class PeerTransport:
                 self._log_unreachable(peer, connection.error or error)
             connection.abort()
             return None
-        refused, whose = welcome.refused, "refused this node"
-        if refused is None and welcome.versions is not None:
-            refused = disagreement(self._me, self._versions(), peer.id, welcome.versions)
-        if refused is None:
-            refused, whose = self._roster.admit(peer.id, welcome.uuid, welcome.fresh), "is refused"
-        if welcome.configuration is not None:
-            self._roster.learn(welcome.configuration_index, welcome.configuration)
+        try:
+            refused, whose = await self._check_welcome(peer, welcome, connection)
+        except asyncio.CancelledError:
+            connection.abort()
+            raise
         if refused is not None and address != peer.address:  # at an old address, another member may answer by now
             connection.abort()
             return None
@@ -411,8 +488,29 @@ class PeerTransport:
         if refused is not None or self._peers.get(peer.id) is not peer:
             connection.abort()
             return None
+        self._roster.positions.merge(welcome.positions)  # detects a rollback, before this node sends anything
+        peer.guard.add(connection, welcome.instance, dialed=True)
         connection.frame_bytes_max = PEER_FRAME_BYTES_MAX
         return connection
+
+    async def _check_welcome(self, peer: _Peer, welcome: Welcome, connection: Connection) -> tuple[str | None, str]:
+        """Return why the connection is refused, or None, and the words for the log that say by which side."""
+        peer.guard.answered(welcome.instance)
+        peer.guard.note_rival(welcome.rival_uptime_s, self._instance.describe())
+        if peer.guard.makes_yield:
+            for incoming in [one for other in self._peers.values() for one in other.incoming.values()]:
+                incoming.abort()
+        if welcome.configuration is not None:  # first: it may bind the member's name to another data directory
+            self._roster.learn(welcome.configuration_index, welcome.configuration)
+        refused = welcome.refused
+        if refused is None and welcome.versions is not None:
+            refused = disagreement(self._me, self._versions(), peer.id, welcome.versions)
+        if refused is not None:
+            return refused, "refused this node"
+        refused, host = self._roster.admit(peer.id, welcome.uuid, welcome.fresh), _host(connection)
+        if refused is None and await peer.guard.is_clone(welcome.instance, host):
+            refused = clones.describe_clone(peer.id, host)
+        return refused, "is refused"
 
     async def _greet(
         self, peer: _Peer, address: tuple[str, int], channel: Channel, connection: Connection, frames: _Frames
@@ -428,9 +526,12 @@ class PeerTransport:
         if tls is not None and peer.id not in dns_names(connection.extra("peercert")):
             raise ssl.SSLCertVerificationError(f"its certificate does not name {peer.id!r}")
         _limit_unacked(connection)
+        roster = self._roster
         hello = Hello(
-            self._cluster_id, self._me, peer.id, channel, self._versions(), self._roster.uuid, self._roster.fresh()
-        )
+            self._cluster_id, self._me, peer.id, channel, self._versions(), roster.uuid, roster.fresh(),
+            instance=self._instance.describe(), configuration_index=roster.index, receiver_uuid=peer.uuid,
+            receiver_position=roster.positions.get(peer.uuid or peer.id),
+        )  # fmt: skip
         connection.send(msgspec.msgpack.encode(hello))
         if (raw := await frames.get()) is None:
             raise ConnectionError("the connection was closed during the greeting")
@@ -462,6 +563,11 @@ class PeerTransport:
         elif peer.raft is not None:
             peer.raft = None
             self.on.disconnected(peer.id)
+
+
+def _host(connection: Connection) -> str:
+    name = connection.extra("peername")
+    return str(name[0]) if isinstance(name, tuple) else "an unknown host"
 
 
 def _limit_unacked(connection: Connection) -> None:

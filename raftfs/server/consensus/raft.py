@@ -31,10 +31,12 @@ from raftfs.server.consensus.engine import Engine
 from raftfs.server.consensus.entries import COMMANDS, check_entries
 from raftfs.server.consensus.journal import Journal
 from raftfs.server.consensus.membership import Configuration, check_step, decode_configuration, encode_configuration
+from raftfs.server.consensus.positions import KnownPositions
 from raftfs.server.consensus.progress import Progress
 from raftfs.server.consensus.raftstate import Context, RaftState
 from raftfs.server.consensus.readindex import ReadIndex
 from raftfs.server.consensus.rejoin import Rejoin, RejoinMark
+from raftfs.server.consensus.rollback import RollbackDetector
 from raftfs.settings import RaftTimes
 
 log = logging.getLogger(__name__)
@@ -67,7 +69,8 @@ class Raft:
     ``base`` is the configuration in the state, or that of the bootstrap, and ``base_index`` its index in the log (0:
     bootstrap); a newer one in the log replaces it. With ``bound_only``, learners get the log only once their UUID is
     known. ``emit(peer, message)`` sends a message, or drops it if there is no connection; it never blocks. ``mark``:
-    says if this member rejoins. ``elections``, ``rejoin`` and ``reads``: replaced in tests of the rules.
+    says if this member rejoins. ``positions``: what the members are known to have stored. ``elections``, ``rejoin``,
+    ``reads`` and ``rollback``: replaced in tests of the rules.
     """
 
     def __init__(
@@ -84,9 +87,11 @@ class Raft:
         mark: RejoinMark,
         hooks: Hooks = Hooks(),
         bound_only: bool = False,
+        positions: KnownPositions | None = None,
         elections: type[Elections] = Elections,
         rejoin: type[Rejoin] = Rejoin,
         reads: type[ReadIndex] = ReadIndex,
+        rollback: type[RollbackDetector] = RollbackDetector,
     ) -> None:
         self.state = RaftState(me, base.voters - {me})
         self.context = context = Context(self.state, times, emit, clock, rng, Lateness(clock))
@@ -112,8 +117,13 @@ class Raft:
         self._engine = Engine(context, journal, self._send)
         self.elections = elections(context, self.begin_election)
         self.rejoin = rejoin(
-            context, mark, verified_index=lambda: self.verified_index, adopt=self.adopt_term, learned=hooks.known_voters
-        )
+            context, mark, verified_index=lambda: self.verified_index, adopt=self.adopt_term,
+            learned=hooks.known_voters, voters=lambda: (self.configuration_index, self.configuration.voters),
+        )  # fmt: skip
+        self.rollback = rollback(
+            context, journal, positions or KnownPositions(me), self.rejoin,
+            lambda: self._step_down(me, self.state.term + 1),
+        )  # fmt: skip
         self.reads = reads(context._replace(emit=self._emit_read_message))
         self.disk = DiskWatch(context, journal)
         self._handed_over_s = float("-inf")  # when this leader last asked another one to lead because of its disk
@@ -139,6 +149,8 @@ class Raft:
         if isinstance(message, m.READS):  # they change neither term nor log, and do not show that a leader is alive
             return self.reads.step(peer, message)
         self.elections.heard(peer)
+        if isinstance(message, m.Append) and message.positions:
+            self.rollback.known.merge(message.positions)
         if self.rejoin.ignores(message):
             return None
         match message:
@@ -183,6 +195,8 @@ class Raft:
             self.elections.tick()
         self._engine.tick()
         self._transferring = False
+        for peer in self._progress:
+            self._note_position(peer)
         # Followers learn the commit index with the next entries, or in a message of its own if none follow soon.
         self._replicate_all(_COMMIT_TOLD_AFTER_S if applied_index == self.state.last_index else float("inf"))
         self.rejoin.tick(applied_index)
@@ -301,6 +315,7 @@ class Raft:
             if not member.voter and member.id != me and (member.uuid or not self._bound_only)
         )  # fmt: skip
         self._change_peers(self.configuration.voters - {me}, learners)
+        self.rollback.follow(self.configuration, bound_only=self._bound_only)
 
     def _change_peers(self, voters: frozenset[str], learners: frozenset[str]) -> None:
         """Set the voters and learners to replicate to. The progress of a member that becomes or ceases to be one of
@@ -320,9 +335,16 @@ class Raft:
 
     def _end_replication(self, peer: str) -> None:
         """End replication to and from ``peer``."""
+        self._note_position(peer)
+        self.rollback.disconnected(peer)
         self._progress.pop(peer, None)
         if self._pending_ack is not None and self._pending_ack[0] == peer:
             self._pending_ack = None
+
+    def _note_position(self, peer: str) -> None:
+        """As leader, record how much ``peer`` has acknowledged."""
+        if self.state.is_leader:
+            self.rollback.note_match(peer, self.match_index(peer) or 0)
 
     # --- elections and leadership --------------------------------------------------------------------------------
 
@@ -350,6 +372,7 @@ class Raft:
         term, voters = self._votes
         if message.term == term and peer in self.state.peers and peer not in voters:
             voters.add(peer)
+            self.rollback.note_vote(peer)
             self._engine.deliver(peer, type="response_vote", term=term)
             self._replicate_all()  # if that was enough
 
@@ -369,7 +392,7 @@ class Raft:
         over."""
         state = self.state
         self.disk.tick(self._durable_on_others() if state.is_leader else 0)
-        self.elections.stands = self.elections.votes and self.is_voter and self.disk.may_lead
+        self.elections.stands = self.elections.votes and self.is_voter and self.disk.may_lead and self.rejoin.may_stand
         due = self._clock() - self._handed_over_s >= self.disk.patience_s
         if state.is_leader and state.peers and due and (self.disk.full or self.disk.should_yield):
             self._handed_over_s = self._clock()
@@ -428,7 +451,8 @@ class Raft:
         progress.sent_at_s, progress.commit_sent = self._clock(), commit
         if prev == self.journal.first_index:
             progress.first_seq = self._seq
-        self._emit(peer, m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken))
+        known = self.rollback.to_send(peer, with_entries=bool(taken))
+        self._emit(peer, m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken, None, known))
 
     def _take_entries(self, progress: Progress) -> list[m.WireEntry]:
         """Return the next entries for one message, and count them as sent. They are few, as reading them from disk

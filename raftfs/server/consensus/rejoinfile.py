@@ -7,6 +7,8 @@ after a restart in between, the member knows that it still rejoins.
 from __future__ import annotations
 
 import logging
+import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +16,7 @@ import google_crc32c
 import msgspec
 
 from raftfs.disk import fsync
+from raftfs.disk.space import no_room
 from raftfs.errors import CorruptData
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus.rejoin import STAGES, RejoinMark, Stage
@@ -27,6 +30,8 @@ _NEXT: Final[dict[Stage | None, str]] = {
     "state": "the log is whole, and this member takes part again; its state is to follow",
     None: "done, this member is whole again",
 }
+_ROLLBACK: Final = "the data directory is an older copy (a restored snapshot or image)"
+"""Prefix of an item in ``Content.damaged``. A field of its own would make older releases reject the file."""
 
 
 class Content(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -51,10 +56,11 @@ class _Stored(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RejoinFile(RejoinMark):
-    """The mark in ``data_dir``; ``content`` is None if there is none. Raises CorruptData if the file is damaged."""
+    """The mark in ``data_dir``; ``content`` is None if there is none. Raises CorruptData if the file is damaged.
+    ``free_space()`` is called if the disk is full, and returns True if it has freed some."""
 
-    def __init__(self, data_dir: Path) -> None:
-        self._path = data_dir / NAME
+    def __init__(self, data_dir: Path, free_space: Callable[[], bool] = lambda: False) -> None:
+        self._path, self._free_space = data_dir / NAME, free_space
         self.content: Content | None = None
         if self._path.exists():
             try:
@@ -65,6 +71,14 @@ class RejoinFile(RejoinMark):
                 raise CorruptData(f"{self._path} is damaged at offset 0: its checksum differs")
             self.content = stored.content
         super().__init__(None if self.content is None else self.content.stage)
+
+    @property
+    def rolled_back(self) -> bool:
+        found = [] if self.content is None else self.content.damaged
+        return bool(found) and all(text.startswith(_ROLLBACK) for text in found)
+
+    def note_rollback(self, detail: str) -> None:
+        self.add("terms", [f"{_ROLLBACK}: {detail}"], now_ms=time.time_ns() // 1_000_000)
 
     def add(self, stage: Stage, damaged: list[str], *, now_ms: int) -> None:
         """Mark the member, as data were found damaged. If it is marked already, the earlier of the two stages counts,
@@ -86,5 +100,12 @@ class RejoinFile(RejoinMark):
         self.content = self.stage = None
 
     def _write(self, content: Content) -> None:
-        fsync.write_durably(self._path, msgspec.json.format(msgspec.json.encode(_Stored.of(content))))
+        data = msgspec.json.format(msgspec.json.encode(_Stored.of(content)))
+        while True:
+            try:
+                fsync.write_durably(self._path, data)
+                break
+            except OSError as error:
+                if not no_room(error) or not self._free_space():
+                    raise
         self.content, self.stage = content, content.stage

@@ -17,6 +17,7 @@ from collections.abc import Callable
 import msgspec
 
 from raftfs.server.consensus.membership import Configuration, MemberRecord
+from raftfs.server.consensus.positions import KnownPositions
 
 
 class Roster:
@@ -26,19 +27,24 @@ class Roster:
     this node's data directory; empty in tests that need no identities, then no UUID is checked. ``fresh()``: whether
     this node has no data. ``is_founder``: this node took part in the formation of the cluster; ``keep_founder`` stores
     that, durably when it returns. ``has_copies(name)``: whether others count on what a learner has stored.
+    ``positions``: the log positions that the members' data directories are known to have reached.
     """
 
     def __init__(
         self, *, me: str, uuid: str, configuration: Configuration, index: int = 0,
         fresh: Callable[[], bool] = lambda: False, is_founder: bool = False,
         keep_founder: Callable[[], None] = lambda: None, has_copies: Callable[[str], bool] = lambda name: False,
+        positions: KnownPositions | None = None,
     ) -> None:  # fmt: skip
         self.me, self.uuid, self.fresh = me, uuid, fresh
         self.is_founder, self._keep_founder, self._has_copies = is_founder, keep_founder, has_copies
+        self.positions = positions or KnownPositions(uuid or me)
         self.on_change: Callable[[], None] = lambda: None
         self.configuration, self.index = configuration, index
         self._learned: tuple[int, Configuration] = (0, configuration)
         """(index, configuration) from another member's greeting; counts while its index is higher than ``index``"""
+        self._ahead: tuple[int, str] = (0, "")
+        """(index of its configuration, name) of an unknown member that lists this node in a newer configuration"""
         self._committed = 0  # the highest commit index seen
         self._leaving: dict[str, MemberRecord] = {}
         """members that were removed, or released from their data directory, by an entry that is not committed yet"""
@@ -108,6 +114,26 @@ class Roster:
         if index > max(self.index, self._learned[0], self._committed):
             self._learned = index, configuration
             self.on_change()
+
+    def note_newer_member(self, name: str, index: int, own_uuid: str) -> bool:
+        """Note a refused greeting from ``name``, whose configuration at ``index`` binds this node's name to
+        ``own_uuid``. Return True if that shows that this node's configuration is outdated."""
+        if not self.checks or own_uuid != self.uuid or index <= max(self.index, self._learned[0], self._committed):
+            return False
+        self._ahead = index, name
+        return True
+
+    @property
+    def outdated(self) -> str | None:
+        """The problem and its remedy, if members that this node does not know have a newer configuration."""
+        index, name = self._ahead
+        if index <= max(self.index, self._learned[0], self._committed):
+            return None
+        return (
+            f"{self.me} was away while the members changed, and does not know {name} with its present data directory. "
+            f"If {self.me} does not catch up by itself, list the present members (raftfs cluster status, on {name}) "
+            f"in its configuration file, and restart it"
+        )
 
     def admit(self, name: str, uuid: str, fresh: bool) -> str | None:
         """Check a greeting by ``name`` from the data directory ``uuid``; ``fresh``: that directory has no data. Return

@@ -12,7 +12,10 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+
+import msgspec
 
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.net.decoding import UNDECODABLE
@@ -21,7 +24,7 @@ from raftfs.server.consensus.peers import Callbacks
 from raftfs.server.consensus.roster import Roster
 from raftfs.server.consensus.rpc import Handler
 from raftfs.testing.invariants import Violation
-from raftfs.testing.simulation.loop import Process, VirtualLoop
+from raftfs.testing.simulation.loop import Process, ProcessEnded, VirtualLoop
 
 _REDIAL_S = (0.02, 0.5)
 _REFUSED_REDIAL_S = 1.0
@@ -41,6 +44,20 @@ _FATES = {
 Trace = Callable[..., None]
 
 
+class _Frame(bytes):
+    """An encoded message. ``size``: its bytes without the members' positions, which flow control does not cover."""
+
+    size: int
+
+    @classmethod
+    def of(cls, message: m.Message) -> _Frame:
+        frame = cls(m.encode(message))
+        frame.size = len(frame)
+        if isinstance(message, m.Append) and message.positions:
+            frame.size -= len(msgspec.msgpack.encode(message.positions))
+        return frame
+
+
 class Wire:
     """A connection from its sender to its receiver."""
 
@@ -50,14 +67,14 @@ class Wire:
         self.open = True
         self.source_closed = asyncio.Event()
         self.last_s = 0.0
-        self.waiting: list[bytes] = []  # messages that wait for the end of a cut
-        self.flying: dict[int, tuple[asyncio.TimerHandle, bytes]] = {}
+        self.waiting: list[_Frame] = []  # messages that wait for the end of a cut
+        self.flying: dict[int, tuple[asyncio.TimerHandle, _Frame]] = {}
         self.sent = 0
 
     def bytes_on_the_way(self) -> int:
         """Return the bytes that were sent and have not arrived, without heartbeats and other short messages."""
-        return sum(len(raw) for raw in self.waiting if len(raw) > _SMALL_BYTES) + sum(
-            len(raw) for _, raw in self.flying.values() if len(raw) > _SMALL_BYTES
+        return sum(raw.size for raw in self.waiting if raw.size > _SMALL_BYTES) + sum(
+            raw.size for _, raw in self.flying.values() if raw.size > _SMALL_BYTES
         )
 
 
@@ -179,6 +196,7 @@ class Network:
             return False
         if not self.greet(source, target):
             return False
+        self._exchange_positions(source, target)
         self._numbers += 1
         wire = Wire(source, target, self._numbers)
         source.wires[peer] = wire
@@ -203,6 +221,14 @@ class Network:
             self._trace("refused", source.name, target.name, refused)
         return refused is None and target.name in source.peers and source.name in target.peers
 
+    def _exchange_positions(self, source: SimulatedTransport, target: SimulatedTransport) -> None:
+        """Pass on the positions in Hello and Welcome, each in its receiver's process."""
+        ours, theirs = source.roster.positions, target.roster.positions
+        if (position := ours.get(theirs.own)) is not None:
+            with suppress(ProcessEnded):  # the receiver may die while it writes the rejoin mark
+                target.process.context.copy().run(theirs.merge, [position])
+        ours.merge(theirs.all())
+
     def leave(self, member: SimulatedTransport, peer: str) -> None:
         """End the connections of a member with another one, in both directions."""
         self._trace("leaves", member.name, peer)
@@ -219,10 +245,10 @@ class Network:
             wire.open = False
             self._notify_sender(wire, 0.0)
 
-    def send(self, wire: Wire, raw: bytes) -> None:
+    def send(self, wire: Wire, raw: _Frame) -> None:
         if not wire.open:
             return  # the sender has not noticed yet that it broke
-        if len(raw) > _SMALL_BYTES and wire.bytes_on_the_way() > self.in_flight_bytes_max:
+        if raw.size > _SMALL_BYTES and wire.bytes_on_the_way() > self.in_flight_bytes_max:
             self.on_violation(
                 Violation(
                     "bounded flow", f"{wire.bytes_on_the_way()} bytes from {wire.source.name} to {wire.target.name}"
@@ -242,7 +268,7 @@ class Network:
             self._drop_in_flight(wire)
             self._close(wire)
 
-    def _schedule(self, wire: Wire, raw: bytes) -> None:
+    def _schedule(self, wire: Wire, raw: _Frame) -> None:
         arrives = max(wire.last_s + _TICK_S, self.loop.now_s + self.way_s(wire.source.name, wire.target.name))
         wire.last_s = arrives
         wire.sent += 1
@@ -400,13 +426,16 @@ class SimulatedTransport:
     def send(self, peer: str, message: m.Message) -> None:
         wire = self.wires.get(peer)
         if wire is not None:
-            self._network.send(wire, m.encode(message))
+            self._network.send(wire, _Frame.of(message))
 
     def connected(self, peer: str) -> bool:
         return peer in self.wires
 
     def refusal(self, peer: str) -> str | None:
         return self.refused.get(peer)
+
+    def clone_host(self, peer: str) -> str | None:
+        return None
 
     def handle(self, kind: str, handler: Handler) -> None:
         self.handlers[kind] = handler

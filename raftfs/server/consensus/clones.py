@@ -1,0 +1,168 @@
+"""Detection of clones: two running processes with copies of one data directory, and so with the same name and UUID.
+
+Each process has a random instance id, which every greeting carries. All connections with a member belong to one
+instance: the one that answers at the member's address. Every member dials that address, so all keep the same process.
+A second instance is either a restart or a clone. It is a clone if the first one still responds.
+docs/design/rollback.md has the design.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections.abc import Awaitable, Callable
+from typing import Annotated, Final
+
+import msgspec
+
+from raftfs.errors import RaftfsError
+from raftfs.net.frames import Connection
+
+log = logging.getLogger(__name__)
+
+CHECK: Final = "instance.check"
+"""The bulk request that tests if a process is alive. Its payload is the host of a clone, if there is one to report."""
+CHECK_S_MAX: Final = 1.0
+_REMEMBERED_S: Final = 5.0  # a rejected process retries about once a second
+
+
+class Instance(msgspec.Struct, frozen=True, array_like=True):
+    """A process, as it introduces itself in a greeting."""
+
+    id: Annotated[str, msgspec.Meta(max_length=64)]
+    uptime_s: float
+
+
+class OwnInstance:
+    """This process."""
+
+    def __init__(self) -> None:
+        self._id, self._started_s = os.urandom(8).hex(), time.monotonic()
+
+    def describe(self) -> Instance:
+        return Instance(self._id, time.monotonic() - self._started_s)
+
+
+class _Clone(msgspec.Struct):
+    """A rejected instance. It is ``reported`` when it connects again: one greeting may be a late one of a process that
+    has ended."""
+
+    host: str
+    seen_s: float
+    reported: bool = False
+
+
+class CloneGuard:
+    """Keeps all connections with the member ``name`` to one of its processes. ``check(payload)`` sends the request
+    CHECK on the connection that this node has opened, and raises RaftfsError if there is no response."""
+
+    def __init__(self, name: str, check: Callable[[bytes], Awaitable[bytes]]) -> None:
+        self._name, self._check = name, check
+        self._current, self._started_s = "", 0.0  # the instance to which the connections belong, and when it started
+        self._connections: dict[Connection, bool] = {}  # connection → whether this node opened it
+        self._clones: dict[str, _Clone] = {}  # by instance id
+        self._yields_until_s = 0.0
+
+    @property
+    def clone_host(self) -> str | None:
+        """The host from which a clone of the member keeps connecting; None if there is none."""
+        return next((clone.host for clone in self._recent_clones().values() if clone.reported), None)
+
+    @property
+    def uptime_s(self) -> float | None:
+        """The uptime of the process at the member's address; None if there is no connection to it."""
+        return time.monotonic() - self._started_s if self._is_dialed else None
+
+    @property
+    def _is_dialed(self) -> bool:
+        return bool(self._current) and any(dialed and not one.closed for one, dialed in self._connections.items())
+
+    def _recent_clones(self) -> dict[str, _Clone]:
+        oldest_s = time.monotonic() - _REMEMBERED_S
+        self._clones = {key: clone for key, clone in self._clones.items() if clone.seen_s > oldest_s}
+        return self._clones
+
+    def is_contested(self, instance: Instance | None) -> bool:
+        """Return True if ``instance`` may be a clone, which only ``is_clone`` can decide. Older releases send none."""
+        if instance is None or instance.id == self._current:
+            return False
+        return self._is_dialed or instance.id in self._recent_clones()
+
+    def answered(self, instance: Instance | None) -> None:
+        """Note that ``instance`` answered at the member's address. If no other process is connected there, it is the
+        member from now on, even if it was rejected as a clone before."""
+        if instance is not None and not self._is_dialed:
+            self._clones.pop(instance.id, None)
+
+    async def is_clone(self, instance: Instance | None, host: str) -> bool:
+        """Decide if a process on ``host`` is a clone. If the established process does not respond, its connections are
+        half-open or it is frozen: they are closed, and whichever process answers at the address next is kept."""
+        if instance is None or not self.is_contested(instance):
+            return False
+        if (clone := self._recent_clones().get(instance.id)) is not None:
+            clone.seen_s = time.monotonic()
+            if not clone.reported:
+                clone.reported = True
+                log.error("rejected a clone of member %s: %s", self._name, describe_clone(self._name, host))
+                await self._responds(host.encode())
+            return True
+        established = self._current
+        responds = await self._responds(b"")
+        if self._current != established:
+            return await self.is_clone(instance, host)
+        if responds:
+            self._clones.setdefault(instance.id, _Clone(host, time.monotonic()))
+        else:
+            self._close_all()
+        return responds
+
+    async def _responds(self, payload: bytes) -> bool:
+        try:
+            await self._check(payload)
+        except RaftfsError:
+            return False
+        return True
+
+    def add(self, connection: Connection, instance: Instance | None, *, dialed: bool) -> None:
+        """Register an accepted connection, and close those with another instance."""
+        found = "" if instance is None else instance.id
+        if found != self._current:
+            self._close_all()
+            self._current, self._started_s = found, time.monotonic() - (0.0 if instance is None else instance.uptime_s)
+        self._connections = {one: ours for one, ours in self._connections.items() if not one.closed}
+        self._connections[connection] = dialed
+
+    def _close_all(self) -> None:
+        connections, self._connections = self._connections, {}
+        for connection in connections:
+            connection.abort()
+
+    @property
+    def makes_yield(self) -> bool:
+        """True while the member is connected to an older process with this node's data directory. This one then accepts
+        no connections, so that two processes at one address are not each counted by a part of the cluster."""
+        return time.monotonic() < self._yields_until_s
+
+    def note_rival(self, rival_uptime_s: float | None, own: Instance) -> None:
+        """Note the member's response to a greeting: the uptime of the process that it keeps instead of this one, or
+        None."""
+        is_older = rival_uptime_s is not None and rival_uptime_s > own.uptime_s
+        self._yields_until_s = time.monotonic() + _REMEMBERED_S if is_older else 0.0
+
+
+def describe_clone(name: str, host: str) -> str:
+    """Return the problem and its remedy, for both sides' logs."""
+    return (
+        f"the process on {host} is a clone: it has a copy of the data directory of {name}, which runs elsewhere. Stop "
+        f"the clone and delete its data directory; to move {name} there, stop the original and run: raftfs cluster "
+        f"move {name} --peer HOST:PORT --url URL"
+    )
+
+
+async def respond_to_check(peer: str, payload: memoryview) -> bytes:
+    """Handle the request CHECK."""
+    if payload:
+        host = bytes(payload[:256]).decode(errors="replace")
+        log.warning("%s has rejected a clone of this member on %r; stop that process", peer, host)
+    return b""

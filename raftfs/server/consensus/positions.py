@@ -1,0 +1,74 @@
+"""The log position that each data directory is known to have reached, by which a rollback is detected.
+
+Term and log of a member only advance. A member that is behind a position which it had reported therefore runs on an
+older copy of its data directory. docs/design/rollback.md has the argument. Sans-IO.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from typing import Final
+
+from raftfs.limits import MEMBERS_MAX
+from raftfs.server.consensus.messages import Position
+
+_KEPT_MAX: Final = 2 * MEMBERS_MAX  # includes members that this node's log does not list yet, or no longer
+
+
+def is_behind(position: Position, term: int, last_entry: tuple[int, int]) -> bool:
+    """Return True if a member in ``term``, whose log ends with ``last_entry`` (term, index), has lost something that it
+    had at ``position``."""
+    last_term, last_index = last_entry
+    if last_term > position.term:  # a later leader has given it all committed entries
+        return False
+    if max(term, last_term) < position.term or last_index < position.committed:
+        return True
+    # Only the leader of a later term can truncate acknowledged entries.
+    return term == position.term and position.index > 0 and last_entry < (position.term, position.index)
+
+
+class KnownPositions:
+    """The highest known position of each data directory. ``own``: the key of this node's directory. Every position is a
+    lower bound, so a lost or outdated one causes no false alarm."""
+
+    def __init__(self, own: str, positions: Iterable[Position] = ()) -> None:
+        self.own = own
+        self._positions = {position.directory: position for position in positions}
+        self.changes = 0
+        """number of times that a position has advanced"""
+        self.rollback_ms = 0
+        """when a rollback of this node's directory was last detected, in ms since 1970; 0 if never"""
+        self.on_change: Callable[[], None] = lambda: None
+        self.on_own: Callable[[Position], object] = lambda _position: None
+        """gets the position of this node's directory whenever another member reports one"""
+
+    def get(self, directory: str) -> Position | None:
+        return self._positions.get(directory)
+
+    def all(self) -> list[Position]:
+        return list(self._positions.values())
+
+    def advance(self, position: Position) -> None:
+        """Record a position, unless a higher one is known. One of a later term replaces the indexes, too: after a
+        rollback of a majority, the log may be shorter than it was."""
+        known = self._positions.get(position.directory)
+        if known is not None and known.term >= position.term:
+            if known.term > position.term or (known.index >= position.index and known.committed >= position.committed):
+                return
+            index, committed = max(known.index, position.index), max(known.committed, position.committed)
+            position = Position(position.directory, position.term, index, committed)
+        self._positions[position.directory] = position
+        self.changes += 1
+        self.on_change()
+
+    def merge(self, positions: Iterable[Position]) -> None:
+        """Record the positions that another member reports."""
+        for position in positions:
+            if position.directory == self.own:
+                self.on_own(position)
+            self.advance(position)
+
+    def prune(self, members: Collection[str]) -> None:
+        """If there are too many positions, keep only those of the directories in ``members``."""
+        if len(self._positions) > _KEPT_MAX:
+            self._positions = {key: one for key, one in self._positions.items() if key in members or key == self.own}
