@@ -170,6 +170,10 @@ class Member(_Answer):
     ``free_bytes`` is what the member can still write to its disk of ``total_bytes``. With ``full``, it accepts no new
     data. ``leaving`` is true while a member is drained: it gets no chunks, and may be removed when the others have all
     of them.
+
+    The bytes of all versions that were forgotten up to the log index ``erased_index`` have left the member's files.
+    ``erasing`` is null if that covers all forgotten versions, and otherwise says what the member does or waits for.
+    With ``erasure_blocked``, it cannot finish without an operator.
     """
 
     id: str
@@ -196,6 +200,9 @@ class Member(_Answer):
     differs: bool | None = None
     clock_ahead_ms: int | None = None
     leaving: bool = False
+    erased_index: int | None = None
+    erasing: str | None = None
+    erasure_blocked: bool = False
 
 
 class MemberPlacement(_Answer):
@@ -542,6 +549,8 @@ class ClusterStatus(_Answer):
     ``total_bytes`` is how much the disks can hold of large contents, each counted once, and ``free_bytes`` how much
     more fits. They are null if too few members answer.
 
+    ``forgotten_in_snapshots`` counts forgotten versions that cannot be erased, as snapshots still show them.
+
     ``identity`` is generated once, and distinguishes clusters with the same ``cluster_id``. It is null before data
     format 5."""
 
@@ -557,6 +566,7 @@ class ClusterStatus(_Answer):
     node: NodeReport | None = None
     time_ahead_ms: int = 0
     slots_short: int = 0
+    forgotten_in_snapshots: int = 0
     total_bytes: int | None = None
     free_bytes: int | None = None
     identity: str | None = None

@@ -126,6 +126,7 @@ def limits_name_their_unit(source: Source) -> Iterator[str]:
 
 
 READ_ONLY = {"export", "glob", "keyhistory", "listing", "pages", "quotalist", "reader"}
+READ_ONLY |= {"pack_wiping", "page_wiping", "remnants", "wiping"}
 """Modules of ``raftfs/server/state`` that no command runs through."""
 
 DECIDES_NOTHING = {

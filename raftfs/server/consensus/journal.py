@@ -119,6 +119,7 @@ class Journal:
         self._segment = 0  # number of the segment that gets the next record
         self._offset = 0  # where in that segment, counting records that still wait to be written
         self._damaged = 0  # segments up to this number are to be deleted as soon as the state covers their entries
+        self._expired = 0  # the same, for segments that hold forgotten data
         self._synced = 0  # the present segment is known to be durable up to this offset
         self._written = (0, 0)  # segment and offset where the last write ended
         self._padded = 0  # offset where the zeros after it end
@@ -303,7 +304,7 @@ class Journal:
         del self._terms[:run]
         while self._tail_first < self._first:
             self._evict_oldest()
-        return [segments.segment_path(self._directory, number) for number in range(oldest, newest)]
+        return [segments.segment_path(self._directory, number) for number in range(oldest, self._segments[0])]
 
     def can_cut(self, *, keep_segments: int, below: int) -> bool:
         """Return True if ``cut`` with these arguments would remove a segment."""
@@ -311,12 +312,30 @@ class Journal:
 
     def _first_kept(self, keep_segments: int, below: int) -> int:
         """The number of the oldest segment that a cut leaves."""
-        return min(max(self._segment - keep_segments, self._damaged) + 1, self._segment_of(below))
+        return min(max(self._segment - keep_segments, self._damaged, self._expired) + 1, self._segment_of(below))
 
     def end_segment(self, least_bytes: int) -> None:
         """Begin a new segment with the next entry if the present one has at least ``least_bytes``."""
         if self._offset >= least_bytes:
             self._offset = max(self._offset, self._segment_bytes)
+
+    def end_segment_of(self, index: int) -> int | None:
+        """Add no more entries to the segment that has the entry ``index``. Return the index of the first entry in a
+        later segment; None until there is one."""
+        at = bisect_right(self._segment_starts, index)
+        if self._segments[at - 1] == self._segment:
+            self.end_segment(0)
+        return self._segment_starts[at] if at < len(self._segments) else None
+
+    def expire(self, below: int) -> None:
+        """Have ``cut`` remove the segments before that of the entry ``below``, however few are to be kept."""
+        if below > self._first:
+            self._expired = max(self._expired, self._segment_of(below) - 1)
+
+    @property
+    def has_expired(self) -> bool:
+        """True if the log still has a segment that ``expire`` named."""
+        return bool(self._segments) and self._segments[0] <= self._expired
 
     def discard(self, path: Path) -> None:
         """Get rid of a durable segment that turned out to be damaged: the next entry begins a new segment, and ``cut``

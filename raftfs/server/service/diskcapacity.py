@@ -33,7 +33,8 @@ FITS_ALWAYS = (
     commands.UploadCopy, commands.CompactAppends, commands.FoldPatches,
     commands.SwitchVersion, commands.TokenCreate, commands.TokenRevoke, commands.LeaseAcquire, commands.LeaseRenew,
     commands.LeaseRelease, commands.LockSet, commands.SetClock, commands.ShareCreate, commands.ShareRevoke,
-    commands.Place, commands.Delegate, commands.GiveBack, commands.NoteLag,
+    commands.Place, commands.Delegate, commands.GiveBack, commands.NoteLag, commands.Erase,
+    commands.TruncateContent, commands.ReplaceChunk,
 )  # fmt: skip
 """Commands that a full cluster accepts: they make room, or a client needs them to make room safely, or their bytes are
 stored already."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Final
@@ -15,6 +16,7 @@ from raftfs.server.chunks import ChunkStore, CollectReport
 from raftfs.server.service.cluster import Cluster, NodeStatus
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
+from raftfs.server.state import Reader
 from raftfs.server.state.commands import Prune, SnapshotCreate, SnapshotDelete, UploadExpire
 from raftfs.server.state.snapshots import HELD, HOLDS_SINCE
 
@@ -47,6 +49,9 @@ class GarbageCollector:
     def __init__(self, context: Context, store: ChunkStore, cluster: Cluster) -> None:
         self._store, self._reader, self._consensus = store, context.housekeeping, context.consensus
         self._cluster, self._timeout_s = cluster, context.config.request_deadline_s
+        self.collected_index = 0
+        """The chunks that were unreferenced at this seal of forgotten versions (see ``erasure``) are deleted."""
+        self._seals: deque[tuple[int, float]] = deque()  # later seals, each with the end of the first round after it
 
     async def round(self) -> CollectReport:
         """Run one collection. Raises Unavailable or DeadlineExceeded if the state here cannot be made current, or is
@@ -59,11 +64,17 @@ class GarbageCollector:
         due_s = began_s - max(answer.chunk_grace_s for answer in answers.values() if answer is not None)
         if self._consensus.rejoining is not None:
             raise Unavailable(f"which chunks are needed is not known here: {self._consensus.rejoining}")
-        return await self._reader.call(
-            lambda reader: self._store.collect(
-                lambda first: reader.chunks_under(first).keys(), reader.is_referenced, due_s
-            )
-        )
+        return await self._reader.call(lambda reader: self._collect(reader, due_s))
+
+    def _collect(self, reader: Reader, due_s: float) -> CollectReport:
+        store, seals, sealed = self._store, self._seals, reader.erasure_indexes().sealed
+        report = store.collect(lambda first: reader.chunks_under(first).keys(), reader.is_referenced, due_s)
+        if sealed > (seals[-1][0] if seals else self.collected_index) and store.has_noted_all:
+            seals.append((sealed, store.clock()))
+        oldest_s = store.unreferenced_since_s() if seals else math.inf
+        while seals and seals[0][1] < oldest_s:
+            self.collected_index = seals.popleft()[0]
+        return report
 
 
 class HoldKeeper:

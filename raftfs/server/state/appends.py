@@ -10,6 +10,7 @@ from raftfs.server.state import namespace
 from raftfs.server.state.attributes import after_append
 from raftfs.server.state.commands import Append, Code, CompactAppends, Result
 from raftfs.server.state.damaged_contents import add_placeholder
+from raftfs.server.state.erasure import is_truncated
 from raftfs.server.state.namespace import Version
 from raftfs.server.state.patches import find_patched
 from raftfs.server.state.pieces import append_inline, content_size, read_pieces
@@ -80,9 +81,11 @@ class Appends:
         return resolved
 
     def _is_outgrown(self, old: Version) -> bool:
-        """Return True if the content has more bytes than this version shows, as another version was appended to."""
+        """Return True if the content has or had more bytes than this version shows, by appends to another version."""
         assert old.content is not None
-        return old.size > 0 and content_size(self._db, old.content) > old.size
+        return old.size > 0 and (
+            content_size(self._db, old.content) > old.size or is_truncated(self._db, self._meta, old.content)
+        )
 
     def _check_fork(self, old: Version) -> None:
         """Refuse to make a content of its own for this version (see ``_fork``) if it has too many pieces."""

@@ -1,9 +1,10 @@
 """The command ``Forget``: deletes single versions of a file from history, whatever the settings keep, and removals of
 the file.
 
-The history of the path does not list them any more. Their bytes are deleted as soon as no client can still be reading
-them and no snapshot shows them. A renamed file is still the same file, so the versions also disappear from the history
-of its old path; but a file that is now at another path does not change.
+The history of the path does not list them any more. Their rows are deleted as soon as no client can still be reading
+them and no snapshot shows them, and then their bytes are erased (see ``erasure``). A renamed file is still the same
+file, so the versions also disappear from the history of its old path; but a file that is now at another path does not
+change.
 
 If the present version is forgotten, the newest version that is left becomes the present one again, with its revision,
 times and metadata, as if the forgotten one had never been written. It gets a new inode, so that the history in between
@@ -20,6 +21,7 @@ import msgspec
 from raftfs import paths
 from raftfs.server.state import namespace
 from raftfs.server.state.commands import Code, Done, Forget, Result
+from raftfs.server.state.erasure import enqueue
 from raftfs.server.state.following import Following
 from raftfs.server.state.forgotten import add_forgotten, load_forgotten
 from raftfs.server.state.namespace import VERSION_COLUMNS, Version
@@ -199,10 +201,12 @@ class Forgetting:
             if part.until > part.stay.until and not self._end_removed_file(path, part):
                 add_forgotten(self._db, path, part.revision, until)
             elif until <= by_number and keeper is None:
+                enqueue(self._db, self._meta, part.version, until)
                 self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, part.revision))
                 self._tree.contents.release(part.version.content)
                 self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (until,))
             else:  # pruning has not judged it yet, or will do so again when the snapshot is deleted
+                enqueue(self._db, self._meta, part.version, until)
                 add_forgotten(self._db, path, part.revision, until, inode=inode)
             if keeper is not None and keeper.startswith(HELD):
                 detail = detail or f"revision {part.revision} of {path} is deleted when running downloads have ended"

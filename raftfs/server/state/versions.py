@@ -17,6 +17,7 @@ from raftfs.server.state.commands import (
     CommitFile,
     CompactAppends,
     Delegate,
+    Erase,
     FoldPatches,
     Forget,
     GiveBack,
@@ -24,6 +25,7 @@ from raftfs.server.state.commands import (
     NoteLag,
     PatchFile,
     Place,
+    ReplaceChunk,
     SetClock,
     ShareCreate,
     ShareRevoke,
@@ -31,6 +33,7 @@ from raftfs.server.state.commands import (
     TokenCreate,
     TokenRevoke,
     Transaction,
+    TruncateContent,
     UploadChunk,
     UploadCopy,
 )
@@ -50,6 +53,9 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     Delegate: 4,
     GiveBack: 4,
     NoteLag: 4,
+    TruncateContent: 5,
+    ReplaceChunk: 5,
+    Erase: 5,
 }
 """Command → the format that added it; 1 for those that are not listed."""
 
@@ -138,6 +144,16 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
         "ALTER TABLE lag ADD COLUMN failed_files INTEGER NOT NULL DEFAULT 0",
         # The paths that the replicators of a standby have skipped, see ``following``.
         "CREATE TABLE failed_path (path TEXT PRIMARY KEY, reason TEXT NOT NULL, files INTEGER NOT NULL)",
+        # Forgotten versions that are still to be erased, and the log indexes of the last one and of the last seal; see
+        # ``erasure``. content_truncated: contents that have lost their end by that.
+        """CREATE TABLE erasure_queue (
+            id INTEGER PRIMARY KEY AUTOINCREMENT, log_index INTEGER NOT NULL, inode INTEGER NOT NULL,
+            revision INTEGER NOT NULL, until INTEGER NOT NULL, content INTEGER NOT NULL, last_patch INTEGER NOT NULL,
+            has_metadata INTEGER NOT NULL)""",
+        """CREATE TABLE erasure (
+            id INTEGER PRIMARY KEY CHECK (id = 1), requested INTEGER NOT NULL, sealed INTEGER NOT NULL)""",
+        "INSERT INTO erasure VALUES (1, 0, 0)",
+        "CREATE TABLE content_truncated (content INTEGER PRIMARY KEY)",
         # Which token created an object, and whose limits it counts towards, see ``owners``. 0: no token of the state.
         """CREATE TABLE owner (
             kind TEXT NOT NULL, key BLOB NOT NULL, token INTEGER NOT NULL, account INTEGER NOT NULL,
