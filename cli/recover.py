@@ -217,9 +217,9 @@ def _uncommitted_lines(survey: Survey) -> list[str]:
 
 def _loss_lines(survey: Survey) -> list[str]:
     looked = "their bytes were compared" if survey.chunks_read else "their bytes were not read; --verify does"
-    if not survey.missing_chunks:
+    if not (survey.missing_chunks or survey.lost_files or survey.lost_versions):
         return [f"lost: nothing that its log and state refer to. Every chunk is there ({looked})"]
-    lines = [f"lost: {survey.missing_chunks} chunks, {survey.missing_bytes} bytes ({looked}). What lacks some of them:"]
+    lines = [f"lost: {survey.missing_chunks} chunks, {survey.missing_bytes} bytes ({looked}). Incomplete or damaged:"]
     kinds = {"files": survey.lost_files, "old versions": survey.lost_versions, "uploads": survey.lost_uploads}
     for what, lost in kinds.items():
         lines.append(f"  {what}: {len(lost)}")

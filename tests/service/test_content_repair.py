@@ -16,7 +16,7 @@ from raftfs.errors import ChunkUnavailable, CorruptData, InvalidRequest
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.body import Body
 from raftfs.server.service.compose import Slice
-from raftfs.server.state import Append, CommitFile, Copy, Envelope, Reader, encode
+from raftfs.server.state import Append, CommitFile, Copy, Envelope, Reader, Transaction, encode
 from tests.state.everyrow import every_row
 
 from .trio import LINEAR, Trio, pieces, trio, until
@@ -220,6 +220,22 @@ async def test_a_pack_that_is_missing_at_the_start_is_restored(tmp_path: Path) -
         again.services["n2"].start_scrub()
         await until(lambda: again.services["n2"].repair.repaired == len(FILES))
         assert damaged_on_disk(again, "n2") == 0
+
+
+async def test_more_damage_than_is_remembered_is_repaired_when_the_peers_return(three: Trio) -> None:
+    count = limits.UNREPAIRED_CONTENTS_MAX + 500
+    for first in range(0, count, 500):
+        files = [CommitFile(f"/f{number}", 256, data=os.urandom(256)) for number in range(first, first + 500)]
+        await three.leader.proposer.propose(Transaction((), files))
+    (three.folder / "n2" / "state.db-packs" / "1.pack").unlink()
+    repair = three.services["n2"].repair
+    async with three.without("n2"):
+        await repair.scan()
+        await repair.round()
+    assert repair.unrepaired == limits.UNREPAIRED_CONTENTS_MAX
+    three.clock.advance(limits.REPAIR_RETRY_S)
+    await repair.round()
+    assert (repair.unrepaired, repair.repaired, damaged_on_disk(three, "n2")) == (0, count + len(FILES), 0)
 
 
 async def test_a_full_disk_delays_the_repair_but_no_read(three: Trio) -> None:

@@ -13,12 +13,13 @@ import pytest
 
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk import fsync
-from raftfs.errors import ConfigError, CorruptData
+from raftfs.errors import ConfigError, Conflict, CorruptData
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile
 from raftfs.server.consensus.membership import encode_configuration
 from raftfs.server.datadir import Identity, check_identity, read_identity, write_identity
 from raftfs.server.offline.fsck import Report, examine, repair
+from raftfs.server.offline.recovery import survivor
 from raftfs.server.state import (
     ChunkRef,
     CommitFile,
@@ -252,6 +253,16 @@ def test_a_damaged_small_file_is_named_and_left_to_the_running_node(node: Path) 
     after = contents(node)
     assert b'"hurried":true' in after.pop("scrub.json")
     assert after == before
+
+
+def test_a_member_with_a_damaged_log_can_be_recovered_as_the_last_resort(node: Path) -> None:
+    break_journal(node)
+    repair(examine(node), None)
+    with pytest.raises(Conflict, match="Damage on all members"), survivor(node):
+        pass
+    (node / "rejoin.json").unlink()
+    with survivor(node) as found:
+        assert found.recover(found.survey()).index > APPLIED
 
 
 def test_everything_lost_at_once(node: Path) -> None:

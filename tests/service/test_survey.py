@@ -55,6 +55,13 @@ def test_a_whole_node(tmp_path: Path) -> None:
     assert not found.is_alone
 
 
+def test_the_files_of_a_missing_pack_are_reported(tmp_path: Path) -> None:
+    with closing(begin(tmp_path / "n3")) as log:
+        log.add(CommitFile("/packed", 1000, data=bytes(1000)))
+    (log.data_dir / "state.db-packs" / "1.pack").unlink()
+    assert [(one.path, one.missing_bytes) for one in survey(log.data_dir).lost_files] == [("/packed", 1000)]
+
+
 def test_looking_changes_nothing(tmp_path: Path) -> None:
     data_dir = in_doubt(tmp_path / "n3")
     survey(data_dir)

@@ -15,6 +15,7 @@ function health(member) {
   if (member.rejoining) return ["warn", `rejoining: ${member.rejoining}`];
   if (member.differs) return ["bad", "another state than this node's"];
   if (member.lost_chunks) return ["bad", `${count(member.lost_chunks)} chunks without an undamaged copy`];
+  if (member.damaged_contents) return ["bad", `${count(member.damaged_contents)} damaged small files`];
   if (member.full) return ["bad", "disk full"];
   if (Math.abs(member.clock_ahead_ms) > CLOCK_WRONG_MS) return ["warn", `clock ${member.clock_ahead_ms > 0 ? "ahead" : "behind"}`];
   if (member.lag > LAG_ENTRIES_SEEN) return ["warn", "catching up"];

@@ -156,7 +156,8 @@ def _open(data_dir: Path, config: NodeSettings | None) -> Survivor:
     if (data_dir / REJOIN).exists():
         raise Conflict(
             f"{data_dir / REJOIN} says that this node lost a part of its data and has not got it back from the others: "
-            "it may lack what was acknowledged. Recover another survivor"
+            "it may lack what was acknowledged. Recover another survivor; if all are like this one, see 'Damage on all "
+            "members' in the manual's page on operations"
         )
     if not (data_dir / _MARK).exists():
         install(data_dir)

@@ -49,7 +49,7 @@ class OpenChange(msgspec.Struct, frozen=True):
 
 
 class Lost(msgspec.Struct, frozen=True):
-    """A file, an old version of one, or an unfinished upload of which this node lacks chunks."""
+    """A file, an old version of one, or an unfinished upload of which this node lacks bytes."""
 
     path: str
     size: int
@@ -137,7 +137,7 @@ def take_survey(
                 held = _split(other.held_chunks)
                 missing = {digest: size for digest, size in missing.items() if digest[:_BEGINNING] not in held}
             is_placed = bool(reader.placement().slots)
-            holders = reader.chunk_uses(missing.keys()) if missing else []
+            holders = (reader.chunk_uses(missing.keys()) if missing else []) + _with_damaged_contents(reader)
             revision_after, clock_ms = reader.newest_revision(), reader.clock_ms()
         return Survey(
             id=identity.id,
@@ -271,6 +271,17 @@ def _beginnings(store: Path) -> bytes:
 
 def _split(beginnings: bytes) -> set[bytes]:
     return {beginnings[at : at + _BEGINNING] for at in range(0, len(beginnings), _BEGINNING)}
+
+
+def _with_damaged_contents(reader: Reader) -> list[ChunkUse]:
+    """Return the files and old versions whose bytes in packs are damaged or missing."""
+    lengths = dict[int, int]()
+    after: int | None = 0
+    while after is not None:
+        after, _, damages = reader.verify_contents(after)
+        lengths.update((damage.content, damage.length) for damage in damages)
+    uses = reader.content_uses(lengths) if lengths else {}
+    return sorted(use._replace(chunks=0, chunk_bytes=lengths[content]) for content in uses for use in uses[content])
 
 
 def _lost(holders: list[ChunkUse], kind: str) -> list[Lost]:

@@ -46,6 +46,11 @@ def describe_uses(uses: Mapping[int, Sequence[ChunkUse]], content: int) -> str:
     return "; ".join(named[: limits.LOST_FILES_LOGGED_MAX]) or f"content {content}"
 
 
+def _batches(contents: Sequence[int]) -> Iterator[Sequence[int]]:
+    most = limits.REPAIR_RETRY_CONTENTS_MAX
+    return (contents[start : start + most] for start in range(0, len(contents), most))
+
+
 class ContentRepair:
     """Finds and repairs the damaged contents of this node. ``substitutes``: content → bytes that could not be written
     to the disk, shared with the readers of the database."""
@@ -112,7 +117,7 @@ class ContentRepair:
         """Repair a content and the damaged ones that follow it, as damage rarely ends with a record."""
         async with self._slots:
             if content in self._unrepaired and self._unrepaired[content].is_lost:
-                return await self._repair(await self._thread.call(lambda reader: reader.check_contents([content])))
+                return await self._repair(await self._check([content]))
             _, _, damages = await self._thread.call(partial(Reader.verify_contents, after=content - 1))
             return await self._repair(damages)
 
@@ -131,7 +136,9 @@ class ContentRepair:
 
     async def run(self) -> None:
         """Repair the contents that were missing at the start, and from then on call ``round`` periodically."""
-        self._suspect |= {NO_PACK, *await self._thread.call(Reader.incomplete_packs)}
+        self._suspect.update([NO_PACK, *await self._thread.call(Reader.incomplete_packs)])
+        while self._consensus.leader_id is None:  # noqa: ASYNC110 - no member is connected yet
+            await asyncio.sleep(limits.REPAIR_ROUND_S)
         await periodically(limits.REPAIR_ROUND_S, self.round, "content repair")
 
     async def round(self) -> None:
@@ -139,12 +146,13 @@ class ContentRepair:
         had damage. Now and then, retry the contents that could not be repaired."""
         for damage in await self._consensus.between_entries(StateMachine.take_damaged_contents):
             self.note(damage)
-        now_s = self._clock.monotonic()
-        is_retry = now_s >= self._retry_at_s
-        if is_retry:
+        for batch in _batches([content for content, one in self._unrepaired.items() if not one.is_tried]):
+            await self._repair(await self._check(batch))
+        now_s, repaired = self._clock.monotonic(), self.repaired
+        if now_s >= self._retry_at_s:
             self._retry_at_s = now_s + limits.REPAIR_RETRY_S
-        await self._retry([content for content, one in self._unrepaired.items() if is_retry or not one.is_tried])
-        if self._has_overflowed and (not self._unrepaired or now_s >= self._rescan_at_s):
+            await self._retry()
+        if self._has_overflowed and (self.repaired > repaired or not self._unrepaired or now_s >= self._rescan_at_s):
             self._has_overflowed, self._rescan_at_s = False, now_s + limits.REPAIR_RESCAN_S
             await self.scan()
         elif packs := self._suspect.copy():
@@ -167,16 +175,25 @@ class ContentRepair:
 
     async def settle(self) -> None:
         """Bring the report up to date, after all contents were verified."""
-        await self._retry([*self._unrepaired])
+        for batch in _batches([*self._unrepaired]):
+            await self._check(batch)
         await self._name_files()
 
-    async def _retry(self, contents: Sequence[int]) -> None:
-        for start in range(0, len(contents), limits.REPAIR_RETRY_CONTENTS_MAX):
-            batch = contents[start : start + limits.REPAIR_RETRY_CONTENTS_MAX]
-            damages = await self._thread.call(partial(Reader.check_contents, contents=batch))
-            for content in set(batch).difference(damage.content for damage in damages):  # deleted, or readable again
-                self._forget(content)
-            await self._repair(damages)
+    async def _retry(self) -> None:
+        """Retry batches until one makes no progress. The next call begins with other contents."""
+        for batch in _batches([*self._unrepaired]):
+            await self._repair(await self._check(batch))
+            left = {content: self._unrepaired.pop(content) for content in batch if content in self._unrepaired}
+            self._unrepaired |= left
+            if len(left) == len(batch):
+                return
+
+    async def _check(self, contents: Sequence[int]) -> list[ContentDamaged]:
+        """Return the damage of these contents, and forget those that were deleted or are readable again."""
+        damages = await self._thread.call(partial(Reader.check_contents, contents=contents))
+        for content in set(contents).difference(damage.content for damage in damages):
+            self._forget(content)
+        return damages
 
     async def _repair(self, damages: Sequence[ContentDamaged]) -> set[int]:
         """Repair a batch of contents as far as possible. Return those of which no member has an undamaged copy."""
@@ -197,7 +214,7 @@ class ContentRepair:
             self.repaired += len(stored)
             first = next(damage for damage in damages if damage.content in stored)
             more = f", with {len(stored) - 1} more small contents" if len(stored) > 1 else ""
-            _log.warning("%s: repaired from %s%s", first.detail, found[first.content][1], more)
+            _log.warning("%s: the damage is repaired from %s%s", first.detail, found[first.content][1], more)
         return lost
 
     async def _store(self, contents: dict[int, bytes]) -> set[int]:

@@ -138,9 +138,9 @@ class SnapshotSource:
     async def _make_repaired_copy(self, number: int) -> _Copy:
         """Make a copy without the damage that can be repaired: the state that it replaces may have the only undamaged
         bytes of a content."""
+        repaired = self._repair.repaired
         copy, is_complete = await self._workers.run(self._make_copy, number)
         if not is_complete:
-            repaired = self._repair.repaired
             await self._repair.scan()
             if self._repair.repaired > repaired:
                 copy, _ = await self._workers.run(self._make_copy, number)

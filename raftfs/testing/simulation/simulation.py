@@ -19,6 +19,7 @@ from typing import Any, Final, TextIO
 import msgspec
 
 from raftfs.disk import fsync
+from raftfs.errors import CorruptData
 from raftfs.limits import COLLECT_PERIOD_S_DEFAULT
 from raftfs.server.consensus import Configuration
 from raftfs.server.consensus.engine import engine_time
@@ -373,6 +374,8 @@ class Simulation:
         for node in serving:
             for damage in node.service.reader.verify_contents(0)[2]:
                 self._judge.node_failed(node.name, damage)
+            for what, _ in node.service.repair.damages():  # no simulated fault may damage a pack
+                self._judge.node_failed(node.name, CorruptData(what))
         self._judge.walls.check_state(serving[0].service.reader.clock_ms(), written_s)
         for node in self._nodes.values():
             self._judge.ended(node.name, node.oldest_call_s(), self._loop.now_s)
