@@ -7,6 +7,7 @@ import logging
 import re
 import time
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -19,17 +20,26 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.follow import FollowStatus, Lag, Marker, Rate
 
+_FOLLOWING: Final = {"--from", "--to", "PATH", "--rate", "--with", "--once"}
 _GOES_WITH: Final = {
     "--status": {"--from", "--to"},
     "--promote": {"--from", "--to"},
     "--forget": {"--from"},
-    "--back": {"--from", "--to", "--rate", "--with", "--once"},
+    "--detach": {"--from", "--to"},
+    "--back": {"--from", "--to", "--rate", "--with", "--once", "--force"},
+    "--reseed": _FOLLOWING,
+    "--change-paths": _FOLLOWING,
+    "--delete-before": _FOLLOWING,
 }
 """Option that chooses what to do → the others that it takes, besides those for connections."""
 
 
 def _text(*names: str, metavar: str, help: str) -> Any:
     return typer.Option(*names, metavar=metavar, help=help, show_default=False)
+
+
+def _flag(name: str, help: str) -> Any:
+    return typer.Option(name, help=help)
 
 
 @connection.asking
@@ -60,6 +70,11 @@ def follow(
     status: Annotated[bool, typer.Option("--status", help="Only say how far the target is.")] = False,
     promote: Annotated[bool, typer.Option("--promote", help="Make the target a store of its own.")] = False,
     back: Annotated[bool, typer.Option("--back", help="Let the old source follow the site that was promoted.")] = False,
+    force: Annotated[bool, _flag("--force", "With --back: accept a cluster that was not the source.")] = False,
+    change_paths: Annotated[bool, _flag("--change-paths", "Replicate these paths from now on.")] = False,
+    reseed: Annotated[bool, _flag("--reseed", "Replace the target's files, whatever it has or follows.")] = False,
+    delete_before: Annotated[bool, _flag("--delete-before", "Apply deletions first, if the target is full.")] = False,
+    detach: Annotated[bool, _flag("--detach", "End replication for good. Both sites are writable afterwards.")] = False,
     forget: Annotated[
         str | None, _text(metavar="NAME", help="Let the source forget a target that does not follow any more.")
     ] = None,
@@ -75,28 +90,37 @@ def follow(
     """
     given = {"--from": source, "--to": to, "PATH": paths, "--rate": rate, "--with": extras, "--once": once}
     given |= {"--compare": compare, "--status": status, "--promote": promote, "--back": back, "--forget": forget}
+    given |= {"--force": force, "--detach": detach}
+    given |= {"--change-paths": change_paths, "--reseed": reseed, "--delete-before": delete_before}
     mode = _choose_mode({name for name, value in given.items() if value})
     if source is not None:
         connection.choose([source])
     kinds = [kind.strip() for text in extras for kind in text.split(",")] if extras else None if back else []
     how: dict[str, Any] = {"jobs": jobs, "extras": kinds, "compare": compare, "once": once}
+    how |= {"change_paths": change_paths, "reseed": reseed, "delete_before": delete_before, "rates": rate or ()}
+    secrets = {"token": to_token, "ca": to_ca, "cert": to_cert, "key": to_key}
+    connection.run(partial(_run, mode=mode, given=given, secrets=secrets, how=how), talks=False)
 
-    async def work(client: AsyncClient) -> None:
-        logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s")
-        logging.getLogger("raftfs.follow").setLevel(logging.INFO)
-        if to is None:
-            return await _ask_source(client, forget)
-        how["rates"] = [_read_rate(text) for text in rate or ()]
-        if to.lower().startswith("s3://"):
-            refused = {"--to-token": to_token, "--to-cert": to_cert, "--with": extras, "--back": back}
-            refused |= {"--to-key": to_key, "--from and --promote": promote and source}
-            if names := [name for name, value in refused.items() if value]:
-                raise typer.BadParameter(f"a bucket does not go with {', '.join(names)}")
-            return await _use_bucket(client, to, to_ca, mode, paths or ["/"], how, has_source=source is not None)
-        async with _connect(client, to, token=to_token, ca=to_ca, cert=to_cert, key=to_key) as target:
-            return await _Sites(client, target, source is not None).do(mode, paths or ["/"], how)
 
-    connection.run(work, talks=False)
+async def _run(
+    client: AsyncClient, *, mode: str | None, given: dict[str, Any], secrets: dict[str, Any], how: dict[str, Any]
+) -> None:
+    """``given``: the options by name. ``secrets``: those for the target. ``how``: the arguments of ``follow``."""
+    logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s")
+    logging.getLogger("raftfs.follow").setLevel(logging.INFO)
+    to, paths, has_source = given["--to"], given["PATH"] or ["/"], given["--from"] is not None
+    if to is None:
+        return await _ask_source(client, given["--forget"])
+    how["rates"] = [_read_rate(text) for text in how["rates"]]
+    if to.lower().startswith("s3://"):
+        refused = {f"--to-{name}": secrets[name] for name in ("token", "cert", "key")}
+        refused |= {name: given[name] for name in ("--with", "--back", "--delete-before")}
+        refused |= {"--from and --promote": given["--promote"] and has_source}
+        if names := [name for name, value in refused.items() if value]:
+            raise typer.BadParameter(f"a bucket does not go with {', '.join(names)}")
+        return await _use_bucket(client, to, secrets["ca"], mode, paths, how, has_source=has_source)
+    async with _connect(client, to, **secrets) as target:
+        return await _Sites(client, target, has_source).do(mode, paths, how, force=given["--force"])
 
 
 def _choose_mode(given: set[str]) -> str | None:
@@ -104,6 +128,8 @@ def _choose_mode(given: set[str]) -> str | None:
     mode = next((name for name in _GOES_WITH if name in given), None)
     if mode is not None and (others := given - {mode} - _GOES_WITH[mode]):
         raise typer.BadParameter(f"{mode} does not go with {', '.join(sorted(others))}")
+    if "--force" in given and mode != "--back":
+        raise typer.BadParameter("--force needs --back")
     if "--to" not in given and mode not in ("--status", "--forget"):
         raise typer.BadParameter("name the target with --to")
     return mode
@@ -125,15 +151,18 @@ class _Sites:
     target: AsyncClient
     has_source: bool
 
-    async def do(self, mode: str | None, paths: list[str], how: dict[str, Any]) -> None:
+    async def do(self, mode: str | None, paths: list[str], how: dict[str, Any], *, force: bool) -> None:
         from raftfs import follow as following
 
         if mode == "--status":
             return await self._show_status()
         if mode == "--promote":
             return await self._promote(how["jobs"])
+        if mode == "--detach":
+            marker = await following.detach(self.target, self.source if self.has_source else None)
+            return _show(marker, *[] if self.has_source else ["if the source still runs, repeat this with --from"])
         if mode == "--back":
-            paths = await following.go_back(self.source, self.target)
+            paths = await following.go_back(self.source, self.target, force=force)
         return _show(await following.follow(self.source, self.target, paths, **how))
 
     async def _show_status(self) -> None:
@@ -147,7 +176,7 @@ class _Sites:
             lag = await measure_lag(self.source, marker, self.target)
             lines = [f"it lacks {_describe_lag(lag)}"]
         else:
-            lines = [] if lag is None else [f"{age_s:.0f} s ago, it lacked {_describe_lag(lag)}"]
+            lines = [] if lag is None else [f"{age_s:.0f} s ago, {_describe_report(lag)}"]
         if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
             lines.append(f"NO replicator has reached both sites for {age_s:.0f} s")
         _show(marker, *lines, lag=lag, report_age_s=age_s)
@@ -160,7 +189,7 @@ class _Sites:
             return _show(marker, f"the cluster {marker.source} is read-only now; --back lets it follow")
         lag, age_s = _last_report(await read_status(self.target))
         when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
-        lines = [] if lag is None else [f"at the last report, {when}, it lacked {_describe_lag(lag)}"]
+        lines = [] if lag is None else [f"at the last report, {when}, {_describe_report(lag)}"]
         return _show(await promote(self.target), *lines, lag=lag, report_age_s=age_s)
 
 
@@ -171,7 +200,7 @@ async def _use_bucket(
     from raftfs.follow import measure_lag
     from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
 
-    del how["extras"]
+    del how["extras"], how["delete_before"], how["change_paths"], how["reseed"]
     with Bucket(url, ca=ca) as bucket:
         if mode is None:
             record = await follow_to_bucket(source, bucket, paths, **how)
@@ -193,8 +222,7 @@ async def _ask_source(source: AsyncClient, forget: str | None) -> None:
         await forget_target(source, forget)
     status = await read_status(source)
     lines = [
-        f"{one.target} follows {one.source}; {one.age_s:.0f} s ago, it lacked {_describe_lag(one.lag)}"
-        for one in status.lags
+        f"{one.target} follows {one.source}; {one.age_s:.0f} s ago, {_describe_report(one.lag)}" for one in status.lags
     ]
     output.result({"lags": status.lags}, *lines or [f"no replicator reports to the cluster {status.cluster_id}"])
 
@@ -212,6 +240,12 @@ def _read_rate(text: str) -> Rate:
         raise InvalidRequest(f"--rate {text} is no rate: write bytes a second, such as 50M or 08:00-18:00=5M")
     first, minute, last, last_minute = (int(number or 0) for number in found.groups()[:4])
     return Rate(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
+
+
+def _describe_report(lag: Lag) -> str:
+    if lag.is_diverged:
+        return "replication STOPPED: the source has lost changes. --status with --from and --to shows the next steps"
+    return f"it lacked {_describe_lag(lag)}"
 
 
 def _describe_lag(lag: Lag) -> str:
@@ -233,5 +267,5 @@ def _show(marker: Marker, *more: str, **fields: object) -> None:
     elif marker.turn:
         state = "the first copy is NOT complete: files are missing"
     else:
-        state = "it has what it had as the source, and NO changes of the other site"
+        state = "it has the files that it had before, and NO changes of the other site"
     output.result(marker.model_dump() | fields, f"the target {role}", state, *more)

@@ -6,7 +6,7 @@ the target see a tree that the source never had, or something that only one site
 
 from raftfs.follow.lag import measure_lag
 from raftfs.follow.rate import Rate
-from raftfs.follow.sites import change_sites, follow, forget_target, go_back, promote
+from raftfs.follow.sites import change_sites, detach, follow, forget_target, go_back, promote
 from raftfs.follow.target import read_status
 from raftfs.markers import FollowStatus, Lag, Marker
 
@@ -16,6 +16,7 @@ __all__ = [
     "Marker",
     "Rate",
     "change_sites",
+    "detach",
     "follow",
     "forget_target",
     "go_back",

@@ -1,5 +1,5 @@
 """The events of the source. A recovery can make it lose changes and give their revisions to others, so before each
-connection the replicator checks that the source still has the last event that it knows."""
+connection the replicator checks that the source still has the history up to its position."""
 
 from __future__ import annotations
 
@@ -10,19 +10,24 @@ from typing import Final
 
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
-from raftfs.errors import Conflict, Pruned, Unavailable
+from raftfs.client.request import Request
+from raftfs.client.watching import _resuming
+from raftfs.errors import Diverged, NoSuchRoute, Pruned, Unavailable
 from raftfs.markers import Marker
-from raftfs.models import WatchEvent
+from raftfs.models import Bookmark, WatchEvent
 
 _AHEAD_MAX: Final = 10_000  # changes that are read while the replicator is busy
 
 
-def lost_changes(revision: int) -> Conflict:
-    """Return the error for a source that does not have this revision of a target's marker."""
-    return Conflict(
-        f"the source has lost changes that the target has, up to revision {revision}, as after a recovery: promote the "
-        "target, or let it lose them, too, with --compare"
-    )
+async def timeline_at(source: AsyncClient, revision: int, after: Bookmark) -> str | None:
+    """Return the timeline of a revision; None before data format 5. Raises Diverged if the source lacks this revision,
+    or the history up to ``after``."""
+    query = {"at": str(revision), **_resuming(after)}
+    try:
+        return (await source._json(Request("GET", "/v1/bookmark", query=query), Bookmark)).timeline
+    except NoSuchRoute:
+        await source.bookmark(after)
+        return (await source.bookmark(Bookmark(revision=revision))).timeline
 
 
 async def time_of(source: AsyncClient, revision: int) -> int | None:
@@ -38,38 +43,47 @@ async def time_of(source: AsyncClient, revision: int) -> int | None:
     return None
 
 
-async def require_kept(source: AsyncClient, revision: int, time_ms: int | None) -> None:
-    """Raise Conflict if the source has lost the revision that it got at this time. An earlier time is no loss: the
-    source's clock was set back."""
-    if await source.revision() < revision or (await time_of(source, revision) or 0) > (time_ms or 0):
-        raise lost_changes(revision)
+async def require_kept(source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None) -> None:
+    """Raise Diverged if the source has lost the revision that it got at this time, or on this timeline."""
+    now = await source.bookmark(Bookmark(revision=revision, timeline=timeline))
+    if timeline is None and (found_ms := await time_of(source, revision)) is not None:
+        if found_ms > (time_ms or 0):
+            raise Diverged.at(revision, now.revision)
+        if found_ms != time_ms:  # its clock was set back, or it is another cluster
+            raise Unavailable(f"revision {revision} of the source has another time now: verifying the source again")
 
 
-async def has_event(site: AsyncClient, revision: int | None, time_ms: int | None) -> bool:
-    """Return True if it is certain that a site has got this revision at this time."""
-    if revision is None or await site.revision() < revision:
+async def has_reached_marker(site: AsyncClient, marker: Marker) -> bool:
+    """Return True if it is certain that the marker's revision is part of a site's history."""
+    if marker.revision is None:
         return False
-    return revision == 0 or await time_of(site, revision) == time_ms
+    try:
+        await site.bookmark(marker.bookmark)
+    except Diverged:
+        return False
+    if marker.timeline is not None or marker.revision == 0:
+        return True
+    return marker.time_ms is not None and await time_of(site, marker.revision) == marker.time_ms
 
 
 async def events_after(
-    source: AsyncClient, revision: int, time_ms: int | None
+    source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None
 ) -> AsyncGenerator[list[WatchEvent], None]:
     """Yield the events after a revision, which came at this time; an empty list every few seconds without any. Raises
-    Pruned, Conflict if the source has lost changes, and the errors of a watch."""
+    Pruned, Diverged if the source has lost changes, and the errors of a watch."""
     while True:
-        await require_kept(source, revision, time_ms)
-        async with aclosing(source._watch_once(paths.ROOT, revision)) as told:
+        await require_kept(source, revision, time_ms, timeline)
+        async with aclosing(source._watch_once(paths.ROOT, Bookmark(revision=revision, timeline=timeline))) as told:
             async for _, events in told:
                 if events:
-                    revision, time_ms = events[-1].revision, events[-1].time_ms
+                    revision, time_ms, timeline = events[-1].revision, events[-1].time_ms, events[-1].timeline
                 yield events
         await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
 
 
 async def events_until(source: AsyncClient, marker: Marker, goal: int) -> AsyncGenerator[WatchEvent, None]:
     """Yield the events after the revision of a marker, up to a later one. Raises as ``events_after``."""
-    async with aclosing(events_after(source, marker.revision or 0, marker.time_ms)) as told:
+    async with aclosing(events_after(source, marker.revision or 0, marker.time_ms, marker.timeline)) as told:
         async for events in told:
             for event in events:
                 if event.revision <= goal:

@@ -14,10 +14,12 @@ from raftfs import limits, paths
 from raftfs.client import AsyncClient
 from raftfs.client.answers import read_answer
 from raftfs.client.request import Request, change
-from raftfs.client.storesync import find_cluster_id
-from raftfs.errors import Conflict, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
+from raftfs.errors import Diverged, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
+from raftfs.follow import advice
 from raftfs.follow.batch import followed_changes
-from raftfs.follow.feed import lost_changes
+from raftfs.follow.enrollment import evidence_of
+from raftfs.follow.source_check import verify_source
+from raftfs.follow.target import Target, read_status
 from raftfs.markers import Lag, LagRequest, Marker
 
 log = logging.getLogger(__name__)
@@ -41,11 +43,11 @@ class Meter:
 
     async def measure(self, marker: Marker, target: AsyncClient | None = None) -> Lag:
         """Return how far a target with this marker is behind. If the events cannot tell, as during the first copy, the
-        bytes are those that the source has more than ``target``. Raises Conflict if the source has lost changes."""
+        bytes are those that the source has more than ``target``. Raises Diverged if the source has lost changes."""
         newest = await self._source.revision()
         if marker.revision is not None:
             if marker.revision > newest:
-                raise lost_changes(marker.revision)
+                raise Diverged.at(marker.revision, newest)
             with suppress(Pruned):
                 await self._read_events(marker, newest)
                 while self._lacked and self._lacked[0].revision <= marker.revision:
@@ -93,18 +95,27 @@ async def _size(client: AsyncClient, tops: Sequence[str]) -> int:
 
 async def measure_lag(source: AsyncClient, marker: Marker, target: AsyncClient | None = None) -> Lag:
     """Return how far a target with this marker is behind. ``target``: makes the bytes more exact during the first copy.
-    Raises Conflict if it follows another cluster, or has changes that the source has lost."""
-    if marker.source != (source_id := await find_cluster_id(source)):
-        raise Conflict(f"the target follows the cluster {marker.source}, not {source_id}")
+    Raises Conflict if it follows another cluster, and Diverged if it has changes that the source has lost."""
+    evidence = None if target is None else evidence_of(await Target.load(target))
+    await verify_source(source, marker, advice.Request.of(source, target or "TARGET", marker.paths), evidence)
     return await Meter(source).measure(marker, target)
 
 
 async def has_reached(source: AsyncClient, marker: Marker | None, revision: int) -> bool:
-    """Return True if a target with this marker has all that the source had at a revision."""
+    """Return True if a target with this marker has all that the source had at a revision. Raises as ``measure_lag``."""
     if marker is None or marker.revision is None:
         return False
     lag = await measure_lag(source, marker)
     return marker.revision >= revision or not lag.revisions
+
+
+async def report_divergence(source: AsyncClient, target: AsyncClient | None, name: str, marker: Marker) -> None:
+    """Report to both sites that the source has lost changes. Arguments as for ``reporting``. A site with data format 4
+    would store that as a report without lag, so it gets none, and shows a silent replicator instead."""
+    for site in filter(None, (target, source)):
+        with suppress(RaftfsError):
+            if (await read_status(site)).identity is not None:
+                await report_lag(site, marker.source, name, Lag(seconds=0, revisions=0, bytes=0, is_diverged=True))
 
 
 async def report_lag(site: AsyncClient, source: str, target: str, lag: Lag | None) -> None:

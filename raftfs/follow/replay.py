@@ -22,7 +22,7 @@ from raftfs.follow.comparing import Difference, Side, is_same
 from raftfs.follow.contents import Link
 from raftfs.follow.step import Step
 from raftfs.follow.target import Target
-from raftfs.models import Change
+from raftfs.models import Bookmark, Change
 
 REFUSED: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
 """The errors of a change that does not fit the target's tree."""
@@ -37,25 +37,25 @@ async def make_batch(link: Link, target: Target, batch: Batch) -> None:
         return await skip_to(link, target, batch.last.revision)
     step = Step(link, target, batch.last.revision)
     await _add_items(link, target, step, batch.items)
-    await step.finish(target.marked(revision=batch.last.revision, time_ms=batch.last.time_ms, goal=None))
+    await step.finish(target.reached(batch.last.revision, batch.last.time_ms, batch.last.timeline))
     return None
 
 
 async def skip_to(link: Link, target: Target, goal: int) -> None:
     """Make all changes up to a revision, without the versions between. The renames and copies of large things are
     repeated as far as they can be, and then the changed paths are compared. Raises Pruned if events are gone."""
-    marker, named, time_ms = target.marker, set[str](), None
+    marker, named, time_ms, timeline = target.marker, set[str](), None, None
     async with aclosing(feed.events_until(link.source, marker, goal)) as events:
         async for event in events:
             for change in followed_changes(event, marker.paths):
                 named.update(changed_paths(change) if len(named) <= _TREES_MAX else ())
                 if is_worth_moving(change):
                     await _try_move(target, change, goal)
-            time_ms = event.time_ms
+            time_ms, timeline = event.time_ms, event.timeline
     async with pinned_revision(target.client, target.status.newest):
         step, trees = Step(link, target, goal), outermost(named if len(named) <= _TREES_MAX else marker.paths)
         await _add_items(link, target, step, [Dirty("tree", goal, Change(change="reset", path=one)) for one in trees])
-        await step.finish(target.marked(revision=goal, time_ms=time_ms, goal=None))
+        await step.finish(target.reached(goal, time_ms, timeline))
 
 
 async def _try_move(target: Target, change: Change, goal: int) -> None:
@@ -66,9 +66,14 @@ async def _try_move(target: Target, change: Change, goal: int) -> None:
         await target.commit(target.marked(goal=goal), asked, is_hidden=True)
 
 
-async def compare(link: Link, target: Target, goal: int | None) -> None:
-    """Make the target as the source is at a revision (None: now), whatever it has. Raises Pruned."""
+async def compare(link: Link, target: Target, goal: int | None, *, accepts_loss: bool = False) -> None:
+    """Make the target as the source is at a revision (None: now), whatever it has. Raises Pruned, and unless
+    ``accepts_loss``, Diverged."""
     async with pinned_revision(link.source, goal) as goal, pinned_revision(target.client, target.status.newest):
+        known = Bookmark(revision=0) if accepts_loss else target.marker.bookmark
+        timeline = await feed.timeline_at(link.source, goal, known)
+        if target.marker.revision is None:  # a partial copy depends on this history, too
+            await target.commit(target.marked(goal=goal, timeline=timeline))
         marker, step = target.marker, Step(link, target, goal)
         for top in marker.paths:
             await step.add_tree(Side(link.source, goal, marker.revision or 0), top)
@@ -76,7 +81,8 @@ async def compare(link: Link, target: Target, goal: int | None) -> None:
         if time_ms is None:  # then the source had the revision at this time or later
             await step.save()
             time_ms = max(step.newest_ms, marker.time_ms or 0)
-        await step.finish(target.marked(revision=goal, time_ms=time_ms, goal=None))
+        await link.source.bookmark(Bookmark(revision=goal, timeline=timeline))  # so all was read from one history
+        await step.finish(target.reached(goal, time_ms, timeline))
 
 
 async def _add_items(link: Link, target: Target, step: Step, items: Sequence[Change | Dirty]) -> None:

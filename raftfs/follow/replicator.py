@@ -11,15 +11,19 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.backup.pin import pinned_revision
-from raftfs.errors import Conflict, Forbidden, Pruned, SnapshotNotFound, Unavailable, UploadNotFound
-from raftfs.follow import feed, replay, snapshots
+from raftfs.errors import Diverged, Forbidden, Pruned, SnapshotNotFound, StorageFull, Unavailable, UploadNotFound
+from raftfs.follow import advice, feed, free_space, replay, snapshots
 from raftfs.follow.batch import make_batches
+from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
+from raftfs.follow.enrollment import Enrollment
 from raftfs.follow.extras import Extras
 from raftfs.follow.lag import reporting
 from raftfs.follow.merging import Merge
+from raftfs.follow.source_check import names
+from raftfs.follow.step import undo_hidden
 from raftfs.follow.target import Target, read_status
-from raftfs.markers import FollowStatus, Marker
+from raftfs.models import SnapshotEntry
 
 log = logging.getLogger(__name__)
 
@@ -36,79 +40,111 @@ class Replicator:
         self._link, self._target, self._tops, self._wanted_extras = link, target, [*tops], extras
         self.accepts_loss = self._must_compare = accepts_loss
         self._snapshots, self._extras = snapshots.Snapshots(link, target), Extras(link.source, target)
+        self.enrollment = Enrollment(link.source, target, tops)
+        self._is_full = False  # the last attempt failed for lack of space
+        self._freed_at: int | None = None  # the revision of the source for which ``_free_space`` last ran
 
     async def run(self, until: int | None = None) -> None:
-        """Follow until the target is promoted, or has the source's revision ``until``."""
+        """Follow until the target is promoted, or has the source's revision ``until``. Raises Conflict if the target
+        must not be changed."""
+        if await self._may_run():
+            try:
+                await self._follow(until)
+            except StorageFull as error:
+                self._is_full = True
+                raise advice.target_full(self.enrollment.request, error) from None
+            except Diverged:
+                await self.enrollment.verify()
+                raise Unavailable("the source was rolled back, to a revision that the target has not passed") from None
+
+    async def merge(self) -> None:
+        """Do only the first part of a failback, which gives the source new revisions."""
+        if await self._may_run() and self._target.marker.is_returning:
+            await self._return()
+
+    async def delete_before(self) -> None:
+        """Apply the source's deletions now, ahead of the writes that came before them."""
         link, target = self._link, self._target
-        await target.reload()
-        if target.status.marker is not None and target.marker.is_promoted:
-            return
-        source = await read_status(link.source)
-        await self._check(source)
+        await self.merge()
+        if target.status.is_hidden and not target.marker.is_promoted:
+            await undo_hidden(target, target.marker)
+        if not target.marker.is_promoted:
+            async with pinned_revision(link.source) as goal:
+                await free_space.delete_ahead(Side(link.source, goal), target)
+
+    async def has_other_work(self) -> bool:
+        """Return True unless the target is known to have the source's snapshots, tokens, quotas and settings."""
+        copied, wanted = self._target.status.copied, await snapshots.list_travelling(self._link.source)
+        if copied.extras or self._wanted_extras or copied.snapshots != {one.name: one.revision for one in wanted}:
+            return True
+        return not copied.snapshots.keys() <= {one.name for one in await self._target.client.snapshot_list()}
+
+    async def _may_run(self) -> bool:
+        await self._target.reload()
+        if self._target.status.marker is not None and self._target.marker.is_promoted:
+            return False
+        await self.enrollment.check(accepts_loss=self.accepts_loss)
+        return True
+
+    async def _follow(self, until: int | None) -> None:
+        link, target = self._link, self._target
         if target.marker.is_returning:
-            await self._return(source)
+            await self._return()
         copied = target.status.copied
         if self._wanted_extras is not None and (extras := sorted(self._wanted_extras)) != copied.extras:
             await target.commit(target.marker, copied=copied.model_copy(update={"extras": extras}))
         async with reporting(link.source, target.client, target.status.cluster_id, lambda: target.marker):
             await self._extras.follow()
+            if self._is_full and not self.accepts_loss:
+                await self._free_space()
+                await self._skip("the target was full")
             while True:
                 if self._must_compare or target.status.is_hidden or target.marker.revision is None:
                     await self._compare()
+                self._is_full = False
                 try:
                     return await self._watch(until)
                 except Pruned as error:
-                    await self._skip(error)
+                    await self._skip(f"the source has dropped one: {error}")
                 except UploadNotFound:  # it has expired, or another replicator has taken it
                     raise
                 except replay.REFUSED as error:
                     log.warning("comparing the trees, as a change does not fit the target: %s", error)
                     self._must_compare = True
 
-    async def _check(self, source: FollowStatus) -> None:
-        """Give a new target its marker. Raises Conflict if the target must not be changed."""
-        target, theirs = self._target, source.marker
-        if source.cluster_id == target.status.cluster_id:
-            raise Conflict(f"source and target have one cluster id, {source.cluster_id}: they have to be two clusters")
-        if theirs is not None and theirs.source == target.status.cluster_id and source.is_read_only:
-            if target.status.marker is not None and target.marker.is_returning:
-                raise Unavailable(f"the cluster {source.cluster_id} is not promoted yet")
-            if not theirs.is_returning:
-                raise Conflict(f"the cluster {source.cluster_id} follows {theirs.source}: exchange --from and --to")
-        if target.status.marker is None:
-            await self._require_empty()
-            turn = theirs.turn if theirs is not None and theirs.source == target.status.cluster_id else 0
-            await target.commit(Marker(source=source.cluster_id, paths=self._tops, turn=turn + 1))
-            await target.reload()
-        marker = target.marker
-        if (marker.source, marker.paths) != (source.cluster_id, self._tops):
-            raise Conflict(
-                f"the target follows {', '.join(marker.paths)} of the cluster {marker.source}, not "
-                f"{', '.join(self._tops)} of {source.cluster_id}: name these, or begin with an empty target"
-            )
+    async def _free_space(self) -> None:
+        """Drop the parts of an unfinished step that the source has deleted since."""
+        link, target = self._link, self._target
+        if await link.source.revision() == self._freed_at:
+            return
+        async with pinned_revision(link.source) as now:
+            await free_space.drop_obsolete_uploads(Side(link.source, now), target)
+            if target.status.is_hidden or target.marker.revision is None:
+                await free_space.delete_ahead(Side(link.source, await self._next_snapshot() or now), target)
+        self._freed_at = now
 
-    async def _require_empty(self) -> None:
-        for top in self._tops:
-            async with aclosing(self._target.side.entries(top)) as entries:
-                async for entry in entries:
-                    if entry.path != top or entry.type == "file":
-                        raise Conflict(
-                            f"the target has {entry.path}, which would be lost: move it away first. If the target was "
-                            "the source before, use --back"
-                        )
+    async def _next_snapshot(self) -> int | None:
+        """Return the revision of the source's first snapshot that the target has not reached."""
+        return self._first_ahead(await snapshots.list_travelling(self._link.source))
 
-    async def _return(self, source: FollowStatus) -> None:
+    def _first_ahead(self, wanted: Sequence[SnapshotEntry]) -> int | None:
+        marker = self._target.marker
+        first = (marker.goal or 0) if marker.revision is None else marker.revision + 1
+        return min((one.revision for one in wanted if one.revision >= first), default=None)
+
+    async def _return(self) -> None:
         """Merge what only the target has into the source, and make the target as both were at last."""
         link, target, name = self._link, self._target, self._target.status.cluster_id
-        if source.marker is None or source.marker.source != name:
-            raise Conflict(f"the cluster {source.cluster_id} has not followed {name}")
+        source = await read_status(link.source)
+        if source.marker is None:
+            raise advice.other_source(self.enrollment.request, target.marker, source)
         kept = await snapshots.keep(target.client, "returned", target.status.newest)
         log.info("merging what only %s has%s", name, f"; its snapshot {kept} keeps it as it is now" if kept else "")
         async with AsyncExitStack() as stack:
             common = None
             with suppress(Pruned):
                 # Else the target has been restored or made anew, and all that it lacks would count as removed.
-                if await feed.has_event(target.client, source.marker.revision, source.marker.time_ms):
+                if names(source.marker, target.status) and await feed.has_reached_marker(target.client, source.marker):
                     common = await stack.enter_async_context(pinned_revision(link.source, source.shown))
             if common is None:
                 log.warning(
@@ -127,35 +163,35 @@ class Replicator:
     async def _compare(self) -> None:
         """End a step that was cut off. Else compare with each snapshot that is ahead, and then with the present."""
         link, target = self._link, self._target
-        if not self.accepts_loss:
-            await feed.require_kept(link.source, target.marker.revision or 0, target.marker.time_ms)
-        if not self._must_compare and target.marker.goal is not None:
+        marker = target.marker
+        if not self.accepts_loss and marker.revision is not None:
+            await feed.require_kept(link.source, marker.revision, marker.time_ms, marker.timeline)
+        # The goal may have a file that does not fit and was deleted since, or a rollback may have removed the goal.
+        is_wanted = not self._must_compare and not self._is_full
+        if is_wanted and marker.goal is not None and marker.goal <= await link.source.revision():
             with suppress(Pruned):
-                await replay.compare(link, target, target.marker.goal)
+                await replay.compare(link, target, marker.goal)
                 return
         while True:
             wanted = await snapshots.list_travelling(link.source)
-            reached = -1 if target.marker.revision is None else target.marker.revision
-            goal = next((one.revision for one in wanted if one.revision > reached), None)
-            await replay.compare(link, target, goal)
+            goal = self._first_ahead(wanted)
+            await replay.compare(link, target, goal, accepts_loss=self.accepts_loss)
             self.accepts_loss = self._must_compare = False
             await self._snapshots.follow(wanted, target.marker.revision or 0)
             if goal is None:
                 log.info("the target has revision %d of the source", target.marker.revision)
                 return
 
-    async def _skip(self, error: Pruned) -> None:
-        """Go on at the next snapshot of the source, or at its present, as it has dropped something on the way."""
+    async def _skip(self, reason: str) -> None:
+        """Continue at the next snapshot of the source, or at its present, without the versions in between."""
         link, target = self._link, self._target
-        if target.status.is_hidden:
+        if target.status.is_hidden or (reached := target.marker.revision) is None:
             return
-        reached = target.marker.revision or 0
-        ahead = [one.revision for one in await snapshots.list_travelling(link.source) if one.revision > reached]
         try:
-            async with pinned_revision(link.source, min(ahead, default=None)) as goal:
+            async with pinned_revision(link.source, await self._next_snapshot()) as goal:
                 if goal > reached:
                     await replay.skip_to(link, target, goal)
-                    log.info("left out versions up to revision %d, as the source has dropped one: %s", goal, error)
+                    log.info("left out versions up to revision %d, as %s", goal, reason)
         except Pruned as gone:
             log.info("comparing the trees, as the source has dropped changes that the target lacks: %s", gone)
             self._must_compare = True
@@ -164,7 +200,8 @@ class Replicator:
         """Make the changes after the marker's revision."""
         link, target = self._link, self._target
         reached, saved_s, looked_s = target.marker.revision or 0, time.monotonic(), -math.inf
-        async with aclosing(feed.read_ahead(feed.events_after(link.source, reached, target.marker.time_ms))) as told:
+        ahead = feed.events_after(link.source, reached, target.marker.time_ms, target.marker.timeline)
+        async with aclosing(feed.read_ahead(ahead)) as told:
             async for events in told:
                 if is_due := time.monotonic() > looked_s + limits.LAG_REPORT_S / 2:
                     await target.reload_own()

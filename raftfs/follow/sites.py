@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -11,21 +11,28 @@ from raftfs import limits, paths
 from raftfs.client import AsyncClient
 from raftfs.errors import (
     Conflict,
+    Diverged,
     Forbidden,
     InvalidRequest,
     NotFound,
     PreconditionFailed,
+    SnapshotNotFound,
+    StorageFull,
 )
-from raftfs.follow import snapshots
+from raftfs.follow import advice, snapshots
 from raftfs.follow.batch import choose_tops
+from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
 from raftfs.follow.extras import EXTRAS
-from raftfs.follow.lag import has_reached, report_lag
+from raftfs.follow.feed import has_reached_marker
+from raftfs.follow.free_space import remove_absent
+from raftfs.follow.lag import has_reached, report_divergence, report_lag
 from raftfs.follow.rate import Pace, Rate
 from raftfs.follow.replicator import Replicator
 from raftfs.follow.running import LEASE, end_lease, keep_trying, run_with_lease
+from raftfs.follow.source_check import is_restored_copy, names
 from raftfs.follow.step import undo_hidden
-from raftfs.follow.target import Target
+from raftfs.follow.target import Target, read_status
 from raftfs.markers import Marker
 from raftfs.paths import StorePath
 
@@ -37,6 +44,7 @@ _JOBS: Final = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
 async def follow(
     source: AsyncClient, target: AsyncClient, tops: Iterable[StorePath] = ("/",), *, rates: Sequence[Rate] = (),
     jobs: int = _JOBS, extras: Collection[str] | None = None, compare: bool = False, once: bool = False,
+    change_paths: bool = False, reseed: bool = False, delete_before: bool = False,
 ) -> Marker:  # fmt: skip
     """Keep the paths ``tops`` of ``target`` as they are at ``source``, until the target is promoted; then return its
     marker. It waits while another replicator has the lease, and while a cluster cannot be reached.
@@ -45,31 +53,101 @@ async def follow(
     - ``extras``: those of "tokens", "quotas" and "settings" that travel, too; None: the same as so far.
     - ``compare``: begin by comparing the trees, as the source has lost changes.
     - ``once``: return when the target has all that the source has now.
+    - ``change_paths``: the target has followed other paths so far. Files at dropped paths stay, and become writable.
+    - ``reseed``: replace the target's files, whatever it has or follows. A snapshot keeps them.
+    - ``delete_before``: begin with the source's deletions, to free space on a full target.
 
     Raises Conflict if both are one cluster, if the target has files of its own there, if it follows another cluster or
-    other paths, or if the source has lost changes; and the errors that waiting does not mend, such as Forbidden.
+    other paths, or with ``once`` if it is promoted and lacks changes; Diverged if the source has lost changes; and the
+    errors that a retry does not resolve, such as Forbidden.
     """
     if unknown := sorted(set(extras or ()) - set(EXTRAS)):
         raise InvalidRequest(f"{', '.join(unknown)} cannot travel; these can: {', '.join(EXTRAS)}")
+    if compare + change_paths + reseed + delete_before > 1:
+        raise InvalidRequest("choose only one of compare, change_paths, reseed and delete_before")
     chosen, link = choose_tops(tops), Link(source, Pace(rates), jobs)
     site = await keep_trying(lambda: Target.load(target))
     await keep_trying(lambda: _require_admin(target))
     replicator = Replicator(link, site, chosen, extras, accepts_loss=compare)
-    until = await keep_trying(source.revision) if once and not _is_promoted(site) else None
+    enrollment = replicator.enrollment
+    try:
+        if reseed or (_is_promoted(site) and await enrollment.may_start_over()):
+            await _take_over(site, enrollment.reseed)
+        elif _is_promoted(site) and (change_paths or delete_before):
+            raise advice.promoted(enrollment.request)
+        elif change_paths or delete_before:
+            await _take_over(site, enrollment.change_paths if change_paths else replicator.delete_before)
+        return await (_catch_up(source, site, replicator) if once else _keep_following(site, replicator))
+    except Diverged:
+        await report_divergence(source, target, site.status.cluster_id, site.marker)
+        raise
 
+
+async def _take_over(site: Target, work: Callable[[], Awaitable[None]]) -> None:
+    """Do some work under the lease, which is taken from another replicator if necessary."""
+
+    async def reload_and_work() -> None:
+        await site.reload()
+        await work()
+
+    async def attempt() -> bool | None:
+        await end_lease(site.client, LEASE)
+        return await run_with_lease(site.client, LEASE, lambda _: reload_and_work()) or None
+
+    await keep_trying(attempt)
+
+
+async def _keep_following(site: Target, replicator: Replicator) -> Marker:
     async def attempt() -> Marker | None:
         await site.reload()
         if _is_promoted(site):
-            return site.marker
-        if await run_with_lease(target, LEASE, lambda _: replicator.run(until)):
+            log.info("%s", advice.promoted(replicator.enrollment.request).detail)
             return site.marker
         if replicator.accepts_loss:  # it would wait for ever behind one that does not compare
-            await end_lease(target, LEASE)
-        elif until is not None and await has_reached(source, site.status.marker, until):
-            return site.marker
-        return None
+            await end_lease(site.client, LEASE)
+        return site.marker if await run_with_lease(site.client, LEASE, lambda _: replicator.run()) else None
 
     return await keep_trying(attempt)
+
+
+async def _catch_up(source: AsyncClient, site: Target, replicator: Replicator) -> Marker:
+    """Return when the target has all that the source has now, whichever replicator brings it."""
+    target, until = site.client, None
+
+    async def attempt() -> Marker | None:
+        nonlocal until
+        await site.reload()
+        is_returning = site.status.marker is not None and site.marker.is_returning
+        if is_returning and not await run_with_lease(target, LEASE, lambda _: replicator.merge()):
+            return None
+        if until is None:  # after the merge, whose files have to come back
+            until = await source.revision()
+        if replicator.accepts_loss:
+            await end_lease(target, LEASE)
+        if _is_promoted(site) or await run_with_lease(target, LEASE, lambda _: replicator.run(until)):
+            if _is_promoted(site) and not await _lacks_nothing(source, site, replicator, until):
+                raise advice.promoted(replicator.enrollment.request)
+            return site.marker
+        if replicator.accepts_loss or site.status.marker is None:
+            return None
+        if not await has_reached(source, await replicator.enrollment.verify(), until):
+            return None
+        if not await replicator.has_other_work():
+            return site.marker
+        await end_lease(target, LEASE)  # the marker does not show when the other replicator has done that
+        return site.marker if await run_with_lease(target, LEASE, lambda _: replicator.run(until)) else None
+
+    return await keep_trying(attempt)
+
+
+async def _lacks_nothing(source: AsyncClient, site: Target, replicator: Replicator, until: int) -> bool:
+    """Return True if a promoted target has what was asked for, and has not changed it since."""
+    if site.status.newest != site.status.shown:
+        return False
+    try:
+        return await has_reached(source, await replicator.enrollment.verify(), until)
+    except Conflict:
+        return False
 
 
 async def _require_admin(site: AsyncClient) -> bool:
@@ -107,37 +185,75 @@ async def _promote(site: Target) -> None:
         await site.reload_own()
         kept = await snapshots.keep(site.client, "unfinished", site.status.newest)
         log.warning("undoing a part of a later change%s", f", which the snapshot {kept} keeps" if kept else "")
-        await undo_hidden(site, marker)
+        try:
+            await remove_absent(Side(site.client, site.status.shown), site, marker)  # first, as it needs no space
+            await undo_hidden(site, marker)
+        except StorageFull as error:
+            raise advice.too_full_to_promote(site.client, kept, error) from None
     if marker.revision is not None:
         await snapshots.keep(site.client, "promoted", site.status.shown)
 
 
-async def go_back(source: AsyncClient, target: AsyncClient) -> list[str]:
+async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Marker:
+    """End replication for good: promote the target, delete the snapshot that is kept for a failback, and let ``source``
+    forget the target. The source stays writable. Raises NotFound, and Conflict if ``source`` is another cluster."""
+    site = await Target.load(target)
+    if source is not None and not names(site.marker, status := await read_status(source)):
+        raise advice.other_source(advice.Request.of(source, target, site.marker.paths), site.marker, status)
+    marker = await promote(target)
+    for snapshot in await target.snapshot_list():
+        if snapshot.name == f"promoted-at-r{snapshot.revision}":
+            with suppress(SnapshotNotFound):
+                await target.snapshot_delete(snapshot.name)
+    for each in filter(None, (target, source)):
+        await report_lag(each, marker.source, site.status.cluster_id, None)
+    return marker
+
+
+async def go_back(source: AsyncClient, target: AsyncClient, *, force: bool = False) -> list[str]:
     """Make ``target``, which was the source, read-only, so that it follows the promoted ``source`` from now on. Returns
     the paths. ``follow`` then merges what only the target has into the source, and needs ``admin:/`` at both.
 
-    Raises Conflict unless ``source`` has followed ``target`` and was promoted last.
+    Raises Conflict unless ``source`` was promoted last, and ``target`` is the cluster that it has followed, a restored
+    copy of that one, or empty. With ``force``, it may be any cluster.
     """
     promoted, site = await Target.load(source), await Target.load(target)
     if promoted.status.is_read_only:
-        raise Conflict(f"the cluster {promoted.status.cluster_id} is not promoted: there is no way back yet")
+        raise advice.not_promoted(advice.Request.of(source, target), promoted.status)
     await _require_admin(source)
-    await _turn(promoted, site)
+    await _turn(promoted, site, force=force)
     return site.marker.paths
 
 
-async def _turn(new: Target, old: Target) -> None:
+async def _turn(new: Target, old: Target, *, force: bool = False) -> None:
     """Give the old source the marker of a target that returns."""
-    new_id, old_id, present = new.status.cluster_id, old.status.cluster_id, old.status.marker
-    if new.status.marker is None or new.marker.source != old_id:
-        raise Conflict(f"the cluster {new_id} has not followed {old_id}: --from names the site that was promoted")
+    request, present = advice.Request.of(new.client, old.client), old.status.marker
+    if new.status.cluster_id == old.status.cluster_id:
+        raise advice.same_cluster_id(new.status.cluster_id)
+    if new.status.marker is None:
+        raise advice.never_followed(request, new.status, old.status)
     if present is not None and not present.is_promoted:
-        if present.source != new_id:
-            raise Conflict(f"the cluster {old_id} follows {present.source}: promote it first")
+        if not names(present, new.status):
+            raise advice.follows_a_third(request, old.status, present)
         return
-    if present is not None and present.source == new_id and present.turn >= new.marker.turn:
-        raise Conflict(f"the cluster {old_id} was promoted after {new_id}: exchange --from and --to")
-    await old.commit(Marker(source=new_id, paths=new.marker.paths, turn=new.marker.turn + 1, is_returning=True))
+    if present is not None and names(present, new.status) and present.turn >= new.marker.turn:
+        raise advice.promoted_later(request, new.status, old.status)
+    if not force and not await _is_old_source(new, old):
+        raise advice.not_the_old_source(request, new.status, new.marker, old.status)
+    await old.commit(Marker(
+        source=new.status.cluster_id, source_identity=new.status.identity, paths=new.marker.paths,
+        turn=new.marker.turn + 1, is_returning=True,
+    ))  # fmt: skip
+
+
+async def _is_old_source(new: Target, old: Target) -> bool:
+    """Return True if ``old`` is the cluster that ``new`` has followed, or stands in for it."""
+    marker = new.marker
+    if names(marker, old.status) and (marker.source_identity or await has_reached_marker(old.client, marker)):
+        return True
+    if names(marker, old.status) and marker.revision is None:  # in format 4, with nothing to compare
+        return True
+    return await is_restored_copy(old.side, marker.paths, [Side(new.client, new.status.shown), new.side])
 
 
 async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = _JOBS) -> Marker:
@@ -153,15 +269,14 @@ async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = 
     await _require_admin(source)
     await follow(source, target, tops, jobs=jobs, once=True)  # while the source still takes writes
     await old.reload()
-    await _turn(site, old)
+    await site.reload()
+    await _turn(site, old, force=True)  # the replicator has just verified the source
     replicator = Replicator(Link(source, Pace(()), jobs), site, tops, None, accepts_loss=False)
 
-    async def finish() -> bool | None:
-        await end_lease(target, LEASE)
-        until = await source.revision()
-        return await run_with_lease(target, LEASE, lambda _: replicator.run(until)) or None
+    async def finish() -> None:
+        await replicator.run(await source.revision())
 
-    await keep_trying(finish)
+    await _take_over(site, finish)
     return await promote(target)
 
 

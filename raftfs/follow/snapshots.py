@@ -20,7 +20,7 @@ from raftfs.net.tokens import HOLD_PREFIX
 
 log = logging.getLogger(__name__)
 
-_OWN: Final = re.compile(r"(promoted|unfinished|returned)-at-r[0-9]+")
+_OWN: Final = re.compile(r"(promoted|unfinished|returned|replaced)-at-r[0-9]+")
 
 
 async def keep(client: AsyncClient, occasion: str, revision: int) -> str | None:

@@ -57,6 +57,10 @@ class Target:
         """Return the marker with other values."""
         return self.marker.model_copy(update=changes)
 
+    def reached(self, revision: int, time_ms: int | None, timeline: str | None) -> Marker:
+        """Return the marker at the end of a step."""
+        return self.marked(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
+
     async def commit(
         self, marker: Marker, asked: Transaction | None = None, *, is_hidden: bool | None = None,
         copied: Copied | None = None, dates: Sequence[tuple[int, int, int]] = (),

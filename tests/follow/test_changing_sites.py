@@ -151,7 +151,7 @@ async def test_an_old_source_that_was_made_anew_removes_nothing_and_can_take_ove
     async with InProcessCluster(tmp_path / "new", nodes=1, cluster_id="a") as new, AsyncClient(new.urls[0]) as a:
         if goes_back:
             await a.write("/g", b"at the same revision")
-            await go_back(b, a)
+            await go_back(b, a, force=True)
         await catch_up((b, a))
         await change_sites(b, a)
         assert (

@@ -11,9 +11,8 @@ import aiohttp
 import pytest
 
 from raftfs import errors, limits
-from raftfs.client import AsyncClient, Slice, Transaction
-from raftfs.follow import Rate, follow, forget_target, measure_lag, promote, read_status
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.client import Slice, Transaction
+from raftfs.follow import Lag, Rate, follow, forget_target, measure_lag, promote, read_status
 from tests.follow.sites import REFUSALS, add_any, catch_up, changes, following, tree, wait_for_status
 
 CHUNK = limits.CHUNK_BYTES
@@ -137,35 +136,11 @@ async def test_a_forgotten_version_is_left_out_and_a_rename_still_sends_no_bytes
     assert "comparing the trees" not in caplog.text
 
 
-async def test_a_source_that_has_lost_changes_is_not_followed_unless_that_is_asked_for(sites, tmp_path):
-    target = sites[1]
-
-    async def with_source(folder: str, work) -> None:
-        async with InProcessCluster(tmp_path / folder, nodes=1, cluster_id="c") as one, AsyncClient(one.urls[0]) as c:
-            await work(c)
-
-    async def before(source) -> None:
-        await source.write("/acknowledged", b"only at the target")
-        await catch_up((source, target))
-
-    async def after(source) -> None:
-        for name in ("", "/same revision", "/later revision"):
-            if name:
-                await source.write(name, b"")
-            with pytest.raises(errors.Conflict, match="has lost changes that the target has"):
-                await catch_up((source, target))
-        await catch_up((source, target), compare=True)
-        assert await tree(target) == await tree(source)
-
-    await with_source("first", before)
-    await with_source("second", after)
-
-
 async def test_the_lag_counts_what_the_target_lacks_at_its_paths(sites):
     source, target = sites
     marker = await follow(*sites, ["/team"], once=True)
     await source.write("/other", b"not followed")
-    assert dict(await measure_lag(source, marker)) == {"seconds": 0, "revisions": 0, "bytes": 0}
+    assert await measure_lag(source, marker) == Lag(seconds=0, revisions=0, bytes=0)
     await source.write("/team/a", b"12345", parents=True)
     await source.rename("/team/a", "/team/b")
     await asyncio.sleep(0.1)

@@ -1,0 +1,205 @@
+"""The errors with which replication rejects a request. Each names the commands that lead on, ready to run apart from
+credentials. ``tests/follow/test_advice.py`` runs every one of them."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from typing import NamedTuple, Self
+
+from raftfs import paths
+from raftfs.client import AsyncClient
+from raftfs.errors import Conflict, Diverged, StorageFull, Unavailable
+from raftfs.markers import FollowStatus, Marker
+
+
+def _address(site: AsyncClient | str) -> str:
+    return site if isinstance(site, str) else ",".join(site.options.endpoints)
+
+
+def _quote(*words: str) -> str:
+    return f"`{shlex.join(('raftfs', *words))}`"
+
+
+class Request(NamedTuple):
+    """The arguments of a request for replication: the addresses of both sites, and the paths."""
+
+    source: str
+    target: str
+    tops: Sequence[str]
+
+    @classmethod
+    def of(cls, source: AsyncClient, target: AsyncClient | str, tops: Sequence[str] = (paths.ROOT,)) -> Self:
+        """``target``: a cluster, or the URL of a bucket."""
+        return cls(_address(source), _address(target), tops)
+
+    @property
+    def is_to_bucket(self) -> bool:
+        return self.target.lower().startswith("s3://")
+
+    @property
+    def swapped(self) -> Request:
+        return Request(self.target, self.source, self.tops)
+
+    def command(self, *words: str) -> str:
+        return _quote("follow", "--from", self.source, "--to", self.target, *words)
+
+    def once(self, *options: str, tops: Sequence[str] | None = None) -> str:
+        """Return the command that catches up. With ``--once``, as none of the options belongs in a service."""
+        return self.command(*options, "--once", *(tops or self.tops))
+
+    def back(self, *options: str) -> str:
+        return self.command("--back", *options, "--once")
+
+    def promote(self) -> str:
+        return _quote("follow", "--to", self.target, "--promote")
+
+    def reseed(self) -> str:
+        kept = "only the bucket's versioning keeps them" if self.is_to_bucket else "a snapshot keeps them"
+        return f"{self.once('--reseed')} replaces the target's files with the source's ({kept})"
+
+
+def _name(cluster_id: str, identity: str | None) -> str:
+    return cluster_id if identity is None else f"{cluster_id} (identity {identity[:8]})"
+
+
+def same_cluster_id(cluster_id: str) -> Conflict:
+    return Conflict(
+        f"source and target have one cluster id, {cluster_id}: --from and --to have to name two clusters, each with a "
+        "cluster_id of its own"
+    )
+
+
+def wrong_direction(request: Request, source: FollowStatus, marker: Marker) -> Conflict:
+    return Conflict(
+        f"the cluster {source.cluster_id} follows {marker.source}: exchange --from and --to, as in "
+        f"{request.swapped.once(tops=marker.paths)}"
+    )
+
+
+def both_follow(request: Request, marker: Marker) -> Conflict:
+    return Conflict(
+        "each cluster is the standby of the other, as after one was rolled back. Promote the one with the newer files. "
+        f"If that is the target, run {request.promote()} and then {request.swapped.once(tops=marker.paths)}"
+    )
+
+
+def switchover_unfinished(request: Request, source: FollowStatus) -> Unavailable:
+    return Unavailable(
+        f"the cluster {source.cluster_id} is not promoted yet. If the switchover was interrupted, finish it with "
+        f"{request.swapped.command('--promote')}"
+    )
+
+
+def target_not_empty(request: Request, path: str, *, was_source: bool = False) -> Conflict:
+    back = f"If the target was the source before, use --back, which merges both sides: {request.back()}. "
+    return Conflict(
+        f"the target has {path}, which would be lost: move it away first. {back * was_source}{request.reseed()}"
+    )
+
+
+def other_source(request: Request, marker: Marker, source: FollowStatus) -> Conflict:
+    if marker.source != source.cluster_id:
+        what = f"the target follows the cluster {marker.source}, not {source.cluster_id}"
+    elif marker.source_identity is not None:
+        what = (
+            f"the target follows the cluster {_name(marker.source, marker.source_identity)}, and the source is another "
+            f"cluster of the same name, {_name(source.cluster_id, source.identity)}"
+        )
+    else:
+        what = (
+            f"the source has neither the last change nor any file that the target has replicated from {marker.source}, "
+            "so it seems to be another cluster of the same name"
+        )
+    back = (
+        "" if request.is_to_bucket else
+        f"If the source was restored from a backup, keep the target's files with {request.promote()} and then "
+        f"{request.swapped.back()}. "
+    )  # fmt: skip
+    return Conflict(f"{what}. Check --from. {back}To follow this source instead, {request.reseed()}")
+
+
+def other_paths(request: Request, marker: Marker) -> Conflict:
+    return Conflict(
+        f"the target follows {', '.join(marker.paths)}, not {', '.join(request.tops)}: continue with "
+        f"{request.once(tops=marker.paths)}, or change the paths with {request.once('--change-paths')}"
+    )
+
+
+def lost_changes(request: Request, marker: Marker) -> Diverged:
+    keep = (
+        "Copy the objects that you need out of the bucket" if request.is_to_bucket else
+        f"Keep them with {request.promote()} and then {request.swapped.back()}"
+    )  # fmt: skip
+    return Diverged(
+        f"the source has lost changes that the target has, up to revision {marker.bookmark.revision}, as after a "
+        f"recovery or a rollback. {keep}, or discard them with {request.once('--compare', tops=marker.paths)}"
+    )
+
+
+def promoted(request: Request) -> Conflict:
+    back = f"To keep the changes of both sites, make the source its standby with {request.swapped.back()}. "
+    return Conflict(
+        f"the target was promoted, and no longer replicates. {back * (not request.is_to_bucket)}To follow again, "
+        f"{request.reseed()}"
+    )
+
+
+def failback_unfinished(request: Request) -> Conflict:
+    return Conflict(f"the target's own changes are not merged yet: finish the failback first with {request.back()}")
+
+
+def not_promoted(request: Request, source: FollowStatus) -> Conflict:
+    return Conflict(
+        f"the cluster {source.cluster_id} is not promoted: a failback begins with {request.swapped.promote()}"
+    )
+
+
+def never_followed(request: Request, source: FollowStatus, target: FollowStatus) -> Conflict:
+    what = f"the cluster {source.cluster_id} has not followed {target.cluster_id}"
+    if target.marker is not None and target.marker.is_promoted:
+        return Conflict(f"{what}: --from names the site that was promoted, as in {request.swapped.back()}")
+    tops = None if target.marker is None else target.marker.paths
+    return Conflict(f"{what}, so there is nothing to fail back: replicate with {request.once(tops=tops)}")
+
+
+def not_the_old_source(request: Request, source: FollowStatus, marker: Marker, target: FollowStatus) -> Conflict:
+    return Conflict(
+        f"the cluster {source.cluster_id} has followed {_name(marker.source, marker.source_identity)}, and "
+        f"{_name(target.cluster_id, target.identity)} is neither that cluster nor a restored copy of it. Check the "
+        f"addresses. To merge its files into {source.cluster_id} and make it the standby anyway, run "
+        f"{request.back('--force')}"
+    )
+
+
+def follows_a_third(request: Request, target: FollowStatus, marker: Marker) -> Conflict:
+    return Conflict(
+        f"the cluster {target.cluster_id} follows {marker.source}: promote it first with {request.promote()}"
+    )
+
+
+def promoted_later(request: Request, source: FollowStatus, target: FollowStatus) -> Conflict:
+    return Conflict(
+        f"the cluster {target.cluster_id} was promoted after {source.cluster_id}: exchange --from and --to, as in "
+        f"{request.swapped.back()}"
+    )
+
+
+def _drop_history(target: str) -> str:
+    return f"{_quote('cluster', 'settings', 'history_age_s=0', '--endpoint', target)} deletes its history for good"
+
+
+def target_full(request: Request, error: StorageFull) -> StorageFull:
+    return StorageFull(
+        f"the target is full ({error.detail}). To free space on it, {request.once('--delete-before')} applies the "
+        f"source's deletions first, and {_drop_history(request.target)}"
+    )
+
+
+def too_full_to_promote(target: AsyncClient, snapshot: str | None, error: StorageFull) -> StorageFull:
+    url = _address(target)
+    delete = f"{_quote('snapshot', 'delete', snapshot or '', '--endpoint', url)} releases the change, and "
+    return StorageFull(
+        f"the target is too full to undo an unfinished change ({error.detail}). To free space, "
+        f"{delete * bool(snapshot)}{_drop_history(url)}. Then repeat {_quote('follow', '--to', url, '--promote')}"
+    )

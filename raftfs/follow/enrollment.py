@@ -1,0 +1,151 @@
+"""Decides what a standby cluster follows: its first marker, the check before each run, and changes of paths and source.
+Nothing here deletes a file that no snapshot keeps."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from contextlib import aclosing
+from functools import partial
+
+from raftfs import paths
+from raftfs.client import AsyncClient
+from raftfs.follow import advice
+from raftfs.follow.batch import is_followed
+from raftfs.follow.source_check import Evidence, names, shares_a_file, verify_source
+from raftfs.follow.step import undo_hidden
+from raftfs.follow.target import Target, read_status
+from raftfs.markers import FollowStatus, Marker
+
+log = logging.getLogger(__name__)
+
+
+def evidence_of(target: Target) -> Evidence | None:
+    """None if the target's files are its own, and not yet replaced by the source's."""
+    marker = target.marker
+    is_own = marker.is_returning or (marker.revision is None and target.status.is_hidden)
+    return None if is_own else partial(shares_a_file, target.side, marker.paths)
+
+
+class Enrollment:
+    """The request that ``target`` follows the paths ``tops`` of ``source``."""
+
+    def __init__(self, source: AsyncClient, target: Target, tops: Sequence[str]) -> None:
+        self._source, self._target, self._tops = source, target, [*tops]
+        self.request = advice.Request.of(source, target.client, tops)
+
+    async def check(self, *, accepts_loss: bool = False) -> None:
+        """Give a new target its marker, or complete that of an older release. Raises Conflict if the target must not
+        be changed, and as ``verify_source``."""
+        target = self._target
+        source = await self._read_source()
+        if target.status.marker is None:
+            if (path := await self._find_own(self._tops)) is not None:
+                was_source = source.marker is not None and not source.is_read_only
+                raise advice.target_not_empty(self.request, path, was_source=was_source)
+            await target.commit(self._first_marker(source))
+            await target.reload()
+            await self._warn_of_typos()
+        marker = await self.verify(accepts_loss=accepts_loss)
+        if marker != target.marker and target.status.identity is not None:
+            await target.commit(marker)
+        target.status.marker = marker  # format 4 stores only a part of it
+
+    async def verify(self, *, accepts_loss: bool = False, any_paths: bool = False) -> Marker:
+        """Check an existing marker without changing anything, and return it completed."""
+        target = self._target
+        marker = await verify_source(
+            self._source, target.marker, self.request, evidence_of(target), accepts_loss=accepts_loss
+        )
+        if marker.paths != self._tops and not any_paths:
+            raise advice.other_paths(self.request, marker)
+        return marker
+
+    async def may_start_over(self) -> bool:
+        """Return True if a promoted target is asked for other paths or another source, and has no files to lose."""
+        marker = self._target.marker
+        if self._target.status.is_hidden or await self._find_own([*marker.paths, *self._tops]) is not None:
+            return False
+        source = await read_status(self._source)
+        is_other = (marker.source, marker.paths) != (source.cluster_id, self._tops)
+        return is_other and not names(source.marker, self._target.status)
+
+    async def change_paths(self) -> None:
+        """Follow ``tops`` from now on. Files at dropped paths stay, and become writable. Added paths get a first copy,
+        at the revision that the other paths have."""
+        target = self._target
+        if target.status.marker is None or target.marker.paths == self._tops:
+            return
+        await self._read_source()
+        marker = await self.verify(any_paths=True)
+        if marker.is_returning:
+            raise advice.failback_unfinished(self.request)
+        added = [top for top in self._tops if not is_followed(top, marker.paths)]
+        if (path := await self._find_own(added, marker.paths)) is not None:
+            raise advice.target_not_empty(self.request, path)
+        if target.status.is_hidden:
+            await undo_hidden(target, target.marker)
+        goal = marker.goal if marker.revision is None else marker.revision if added else None
+        incomplete = {"revision": None, "time_ms": None} if added else {}
+        await target.commit(marker.model_copy(update={"paths": self._tops, "goal": goal} | incomplete))
+        log.info("the target follows %s instead of %s", ", ".join(self._tops), ", ".join(marker.paths))
+        await self._warn_of_typos()
+
+    async def reseed(self) -> None:
+        """Follow the source whatever the target has or follows. Readers see its old files until the copy is complete,
+        and a snapshot keeps them afterwards."""
+        target = self._target
+        source, old = await self._read_source(), target.status.marker
+        if old is not None and target.status.is_hidden:
+            if names(old, source) and (old.paths, old.revision, old.is_promoted) == (self._tops, None, False):
+                return  # an interrupted run continues
+            await undo_hidden(target, old)
+        has_files, before = await self._find_own(self._tops) is not None, target.status.newest
+        if has_files:
+            await self._keep(before)
+        # The copies of another source's snapshots become the target's own, or they would be deleted.
+        copied = None if names(old, source) else target.status.copied.model_copy(update={"snapshots": {}})
+        await target.commit(self._first_marker(source), is_hidden=has_files, copied=copied)
+        await target.reload_own()
+        if target.status.shown != before:  # a client has written in the meantime
+            await self._keep(target.status.shown)
+        await self._warn_of_typos()
+
+    async def _keep(self, revision: int) -> None:
+        kept = await self._target.client.snapshot_create(f"replaced-at-r{revision}", revision=revision)
+        log.warning("replacing the target's files; its snapshot %s keeps them until you delete it", kept.name)
+
+    async def _read_source(self) -> FollowStatus:
+        """Return the status of the source. Raises Conflict if it cannot be the source of this target."""
+        source, own = await read_status(self._source), self._target.status
+        if source.cluster_id == own.cluster_id:
+            raise advice.same_cluster_id(source.cluster_id)
+        if source.marker is not None and names(source.marker, own) and source.is_read_only:
+            if own.marker is not None and own.marker.is_returning:
+                raise advice.switchover_unfinished(self.request, source)
+            if not source.marker.is_returning and own.is_read_only and names(own.marker, source):
+                raise advice.both_follow(self.request, source.marker)
+            if not source.marker.is_returning or not own.is_read_only:
+                raise advice.wrong_direction(self.request, source, source.marker)
+        return source
+
+    def _first_marker(self, source: FollowStatus) -> Marker:
+        theirs = source.marker
+        turn = theirs.turn if theirs is not None and theirs.source == self._target.status.cluster_id else 0
+        return Marker(source=source.cluster_id, source_identity=source.identity, paths=self._tops, turn=turn + 1)
+
+    async def _find_own(self, tops: Sequence[str], followed: Sequence[str] = ()) -> str | None:
+        """Return a path inside ``tops`` that replication would overwrite, apart from those that are ``followed``."""
+        above = {parent for path in followed for parent in paths.above(path)}
+        for top in tops:
+            async with aclosing(self._target.side.entries(top)) as entries:
+                async for entry in entries:
+                    is_frame = entry.type == "directory" and (entry.path == top or entry.path in above)
+                    if not is_frame and not is_followed(entry.path, followed):
+                        return entry.path
+        return None
+
+    async def _warn_of_typos(self) -> None:
+        for top in self._tops:
+            if not await self._source.exists(top):
+                log.warning("the source has no %s; if that is a typo, correct it with --change-paths", top)

@@ -1,0 +1,59 @@
+"""Frees space on a full standby cluster, with requests that need none."""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+from typing import Final
+
+from raftfs.backup.pin import pinned_revision
+from raftfs.client import Transaction
+from raftfs.client.request import Request
+from raftfs.client.staging import drop_upload
+from raftfs.follow import feed
+from raftfs.follow.comparing import Side, differences
+from raftfs.follow.source_check import versions_at
+from raftfs.follow.target import Target
+from raftfs.markers import Marker
+from raftfs.models import UploadList
+
+_REMOVALS_MAX: Final = 100  # in one transaction, so that the longest paths fit
+
+
+async def remove_absent(wanted: Side, target: Target, marker: Marker) -> None:
+    """Remove what the target has and ``wanted`` lacks. Each transaction stores ``marker``."""
+    asked = Transaction()
+    async with pinned_revision(target.client, target.status.newest):
+        before = target.side
+        for top in marker.paths:
+            async with aclosing(differences(wanted, before, top)) as found:
+                async for new, old, _ in found:
+                    if new is None and old is not None:
+                        asked.remove(old.path, recursive=True)
+                    if len(asked.operations) >= _REMOVALS_MAX:
+                        await target.commit(marker, asked)
+                        asked = Transaction()
+    if asked.operations:
+        await target.commit(marker, asked)
+
+
+async def delete_ahead(source: Side, target: Target) -> None:
+    """Apply the source's deletions before its writes. Unless they are hidden, the target then shows no revision of the
+    source, so it counts as an incomplete copy until it has caught up."""
+    marker = target.marker
+    if marker.revision is None or not target.status.is_hidden:
+        timeline = await feed.timeline_at(source.client, source.revision, marker.bookmark)
+        marker = target.marked(revision=None, time_ms=None, timeline=timeline)
+    await remove_absent(source, target, marker.model_copy(update={"goal": source.revision}))
+
+
+async def drop_obsolete_uploads(source: Side, target: Target) -> None:
+    """Delete the uploads that replicators have left for files which the source no longer has."""
+    for top in target.marker.paths:
+        after: str | None = ""
+        while after is not None:
+            listing = Request("GET", "/v1/uploads", query={"path": top, "after": after})
+            page = await target.client._json(listing, UploadList)
+            for upload in page.uploads:
+                if not await versions_at([source], upload.path):
+                    await drop_upload(target.client._transport, upload.name)
+            after = page.next

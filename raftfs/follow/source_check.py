@@ -1,0 +1,102 @@
+"""Verifies that a cluster is the source that a marker names, and that it still has the history up to the marker.
+
+Identity and timeline decide that. A marker has neither if an older release wrote it, or while a site uses data format
+4. Then the source must have the marker's event with the same timestamp, or else a file that the target has replicated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from contextlib import aclosing, suppress
+from typing import Final
+
+from raftfs import paths
+from raftfs.client import AsyncClient
+from raftfs.client.tree import TreeEntry
+from raftfs.errors import Diverged, NotADirectory, Pruned
+from raftfs.follow import advice, feed
+from raftfs.follow.comparing import Side
+from raftfs.follow.target import read_status
+from raftfs.markers import FollowStatus, Marker
+
+_SAMPLE_FILES: Final = 200
+
+Evidence = Callable[[Sequence[Side]], Awaitable[bool]]
+"""Gets the source at some revisions, and returns False if the target's files came from another cluster."""
+
+
+def names(marker: Marker | None, site: FollowStatus) -> bool:
+    """Return True if a marker's source has this site's name and, if one is recorded, its identity."""
+    return marker is not None and marker.source == site.cluster_id and marker.source_identity in (None, site.identity)
+
+
+async def verify_source(
+    source: AsyncClient, marker: Marker, request: advice.Request, evidence: Evidence | None, *,
+    accepts_loss: bool = False,
+) -> Marker:  # fmt: skip
+    """Return the marker, completed with the source's identity and timeline. Raises Conflict if it names another
+    cluster, and unless ``accepts_loss``, Diverged if the source has lost changes."""
+    status = await read_status(source)
+    if not names(marker, status):
+        raise advice.other_source(request, marker, status)
+    if marker.source_identity is None and evidence is not None and not await feed.has_reached_marker(source, marker):
+        revisions = {marker.revision, marker.goal, status.shown if status.is_hidden else status.newest}
+        if not await evidence([Side(source, one) for one in revisions if one is not None and one <= status.newest]):
+            raise advice.other_source(request, marker, status)
+    completed = marker.model_copy(update={"source_identity": status.identity})
+    if accepts_loss:
+        return completed
+    try:
+        timeline = await feed.timeline_at(source, marker.bookmark.revision, marker.bookmark)
+    except Diverged:
+        raise advice.lost_changes(request, marker) from None
+    if marker.timeline is None and marker.revision is not None:
+        # An earlier time is no loss: the source's clock was set back.
+        if (time_ms := await feed.time_of(source, marker.revision)) is not None and time_ms > (marker.time_ms or 0):
+            raise advice.lost_changes(request, marker)
+        completed.timeline, completed.time_ms = timeline, time_ms or marker.time_ms
+    return completed
+
+
+async def files_of(side: Side, tops: Sequence[str]) -> AsyncGenerator[TreeEntry, None]:
+    for top in tops:
+        async with aclosing(side.entries(top)) as entries:
+            async for entry in entries:
+                if entry.type == "file":
+                    yield entry
+
+
+async def versions_at(sides: Sequence[Side], path: str) -> list[TreeEntry]:
+    """Return the files that these revisions have at a path, as far as they are not pruned."""
+    found = []
+    for side in sides:
+        with suppress(Pruned, NotADirectory):
+            found.append(await side.entry(path))
+    return [entry for entry in found if entry is not None and entry.type == "file"]
+
+
+async def shares_a_file(target: Side, tops: Sequence[str], source: Sequence[Side]) -> bool:
+    """The ``Evidence`` of a cluster: replication preserves the creation time of a file, to the millisecond."""
+    is_empty = True
+    async with aclosing(files_of(target, tops)) as files:
+        async for file in files:
+            if any(theirs.created_ms == file.created_ms for theirs in await versions_at(source, file.path)):
+                return True
+            is_empty = False
+    return is_empty
+
+
+async def is_restored_copy(site: Side, tops: Sequence[str], original: Sequence[Side]) -> bool:
+    """Return True if a site has no files, or if most of its first files exist in ``original``, some of them unchanged.
+    A restore preserves neither name, identity nor dates, so only the files can show where they came from."""
+    count = known = unchanged = 0
+    async with aclosing(files_of(site, tops)) as files:
+        async for file in files:
+            if paths.components(file.path)[0].startswith(".raftfs"):  # every cluster has these
+                continue
+            theirs = await versions_at(original, file.path)
+            count, known = count + 1, known + bool(theirs)
+            unchanged += any(one.chunks == file.chunks != [] for one in theirs)
+            if count >= _SAMPLE_FILES:
+                break
+    return not count or (2 * known >= count and unchanged > 0)
