@@ -100,6 +100,14 @@ groups:
           summary: Of {{ $value }} chunks no member of {{ $labels.cluster }} has an undamaged copy
           description: The log of member {{ $labels.member }} names the files. Restore them from a backup, or put them again.
 
+      - alert: RaftfsSmallFilesDamaged
+        expr: max by (cluster, member) (raftfs_member_damaged_contents) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Member {{ $labels.member }} of {{ $labels.cluster }} cannot repair {{ $value }} damaged small files
+          description: raftfs fsck names the files. Start the members that are down. If none has an undamaged copy, restore or delete the files, and forget their old versions.
+
       - alert: RaftfsStatesDiffer
         expr: max by (cluster, member) (raftfs_member_state_differs) > 0
         for: 1m

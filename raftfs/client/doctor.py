@@ -90,7 +90,7 @@ _DAMAGED: Final = Kind(
     "critical",
     "damaged",
     "`raftfs fsck` names the files. Start the members that are down; if none has an undamaged copy, restore or delete "
-    "the files, and `raftfs forget` their old versions",
+    "the files, and delete their old versions with `raftfs history PATH --forget N`",
 )
 _LOST: Final = Kind("critical", "lost", "its log names the files; restore them from a backup, or put them again")
 _CHUNKS: Final = Kind("warning", "chunks", "wait until it has fetched them; if the number stays, its log says why")

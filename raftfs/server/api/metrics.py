@@ -34,8 +34,9 @@ class NodeMetrics(Collector):
             ("chunks_repaired", "Damaged chunks that came again from another member, or by an upload", chunks.repaired),
             ("chunks_fetched", "Chunks that came from another member because they lacked here", chunks.fetched),
             ("chunks_fetched_bytes", "Bytes of these chunks", chunks.fetched_bytes),
+            ("contents_repaired", "Small files repaired from another member", self._service.repair.repaired),
             ("scrub_bytes", "Bytes read from the disk to find damage", scrub.bytes_read),
-            ("scrub_damages", "Damages of log and database that were found by that", scrub.found),
+            ("scrub_damages", "Damage that was found in log, database and packs", scrub.found),
         ):
             yield CounterMetricFamily(f"raftfs_{name}", text, value=value)
         text = "When all data had last been read (or began to be, the first time), in seconds since the epoch"
@@ -96,6 +97,7 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
         ("missing_chunks", "Chunks that a member has still to fetch", "missing_chunks"),
         ("missing_bytes", "Bytes of these chunks", "missing_bytes"),
         ("lost_chunks", "Those of which no member has an undamaged copy", "lost_chunks"),
+        ("damaged_contents", "Damaged small files that a member could not repair", "damaged_contents"),
         ("state_differs", "1 if a member has come to another state than this node", "differs"),
         ("reachable", "1 if this node reaches the member", "reachable"),
     ):
