@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import limits
+from raftfs.client.cluster import unsettled
 from raftfs.errors import Conflict, Unavailable
 from raftfs.server.consensus import MemberRecord
 
@@ -83,7 +84,7 @@ async def test_a_dead_holder_is_replaced_when_enough_others_have_its_chunks(tmp_
         digest = await store_on(cluster, ["n2", "n3"], "/f", data_in(0))
         cluster.network.down.add("n3")
         await _backfill(cluster, "n2", "n4")
-        with pytest.raises(Unavailable, match=r"128 of 256 .* on 2 other .*--without n3.* complete n2, n4\."):
+        with pytest.raises(Unavailable, match=r"128 of 256 .* on 2 other .* complete n2, n4\."):
             await members.replace("n3", timeout_s=0.3)
         await _backfill(cluster, "n1")
         await members.replace("n3", timeout_s=0.3)
@@ -149,3 +150,123 @@ async def test_what_is_written_while_members_come_and_go_outlives_them(tmp_path:
         for slot, holders in enumerate(cluster.leader.reader.placement().slots):
             chunks = cluster.leader.reader.chunks_under(slot).keys()
             assert all(chunks <= cluster.stores[name].names(slot) for name in holders)
+
+
+async def _lose_on_three(cluster: Trio, *, placed: bool) -> tuple[bytes, MemberRecord]:
+    """Let n1 to n3 find a chunk lost that only n4 has, which is no member. Returns it, and the record of n4."""
+    if placed:
+        await place(cluster, "n1 n2 n3", "n1 n2 n3")
+    digest = await store_on(cluster, ["n1", "n4"], "/f", data_in(0))
+    cluster.chunk_file("n1", digest).unlink()
+    survivor = cluster.log.configuration.get("n4")
+    assert survivor is not None
+    cluster.log.configuration = cluster.log.configuration.without("n4")
+    await _backfill(cluster, "n1", "n2", "n3")
+    assert [cluster.services[name].backfill.lost for name in ("n1", "n2", "n3")] == [1, 1, 1]
+    return digest, survivor
+
+
+async def _incomplete(cluster: Trio) -> list[str]:
+    status = await cluster.leader.cluster.status()
+    return [reason.split()[0] for reason in unsettled(status, ["n4"], 1) if "every chunk" in reason]
+
+
+@pytest.mark.parametrize("placed", [False, True])
+@pytest.mark.parametrize("stopped", [False, True])
+async def test_a_member_that_joins_with_lost_chunks_stays_until_the_others_have_them(
+    tmp_path: Path, placed: bool, stopped: bool
+) -> None:
+    async with trio(tmp_path, 4) as cluster:
+        digest, survivor = await _lose_on_three(cluster, placed=placed)
+        assert await _incomplete(cluster) == [], "nothing can bring the chunk back"
+        cluster.log.configuration = cluster.log.configuration.with_member(survivor)
+        assert await _incomplete(cluster) == ["n1", "n2", "n3"]
+        if placed:
+            await place(cluster, "n1 n2 n3", "n1 n2 n3", leaving="n4")
+        if stopped:
+            cluster.network.down.add("n4")
+            await _backfill(cluster, "n1", "n2", "n3")
+        with pytest.raises(Unavailable, match="If only n4 had .* --force" if stopped else "complete none"):
+            await cluster.leader.members.remove("n4", timeout_s=0.3)
+        cluster.network.down.clear()
+        await _backfill(cluster, "n1", "n2", "n3")
+        await cluster.leader.members.remove("n4")
+        assert all(digest in cluster.digests(name) for name in ("n1", "n2", "n3"))
+
+
+async def test_a_member_that_returns_is_searched_for_lost_chunks(tmp_path: Path) -> None:
+    async with trio(tmp_path, 4) as cluster:
+        digest, _ = await _lose_on_three(cluster, placed=True)
+        async with cluster.without("n3"):
+            await _backfill(cluster, "n1")
+            assert cluster.leader.backfill.is_complete, "it was asked before"
+            (cluster.stores["n3"].trimmed.folder / digest.hex()).write_bytes(data_in(0))
+        assert not cluster.leader.backfill.is_complete
+        await _backfill(cluster, "n1")
+        assert (digest in cluster.digests("n1"), cluster.leader.backfill.lost) == (True, 0)
+
+
+@pytest.mark.parametrize("stopped", [False, True])
+async def test_chunks_that_no_member_has_prevent_no_removal(tmp_path: Path, stopped: bool) -> None:
+    async with trio(tmp_path, 4) as cluster:
+        await _lose_on_three(cluster, placed=False)
+        if stopped:
+            cluster.network.down.add("n3")
+        await cluster.leader.members.remove("n3")
+        assert cluster.log.configuration.ids == {"n1", "n2"}
+
+
+@pytest.mark.parametrize("evicted", [False, True])
+async def test_a_member_with_the_last_copy_stays_although_the_others_report_to_be_complete(
+    tmp_path: Path, evicted: bool
+) -> None:
+    async with trio(tmp_path) as cluster:
+        await place(cluster, "n1 n2", "n1 n2", copies=2, leaving="n3")
+        digest = await store_on(cluster, cluster.names, "/f", data_in(0))
+        await _backfill(cluster, *cluster.names)
+        if evicted:
+            await cluster.services["n3"].trimmer.round()
+            assert not cluster.digests("n3")
+        for name in ("n1", "n2"):
+            cluster.chunk_file(name, digest).unlink()
+        removing = asyncio.create_task(cluster.leader.members.remove("n3"))
+        await until(lambda: removing.done() or not cluster.services["n2"].backfill.is_complete)
+        assert not removing.done()
+        await _backfill(cluster, "n1", "n2")
+        await removing
+        assert cluster.digests("n1") == cluster.digests("n2") == {digest}
+
+
+async def test_a_dead_member_is_replaced_with_two_copies(tmp_path: Path) -> None:
+    async with trio(tmp_path) as cluster:
+        await place(cluster, "n1 n2", "n2 n3", copies=2)
+        digest = await store_on(cluster, ["n2", "n3"], "/on a substitute", data_in(0))
+        cluster.network.down.add("n2")
+        await _backfill(cluster, "n3")
+        with pytest.raises(Unavailable, match=r"128 of 256 slots .* n1 is checking its chunks; complete n3\."):
+            await cluster.leader.members.replace("n2", timeout_s=0.3)
+        await _backfill(cluster, "n1")
+        await cluster.leader.members.replace("n2")
+        assert "n2" not in cluster.log.configuration.voters
+        assert digest in cluster.digests("n1")
+
+
+async def test_chunks_that_only_a_dead_member_had_are_lost_by_force_and_block_nothing_then(tmp_path: Path) -> None:
+    async with trio(tmp_path) as cluster:
+        await store_on(cluster, ["n3"], "/f", data_in(0))
+        cluster.network.down.add("n3")
+        await _backfill(cluster, "n1", "n2")
+        with pytest.raises(Unavailable, match=r"n1 lacks 1 chunks.* start it, or pass --force"):
+            await cluster.leader.members.replace("n3", timeout_s=0.3)
+        await cluster.leader.members.replace("n3", force=True)
+        await _backfill(cluster, "n1")
+        assert (cluster.leader.backfill.is_complete, cluster.leader.backfill.lost) == (True, 1)
+
+
+async def test_two_dead_holders_are_both_named_in_the_advice(tmp_path: Path) -> None:
+    async with trio(tmp_path, 5) as cluster:
+        await place(cluster, "n1 n2 n3", "n3 n4 n5")
+        await _backfill(cluster, *cluster.names)
+        cluster.network.down |= {"n4", "n5"}
+        with pytest.raises(Unavailable, match="raftfs cluster place --without n4 --without n5"):
+            await cluster.leader.members.replace("n4", timeout_s=0.3)

@@ -58,7 +58,7 @@ async def test_nobody_goes_while_the_others_lack_chunks(tmp_path: Path) -> None:
             await cluster.put("/big", pieces(BIG), size=len(BIG))
         cluster.log.catch_up("n3")
         await cluster.backfill("n1")
-        with pytest.raises(Unavailable, match="complete n1"):
+        with pytest.raises(Unavailable, match="n3 is checking its chunks; complete n1"):
             await cluster.leader.members.remove("n2", timeout_s=0.3)
         await cluster.backfill("n3")
         await cluster.leader.members.remove("n2", timeout_s=0.3)

@@ -58,7 +58,10 @@ class Backfill:
     If a table says which members hold which chunks, only those of this node's slots count. Another table begins the
     search anew, as it may give this node chunks to which the state has referred for years.
 
-    Answers the peers' request ``chunk.reclaim``.
+    A chunk is *lost* if every member has reported that it lacks it. That says nothing about a member that joins or
+    returns later, so this node is not complete until it has asked that member, too.
+
+    Answers the peers' requests ``chunk.reclaim`` and ``chunk.search``.
     """
 
     def __init__(self, context: Context, replicas: Replicas) -> None:
@@ -80,12 +83,16 @@ class Backfill:
         self._complete_index = 0
         # digest → chunk that every other member said it does not have either
         self._lost: dict[bytes, _MissingChunk] = {}
+        self._asked: set[tuple[str, str]] = set()  # data directories that were searched for all lost chunks
+        self._away: set[str] = set()  # members that were disconnected since then
+        self._must_search = False  # a chunk may be missing that the rounds so far have not found
         self._logged_lost: frozenset[bytes] = frozenset()  # the lost chunks that were last reported in the log
         self.lost_files: list[ChunkUse] = []
         """Files, versions and uploads that are incomplete, because no member has some chunk of them any more."""
         replicas.on_damage = self.damaged
         self._transport = context.transport
         self._transport.handle("chunk.reclaim", self._on_reclaim)
+        self._transport.handle("chunk.search", self._on_search)
 
     def __repr__(self) -> str:
         return f"<Backfill, complete to entry {self.complete_index}, {len(self._still_missing)} chunks to fetch>"
@@ -104,8 +111,15 @@ class Backfill:
     @property
     def complete_index(self) -> int:
         """Every chunk that was referenced at this index of the log, and that this node should have, is here, except
-        those that no member has any more; 0 if unknown. If it is not 0, the log had the table ``placement`` by then."""
-        return self._complete_index if self._is_current else 0
+        those that no present member has; 0 if unknown. If it is not 0, the log had the table ``placement`` by then."""
+        return self._complete_index if self._is_current and not self._unasked() else 0
+
+    def _unasked(self) -> set[tuple[str, str]]:
+        """Return the members that may have lost chunks, as they have joined or returned since the last search."""
+        if not self._lost:
+            return set()
+        returned = set(filter(self._transport.connected, self._away))
+        return {one for one in self._replicas.peer_directories() if one not in self._asked or one[0] in returned}
 
     @property
     def is_complete(self) -> bool:
@@ -115,7 +129,7 @@ class Backfill:
 
     @property
     def _lacks(self) -> bool:
-        return bool(self._still_missing or self._unlisted.chunks or self._damaged)
+        return bool(self._still_missing or self._unlisted.chunks or self._damaged or self._must_search)
 
     @property
     def missing(self) -> Missing | None:
@@ -152,11 +166,20 @@ class Backfill:
             _log.error("chunk %s is gone from the disk", digest.hex())
             self._replicas.note_damage(digest)
 
+    def search_again(self) -> None:
+        """Compare all chunk files with the state in the next round, and ask all members for the lost chunks."""
+        self._must_search, self._complete_index = True, 0
+
+    async def _on_search(self, peer: str, payload: memoryview) -> bytes:
+        self.search_again()
+        return b""
+
     async def round(self) -> None:
         """Fetch what was missing in the last round and still is, for at most the period of a round; then look for
         more."""
         self._follow_placement()
         await self._queue_damaged()
+        await self._search_lost()
         self._still_missing |= self._newly_missing
         self._newly_missing = {}
         await self._fetch()
@@ -170,10 +193,12 @@ class Backfill:
             self._complete_index = self._searched_index
 
     def _follow_placement(self) -> None:
-        """Begin the search anew if there is another table. This comes before the search reads how far the log is
-        applied: so the log has this table at every index up to which chunks were looked for by it."""
+        """Begin the search anew if there is another table, or on request. This comes before the search reads how far
+        the log is applied: so the log has this table at every index up to which chunks were looked for by it."""
         table = self._reader.placement()
-        if table.number == self._placement:
+        if self._must_search:
+            self._must_search, self._asked = False, set()
+        elif table.number == self._placement:
             return
         self._placement, self._slots = table.number, {n for n in range(FOLDERS) if table.is_due(self._me, n)}
         self._seq, self._searched_index, self._complete_index = None, 0, 0
@@ -223,6 +248,36 @@ class Backfill:
         there = await self._workers.run(self._replicas.have, [ref.digest for ref in refs])
         return [ref for ref, have in zip(refs, there, strict=True) if not have]
 
+    async def _search_lost(self) -> None:
+        """Ask the members that have joined or returned for all lost chunks."""
+        directories = self._replicas.peer_directories()
+        if not self._lost:
+            self._asked, self._away = directories, set()
+            return
+        self._away |= {name for name, _ in directories if not self._transport.connected(name)}
+        for name, uuid in sorted(self._unasked()):
+            if await self._search_lost_on(name):
+                self._asked.add((name, uuid))
+                self._away.discard(name)
+
+    async def _search_lost_on(self, peer: str) -> bool:
+        """Queue the lost chunks that a peer has, or can put back. Returns False if it does not respond."""
+        lost = list(self._lost)
+        for start in range(0, len(lost), limits.BACKFILL_FETCH_CHUNKS):
+            page = lost[start : start + limits.BACKFILL_FETCH_CHUNKS]
+            await self._ask_peer(peer, b"".join(page))
+            found = await self._replicas.ask_have(peer, b"".join(page))
+            if found is None:
+                return False
+            self._queue_lost(digest for digest, there in zip(page, found, strict=False) if there)
+        return True
+
+    def _queue_lost(self, digests: Iterable[bytes]) -> None:
+        """Note that a peer has these chunks, which counted as lost."""
+        for digest in digests:
+            self._still_missing[digest] = self._lost.pop(digest)
+            self._complete_index = 0
+
     # --- fetching them -------------------------------------------------------------------------------------------
 
     async def _fetch(self) -> None:
@@ -238,6 +293,9 @@ class Backfill:
             page = [waiting.pop().ref for _ in range(min(len(waiting), limits.BACKFILL_FETCH_CHUNKS))]
             wanted = await self._still_wanted(page)
             holders, everybody = await self._replicas.who_has([ref.digest for ref in wanted])
+            if back := [digest for digest, peers in holders.items() if peers and digest in self._lost]:
+                self._queue_lost(back)
+                self._asked.clear()  # where these were, there may be more
             for digest in [digest for digest, peers in holders.items() if not peers]:
                 # Of the lost chunks, one in each round: a failing disk takes long to report an error.
                 if (digest not in again or digest == oldest) and await self._replicas.reclaim(digest):

@@ -7,13 +7,15 @@ the only copy that is left of a chunk.
 
 If a table says which members hold which chunks, a member is first drained: the table names it as leaving, and it goes
 when the holders of every slot have their chunks. A removal never changes the table.
+
+A member that is still connected is also asked whether it holds the last copy of a chunk (``last_copies``).
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Set
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar
 
@@ -23,6 +25,7 @@ from raftfs import limits
 from raftfs.errors import Conflict, InvalidRequest, NotFound, RaftfsError, Unavailable
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.service.cluster import Cluster, NodeStatus
+from raftfs.server.service.last_copies import LastCopies
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.slots import count_copies, has_own_chunks
@@ -37,7 +40,7 @@ T = TypeVar("T")
 
 
 class _Overtaken(Exception):
-    """Another change of the same member came first."""
+    """Another change of the members came first."""
 
 
 def bootstrap(members: Iterable[MemberConfig]) -> Configuration:
@@ -49,9 +52,9 @@ class Members:
     """Changes the membership, on the leader. Every method raises NotLeader on other nodes, and the errors of a
     proposal. A request that was carried out already is answered as if it were carried out now."""
 
-    def __init__(self, context: Context, cluster: Cluster, proposer: Proposer) -> None:
+    def __init__(self, context: Context, cluster: Cluster, proposer: Proposer, last_copies: LastCopies) -> None:
         self._consensus, self._cluster, self._proposer = context.consensus, cluster, proposer
-        self._reader = context.reader
+        self._reader, self._last_copies = context.reader, last_copies
         self._needed_indexes: dict[str, int] = {}  # learner → index of the log from which on it has to have every chunk
 
     async def add(self, name: str, peer: str, url: str, *, timeout_s: float | None = None) -> bool:
@@ -109,9 +112,8 @@ class Members:
             await self._consensus.transfer(timeout_s=_remaining_s(ends_s))
             self._proposer.require_leader()
             raise Unavailable("no member can take the leadership over", outcome="not_applied", retry_after_s=1.0)
-        if has_data:
-            await self._require_chunks(name, force, ends_s, drained=True)
-        await self._change(name, record, None, ends_s)
+        checked = await self._require_chunks(name, force, ends_s, drained=True) if has_data else None
+        await self._change(name, record, None, ends_s, checked)
         log.info("removed %s", name)
 
     async def replace(
@@ -144,10 +146,11 @@ class Members:
         if alive:
             # A busy member may not answer in time. To replace it would exclude its data directory for good.
             raise Conflict(f"{name} is alive; stop it first, or remove it", outcome="not_applied")
+        checked = None
         if old.uuid or old.voter:
             await self._catch_up(ends_s)
-            await self._require_chunks(name, force, ends_s, drained=False)
-        await self._change(name, old, new, ends_s)
+            checked = await self._require_chunks(name, force, ends_s, drained=False)
+        await self._change(name, old, new, ends_s, checked)
         log.info("%s gets a new data directory, at %s; it votes when it has caught up", name, new.peer)
 
     async def move(
@@ -236,37 +239,35 @@ class Members:
             error.outcome = "not_applied"
             raise
 
-    async def _require_chunks(self, name: str, force: bool, ends_s: float, *, drained: bool) -> None:
+    async def _require_chunks(self, name: str, force: bool, ends_s: float, *, drained: bool) -> Configuration:
         """Wait until the other members can do without the chunks of a member, and a majority of those that vote is
-        there. ``force``: wait for the majority only. ``drained``: the member goes for good. Raises Unavailable, and
-        Conflict if it has to be drained first."""
-        rest, commit = self._consensus.configuration.without(name), self._consensus.commit_index
-        need = len(rest.voters) // 2 + 1
+        there. Returns the configuration for which that holds. ``force``: wait for the majority only. ``drained``: the
+        member goes for good. Raises Unavailable, and Conflict if it has to be drained first."""
+        commit = self._consensus.commit_index
+        # The last round of questions must end in time even if a member is frozen, or the caller gets no reason.
+        last_s = ends_s - limits.STATUS_S_MAX
         while True:
-            answers = await self._cluster.ask_all()
-            alive = {one for one in rest.voters if answers.get(one) is not None}
+            present = self._consensus.configuration
+            rest, answers = present.without(name), await self._cluster.ask_all()
             table = self._reader.placement()
             if drained and not force:
                 _require_drained(name, table)
             # Nothing behind the table by which a member leaves counts on its copies.
             index = 1 if drained and table.slots else commit
-            counted = rest.ids if table.slots else rest.voters
-            whole = {one for one in counted if has_own_chunks(answers.get(one), table, index)}
-            lacks = _describe_lack(table, whole, rest, drained=drained)
-            if lacks and table.slots and not drained:
-                lacks += f" (raftfs cluster place --without {name} gives others what it holds)"
-            if len(alive) >= need and (force or not lacks):
-                return
+            reason = _describe_quorum(rest, answers)
+            if not (reason or force):
+                reason = _describe_lack(name, table, rest, answers, index, drained=drained)
+            link = self._consensus.status().peers.get(name)
+            if not (reason or force) and (answers.get(name) is not None or (link is not None and link.connected)):
+                staying = {one for one in rest.members if answers.get(one.id) and one.id not in table.leaving}
+                reason = await self._last_copies.objection(name, staying, _remaining_s(last_s))
+            if not reason:
+                return present
             self._proposer.require_leader()
-            if _now_s() >= ends_s:
-                raise Unavailable(
-                    f"{lacks or f'{need} of the members that would remain have to be there'}; reachable are "
-                    f"{', '.join(sorted(alive)) or 'none'}, complete {', '.join(sorted(whole)) or 'none'}. Try again "
-                    "when they have caught up",
-                    outcome="not_applied", retry_after_s=1.0,
-                )  # fmt: skip
-            # not beyond the end, as the caller does not wait much longer for the reason
-            await asyncio.sleep(min(limits.MEMBERS_POLL_S, _remaining_s(ends_s)))
+            if _now_s() >= last_s:
+                change = "removed" if drained else "replaced"
+                raise Unavailable(f"{name} cannot be {change} yet: {reason}", outcome="not_applied", retry_after_s=1.0)
+            await asyncio.sleep(min(limits.MEMBERS_POLL_S, last_s - _now_s()))
 
     async def _retry_if_overtaken(self, work: Callable[[float], Awaitable[T]], timeout_s: float | None) -> T:
         """Call ``work`` with the time (of the loop's clock) at which it has to end; call it again if another change of
@@ -286,21 +287,32 @@ class Members:
         cannot be lost."""
         await self._change(name, known, known, ends_s)
 
-    async def _change(self, name: str, known: MemberRecord | None, new: MemberRecord | None, ends_s: float) -> None:
+    async def _change(
+        self, name: str, known: MemberRecord | None, new: MemberRecord | None, ends_s: float,
+        checked: Configuration | None = None,
+    ) -> None:  # fmt: skip
         """Replace the member's record ``known`` by ``new`` (None: no member) as soon as the leader may. Raises
-        _Overtaken if the record is another one by then: what was checked before says nothing about it."""
+        _Overtaken if the record is another one by then, or if a data directory of the configuration ``checked`` is
+        gone: what was checked before no longer holds."""
+
+        def overtaken(now: Configuration) -> str:
+            if now.get(name) != known:
+                return f"{name} became another member meanwhile"
+            if checked is not None and not _directories(checked) <= _directories(now):
+                return "another member was removed or replaced meanwhile"
+            return ""
 
         def change(now: Configuration) -> Configuration:
-            if now.get(name) != known:
-                raise ValueError(f"{name} became another member meanwhile")
+            if reason := overtaken(now):
+                raise ValueError(reason)
             return now.without(name) if new is None else now.with_member(new)
 
         while True:
             try:
                 return await self._consensus.change_members(change, timeout_s=_remaining_s(ends_s))
             except Conflict as conflict:
-                if self._consensus.configuration.get(name) != known:
-                    raise _Overtaken(f"{name} became another member meanwhile") from conflict
+                if reason := overtaken(self._consensus.configuration):
+                    raise _Overtaken(reason) from conflict
                 if _now_s() >= ends_s:
                     raise
             await asyncio.sleep(limits.MEMBERS_POLL_S)
@@ -344,19 +356,61 @@ def _require_drained(name: str, table: Placement) -> None:
         )
 
 
-def _describe_lack(table: Placement, whole: Set[str], rest: Configuration, *, drained: bool) -> str:
-    """Say what the members in ``rest`` lack before another one may go, or (not ``drained``) may come back with an empty
-    disk; empty if nothing. ``whole``: those that count and have every chunk that they should have.
+def _directories(configuration: Configuration) -> set[tuple[str, str]]:
+    return {(member.id, member.uuid) for member in configuration.members if member.voter or member.uuid}
 
-    A dead member may have stood in for a holder of any slot, so all slots count for its replacement, too.
+
+def _describe_quorum(rest: Configuration, answers: Mapping[str, NodeStatus | None]) -> str:
+    """Return why the members in ``rest`` have no quorum; empty if they have one."""
+    need, alive = len(rest.voters) // 2 + 1, {one for one in rest.voters if answers.get(one) is not None}
+    if len(alive) >= need:
+        return ""
+    return f"{need} of the members that would remain have to run; reachable are {_names(alive)}. Start the others"
+
+
+def _describe_lack(
+    name: str, table: Placement, rest: Configuration, answers: Mapping[str, NodeStatus | None], index: int, *,
+    drained: bool,
+) -> str:  # fmt: skip
+    """Return what the members in ``rest`` lack before ``name`` may go, or (not ``drained``) may come back with an empty
+    disk, and what to do; empty if nothing. ``index``: of the log, up to which they must have their chunks.
+
+    A dead member may have stood in for a holder of any slot, so all slots count for its replacement, too. With two
+    copies, one complete holder is enough for that, as its own slots have no other.
     """
-    if not table.slots:
+    counted = rest.ids if table.slots else rest.voters
+    whole = {one for one in counted if has_own_chunks(answers.get(one), table, index)}
+    if table.slots:
+        need = table.copies if drained else min(table.copies_min, table.copies - 1)
+        short = sum(count < need for count in count_copies(table, whole))
+        lack = f"{short} of {len(table.slots)} slots are not complete on {need} other members" if short else ""
+    else:
         need = len(rest.voters) // 2 + 1
-        text = f"{need} of the members that would remain have to be there with every chunk"
-        return "" if len(whole) >= need else text
-    need = table.copies if drained else table.copies_min
-    short = sum(count < need for count in count_copies(table, whole))
-    return f"{short} of {len(table.slots)} slots are not complete on {need} other members" if short else ""
+        lack = f"{need} of the members that would remain must have every chunk" if len(whole) < need else ""
+    if not lack:
+        return ""
+    behind = [_describe_member(one, answers.get(one)) for one in sorted(counted - whole)]
+    sentences = ["; ".join([lack, *behind, f"complete {_names(whole)}"])]
+    absent = sorted({one for holders in table.slots for one in holders if answers.get(one) is None})
+    if set(absent) - {name}:
+        flags = " ".join(f"--without {one}" for one in absent if one == name or one in rest.ids)
+        sentences.append(f"Give the slots of members that are gone to others: raftfs cluster place {flags}".strip())
+    if answers.get(name) is None and any(said and said.missing_chunks for said in answers.values()):
+        sentences.append(f"If only {name} had the missing chunks, start it, or pass --force to accept their loss")
+    return ". ".join([*sentences, "Try again when the others have caught up"])
+
+
+def _describe_member(name: str, answer: NodeStatus | None) -> str:
+    """Return why a member is not complete."""
+    if answer is None:
+        return f"{name} is not reachable"
+    if not answer.missing_chunks:
+        return f"{name} is checking its chunks"
+    return f"{name} lacks {answer.missing_chunks} chunks{' and its disk is full' if answer.full else ''}"
+
+
+def _names(members: Set[str]) -> str:
+    return ", ".join(sorted(members)) or "none"
 
 
 def _record(name: str, peer: str, url: str) -> MemberRecord:
