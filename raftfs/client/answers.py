@@ -73,7 +73,7 @@ def error_of(status: int, headers: Mapping[str, str], body: bytes, url: str) -> 
             # The answer to a HEAD has no body; its code is in a header.
             path = unquote(urlsplit(url).path.partition("/v1/files")[2])
             what = f"{ours.title}: {path}" if path and status < 500 else f"{ours.title} ({url} answered {status})"
-            return ours(what, retry_after_s=retry_after_s)
+            return ours(unquote(headers.get("Raftfs-Detail", "")) or what, retry_after_s=retry_after_s)
         known = _BY_STATUS.get(status, RaftfsError)
         return known(f"{url} answered {status}{_hint(headers, body)}", retry_after_s=retry_after_s)
     known = errors.BY_CODE.get(problem.code) or _BY_STATUS.get(problem.status, RaftfsError)

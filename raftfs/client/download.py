@@ -23,7 +23,7 @@ from raftfs.client.connectionslots import ConnectionSlots
 from raftfs.client.encoding import file_target
 from raftfs.client.options import check_time
 from raftfs.client.request import Request
-from raftfs.client.retry import Budget
+from raftfs.client.retry import EXPLANATIONS, Budget
 from raftfs.client.transport import Transport
 from raftfs.disk.fileattributes import MODE, is_executable
 from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, IsADirectory, RangeNotSatisfiable, Unavailable
@@ -300,13 +300,20 @@ async def deadline(timeout_s: float | None) -> AsyncIterator[None]:
     """Limit the time of a whole call, including its body. Raises DeadlineExceeded."""
     if timeout_s is not None:
         check_time("timeout", timeout_s)
+    reasons: list[str] = []
+    before = EXPLANATIONS.get()
+    if timeout_s is not None:
+        EXPLANATIONS.set(reasons)
     try:
         async with asyncio.timeout(timeout_s) as scope:
             yield
     except TimeoutError:
         if not scope.expired():
             raise
-        raise DeadlineExceeded(f"the call did not end within {timeout_s:g} s") from None
+        reason = f"; an attempt failed with: {reasons[0]}" if reasons else ""
+        raise DeadlineExceeded(f"the call did not end within {timeout_s:g} s{reason}") from None
+    finally:
+        EXPLANATIONS.set(before)
 
 
 def check_slice(start: int, stop: int | None) -> None:

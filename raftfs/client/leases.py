@@ -35,6 +35,7 @@ class HeldLease:
         your requests to other systems, so that they can refuse a token smaller than the greatest they have seen."""
         self._ends_s = 0.0  # monotonic time at which the lease expires, as far as this client knows; never too late
         self._lost = False
+        self._cause = ""  # why the renewals fail
 
     @property
     def lost(self) -> bool:
@@ -152,8 +153,10 @@ class AsyncLease(HeldLease):
                 )
             except LeaseLost:
                 break
-            except RaftfsError:
+            except RaftfsError as error:
+                self._cause = self._cause or f" (it could not be renewed: {error.detail})"
                 continue  # there may be time for another attempt
+            self._cause = ""
             self._ends_s = began_s + self._ttl_s
         self._lost = True
 
@@ -178,7 +181,9 @@ class AsyncLease(HeldLease):
         except RaftfsError:
             pass  # the lease expires without it
         if lost and kind is None:
-            raise LeaseLost(f"the lease {self.name} was lost before its end: others may have worked at the same time")
+            raise LeaseLost(
+                f"the lease {self.name} was lost before its end{self._cause}: others may have worked at the same time"
+            )
 
 
 async def while_held(lease: AsyncLease, work: Coroutine[None, None, None]) -> bool:

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import random
+from contextvars import ContextVar
+from typing import Final
 
 from raftfs import limits
-from raftfs.errors import BadAnswer, NotTrusted, RaftfsError, UnknownOutcome
+from raftfs.errors import BadAnswer, NotLeader, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
 from raftfs.outgoing.repeating import Attempt, Next, decide
+
+EXPLANATIONS: Final = ContextVar[list[str] | None]("explanations", default=None)
+"""Set by a caller with a time limit of its own: the list then has a server's last reason for being unavailable."""
 
 
 class Budget:
@@ -41,11 +46,13 @@ class Budget:
 
 
 class Failure(Exception):
-    """A failed attempt. ``error``: as the caller would see it. ``sent_bytes``: how much of a large body was sent."""
+    """A failed attempt. ``error``: as the caller would see it. ``sent_bytes``: how much of a large body was sent.
+    ``from_server``: a server has sent the error."""
 
-    def __init__(self, error: RaftfsError, attempt: Attempt, sent_bytes: int = 0) -> None:
+    def __init__(self, error: RaftfsError, attempt: Attempt, sent_bytes: int = 0, *, from_server: bool = False) -> None:
         super().__init__(error.detail)
         self.error, self.attempt, self.sent_bytes = error, attempt, sent_bytes
+        self.explains = from_server and isinstance(error, Unavailable) and not isinstance(error, NotLeader)
 
 
 class Retries:
@@ -62,6 +69,7 @@ class Retries:
         self._retry_after_s = 0.0  # the longest Retry-After since the last pause
         self._untrusted = 0  # failures in a row for want of a trusted connection
         self.maybe_applied = False  # an attempt may have been applied
+        self._explanation = ""  # a server's last reason for being unavailable
 
     def __repr__(self) -> str:
         return f"<Retries, {self._in_row} failures in a row>"
@@ -69,6 +77,10 @@ class Retries:
     def failed(self, failure: Failure, *, beside: bool = False) -> None:
         """Count a failed attempt. ``beside``: it was not sent to one of the endpoints."""
         self.maybe_applied = self.maybe_applied or failure.attempt.doubtful
+        if failure.explains:
+            self._explanation = failure.error.detail
+            if (shared := EXPLANATIONS.get()) is not None:
+                shared[:] = [self._explanation]
         if beside:
             return
         self._in_row += 1
@@ -102,6 +114,9 @@ class Retries:
     def verdict(self, failure: Failure) -> RaftfsError:
         """Return the error that ends the call. For a write it has the outcome."""
         error = failure.error
+        # The last attempt often has little time, or goes to a server that is down, and then explains nothing.
+        if failure.attempt.passes and not failure.explains and self._explanation not in error.detail:
+            error.detail += f"; an earlier attempt failed with: {self._explanation}"
         if not self._mutation:
             return error
         if decide(failure.attempt, doubt=self.maybe_applied, repeatable=False) is Next.UNKNOWN:

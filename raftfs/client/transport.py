@@ -401,7 +401,7 @@ def judge_answer(error: RaftfsError, request: Request, sending: Sending | None) 
         error.outcome = error.outcome or "unknown"
     repeated = REPEATED_BY_CLIENTS if request.upload is None else REPEATED_FOR_UPLOADS
     attempt = answered(error.status, error.code, error.outcome, repeated=repeated, write=request.mutation)
-    return Failure(error, attempt, sending.sent_bytes if sending else 0)
+    return Failure(error, attempt, sending.sent_bytes if sending else 0, from_server=True)
 
 
 def judge_loss(error: Exception, sending: Sending | None, endpoint: str, mutation: bool) -> Failure:

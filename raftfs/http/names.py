@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 from typing import Final
+from urllib.parse import quote
+
+_DETAIL_CHARACTERS_MAX: Final = 1000
 
 REVISION: Final = "Raftfs-Revision"
 STALE: Final = "Raftfs-Stale"
@@ -12,6 +15,8 @@ TIMEOUT: Final = "Raftfs-Timeout"
 FORWARDED: Final = "Raftfs-Forwarded"
 LEADER: Final = "Raftfs-Leader"
 ERROR: Final = "Raftfs-Error"
+DETAIL: Final = "Raftfs-Detail"
+"""The percent-encoded explanation of a server error in a response to HEAD, which has no body."""
 OUTCOME: Final = "Raftfs-Outcome"
 ENTRY_TYPE: Final = "Raftfs-Type"
 APPEND: Final = "Raftfs-Append"
@@ -82,3 +87,8 @@ def etag(revision: int) -> str:
     """Return the strong ETag of a file version. It is the same on every node, unlike one that is made of a local file's
     times."""
     return f'"r{revision}"'
+
+
+def quote_detail(detail: str) -> str:
+    """Return the explanation of an error as the value of a header."""
+    return quote(detail, safe=" ,:;/()", errors="backslashreplace")[:_DETAIL_CHARACTERS_MAX].strip()

@@ -40,7 +40,7 @@ def number_of(error: Exception) -> int:
     too."""
     for kind, number in _NUMBERS:
         if isinstance(error, kind):
-            if number in (errno.EIO, errno.ETIMEDOUT) or isinstance(error, errors.ConfigError):
+            if number in (errno.EIO, errno.ETIMEDOUT, errno.ENOSPC) or isinstance(error, errors.ConfigError):
                 log.warning("%s", error)
             return number
     log.error("a request failed", exc_info=error)

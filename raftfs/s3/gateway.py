@@ -13,6 +13,7 @@ from raftfs import http
 from raftfs.client.begunread import BegunRead
 from raftfs.errors import RaftfsError
 from raftfs.http import HttpMetrics, Response
+from raftfs.http.names import quote_detail
 from raftfs.s3 import cors, forms, oldsignature, signature, xml
 from raftfs.s3.buckets import Buckets
 from raftfs.s3.call import Call, Settings, bucket_path
@@ -217,4 +218,6 @@ def _refusal(asked: http.Request, error: S3Error, id: str) -> Response:
     content = {"Code": error.code, "Message": error.message, **error.fields, **place}
     body = b"" if asked.is_head else xml.render("Error", content, namespace=False)
     headers = error.headers | ({"Retry-After": "1"} if error.status == 503 else {})
+    if asked.is_head and error.status >= 500:
+        headers["x-amz-error-message"] = quote_detail(error.message)
     return Response(body, status=error.status, headers=headers, content_type="application/xml")

@@ -27,6 +27,7 @@ _ANSWERS: Final[Mapping[str, Callable[[Call], Awaitable[Response]]]] = {
     "PROPPATCH": writing.proppatch, "PUT": writing.put, "MKCOL": writing.mkcol, "DELETE": writing.delete,
     "COPY": writing.transfer, "MOVE": writing.transfer, "LOCK": locking.lock, "UNLOCK": locking.unlock,
 }  # fmt: skip
+_MESSAGE: Final = "{urn:raftfs}message"
 _HEALTH: Final = ("/?livez", "/?readyz")
 """Requests of monitoring and load balancers. They have a query, because every path could be that of a file."""
 
@@ -89,7 +90,9 @@ def _error_response(asked: http.Request, error: DavError) -> Response:
     response = Response(status=error.status, headers=error.headers)
     if error.condition:
         about = "".join(dav("href", quoted(path)) for path in error.hrefs)
-        response.body = xml.document("error", dav(error.condition, about))
+        # Only a full disk or quota needs more explanation than the name of its condition.
+        message = xml.element(_MESSAGE, xml.escape(error.detail)) if error.status == 507 else ""
+        response.body = xml.document("error", dav(error.condition, about) + message)
         response.headers["Content-Type"] = reading.XML_TYPE
     else:
         response.body = f"{error.detail}\n".encode("utf-8", "backslashreplace")

@@ -19,6 +19,7 @@ from raftfs.http.routes import ROUTES
 from raftfs.net.fileparts import SocketPart
 from raftfs.outgoing.liveness import Health, Heartbeat, postpone
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, Answer, next_piece, take_socket
+from raftfs.server.frontend.explanations import more_telling
 from raftfs.server.frontend.nodedirectory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream, answer_headers, forward_headers, read_response
 from raftfs.server.frontend.writing import Begun, LocalWriter, Write
@@ -56,13 +57,14 @@ class Forwarder:
         current = _is_linearizable(request)
         tried: set[str] = set()
         last: Response | None = None
+        best: Response | None = None
         reason = "no node is known"
         try_s, pause_s = self.directory.lateness.allow(limits.READ_TRY_S), limits.RETRY_PAUSE_S_MIN
         while True:
             node = self.directory.pick(tried, leads=current) if begun is None else begun.node
             if node is None:
                 if last is not None and last.headers.get(names.ERROR) not in ("unavailable", "not_leader"):
-                    return last
+                    break
                 if request.remaining_s() <= pause_s:
                     break
                 await asyncio.sleep(pause_s)
@@ -90,8 +92,9 @@ class Forwarder:
                 return await self._relay(request, answer)
             with contextlib.suppress(*ATTEMPT_ERRORS):
                 last = await read_response(request, answer)
-        if last is not None:
-            return last
+                best = more_telling(best, last)
+        if best is not None:
+            return best
         raise errors.Unavailable(f"no node answered in time; the last try failed with {reason}")
 
     async def _ask(self, request: Request, node: str, try_s: float, left_s: float, begun: Begun | None) -> Answer:

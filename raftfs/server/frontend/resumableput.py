@@ -19,6 +19,7 @@ from raftfs.errors import IncompleteBody
 from raftfs.http import Request, Response
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, ConnectFailed
 from raftfs.outgoing.uploads import NamedUpload, durable_bytes
+from raftfs.server.frontend.explanations import explanation
 from raftfs.server.frontend.upstream import Upstream, forward_headers
 
 
@@ -65,7 +66,7 @@ class ResumablePut(NamedUpload):
             # The node answers when it has finished with the bytes of the last attempt.
             async with await self._ask(leader, "HEAD") as answer:
                 if answer.status >= 500:
-                    raise ConnectFailed(f"it does not know how much it has: it answered {answer.status}")
+                    raise ConnectFailed(f"it does not know how much it has: {explanation(answer.headers)}")
                 self._note(answer)
         while (answer := await self._send_part(leader, headers.copy())).status == 204:
             self._note(answer)

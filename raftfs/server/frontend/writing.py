@@ -26,6 +26,7 @@ from raftfs.outgoing.repeating import (
     lost,
 )
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, CONNECT_ERRORS, Answer
+from raftfs.server.frontend.explanations import explanation, retry_after_s
 from raftfs.server.frontend.nodedirectory import NodeDirectory
 from raftfs.server.frontend.resumableput import ResumablePut
 from raftfs.server.frontend.upstream import Upstream, forward_headers, read_response
@@ -76,6 +77,7 @@ class Write:
         self._unknown = False  # an earlier attempt may have been applied
         self._reached = False  # the last attempt had a connection
         self._reason = "no leader is known"  # why the last attempt failed, for an error
+        self._explanation = ""  # a leader's last reason for being unavailable
         self._suspect: str | None = None  # the leader that was asked last
         self._asked: set[str] = set()  # leaders asked since the last pause
 
@@ -146,13 +148,22 @@ class Write:
         raise self._given_up()
 
     def _given_up(self) -> errors.Unavailable | errors.UnknownOutcome:
+        reason = self._reason
+        if self._explanation not in reason:
+            reason += f"; an earlier attempt failed with: {self._explanation}"
         if self._unknown:
-            return errors.UnknownOutcome(f"the write may or may not have been applied: {self._reason}")
+            return errors.UnknownOutcome(f"the write may or may not have been applied: {reason}")
         # Without a body to send again, this ended before the deadline, and there may be a new leader soon.
         wait_s = 1.0 if self._repeatable else limits.FAILOVER_S
-        return errors.Unavailable(
-            f"no leader took the write: {self._reason}", outcome="not_applied", retry_after_s=wait_s
-        )
+        if reason != self._explanation:
+            reason = f"no leader took the write: {reason}"
+        return errors.Unavailable(reason, outcome="not_applied", retry_after_s=wait_s)
+
+    def _is_hopeless(self, wait_s: float) -> bool:
+        """Return True if a leader that asks for this pause has used up the time of the write. Another attempt could
+        only run out of time, and turn a clear rejection into an unknown outcome."""
+        request = self._request
+        return self._stream is None and request.remaining_s() < min(wait_s, request.timeout_s / 2)
 
     async def _try_here(self, local: LocalWriter) -> Response | None:
         try:
@@ -165,7 +176,10 @@ class Write:
         """Return if the write is sent again after this server has refused it; otherwise raise the error with which it
         ends."""
         attempt = self._answered(error.status, error.code, error.outcome or "not_applied")
-        if not self._is_repeated(attempt, error.detail):
+        late = False
+        if error.code == errors.Unavailable.code:
+            self._explanation, late = error.detail, self._is_hopeless(error.retry_after_s or 0.0)
+        if not self._is_repeated(attempt, error.detail, late=late):
             raise error
 
     def _answered(self, status: int, code: str | None, outcome: str | None) -> Attempt:
@@ -220,7 +234,13 @@ class Write:
             self._directory.forget(leader)
             if (hint := response.headers.get(names.LEADER)) is not None and hint.rstrip("/") != leader:
                 self._directory.hint(hint)
-        if self._is_repeated(attempt, f"{leader} answered {code}"):
+        reason, late = "", False
+        if code == errors.Unavailable.code:
+            reason = self._explanation = explanation(response.headers, response.body)
+            late = self._is_hopeless(retry_after_s(response))
+        elif code is not None:
+            reason = f"{leader} responded: {explanation(response.headers, response.body)}"
+        if self._is_repeated(attempt, reason or f"{leader} responded with {response.status}", late=late):
             return None
         self._request.relayed = True
         return self._cleaned(response)
