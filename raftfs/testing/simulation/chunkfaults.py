@@ -82,4 +82,8 @@ def believe_members_complete(service: Service) -> None:
         answers = await cluster.ask_all()
         return {name: one and replace(one, complete_index=2**62) for name, one in answers.items()}
 
+    async def objection(*_: object) -> str:
+        return ""
+
     members._cluster = With(cluster, ask_all=ask_all)
+    members._last_copies = With(members._last_copies, objection=objection)
