@@ -16,7 +16,9 @@ from statistics import median
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from raftfs import limits
+from raftfs.client.request import Request
 from raftfs.errors import RaftfsError
+from raftfs.markers import FollowStatus
 from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport
 from raftfs.net.addresses import split_address
 
@@ -123,6 +125,11 @@ _FSYNC: Final = Kind(
     "fsync",
     "see what else uses the disk, and whether it is about to fail (its log, smartctl); else take a quicker one",
 )
+_DIVERGED: Final = Kind(
+    "critical",
+    "replication",
+    "`raftfs follow --status` with --from and --to shows how to keep or discard the changes that only the standby has",
+)
 _READY: Final = Kind("warning", "ready", "see its log")
 _CERTIFICATE: Final = Kind(
     "warning",
@@ -208,10 +215,24 @@ async def _examine_once(client: AsyncClient, goal: int | None, known: Sequence[F
     first = await client.cluster_status()
     views = await look(client, first.members)
     endpoints = await _check_endpoints(client) if len(client.options.endpoints) > 1 else []
-    findings = [*known, *endpoints, *examine(first, views, goal)]
+    replication = await _check_replication(client) if first.quorum else []
+    findings = [*known, *endpoints, *replication, *examine(first, views, goal)]
     findings.sort(key=lambda finding: finding.severity)  # "critical" comes before "warning"
     applied = max((member.applied_index or 0 for member in first.members), default=0)
     return Diagnosis(first.cluster_id, tuple(findings), tuple(views)), applied
+
+
+async def _check_replication(client: AsyncClient) -> list[Finding]:
+    """Return a finding for each standby that no longer replicates, because its source has lost changes."""
+    try:
+        status = await client._json(Request("GET", "/v1/follow", timeout_s=limits.DOCTOR_ASK_S_MAX), FollowStatus)
+    except RaftfsError:  # an older release, or a problem that has a finding of its own
+        return []
+    return [
+        _DIVERGED.at("cluster", f"replication to {one.target} has stopped, as {one.source} has lost changes")
+        for one in status.lags
+        if one.lag.is_diverged
+    ]
 
 
 async def look(client: AsyncClient, members: Iterable[Member]) -> list[View]:

@@ -44,6 +44,16 @@ class WatchCalls(ListingCalls):
             raise Diverged.at(after.revision, revision)
         return Bookmark(revision=revision)
 
+    async def _bookmark_at(self, revision: int, after: Bookmark | None = None) -> Bookmark:
+        """Return the bookmark of an earlier revision. Raises as ``bookmark``, also if the store lacks that revision."""
+        try:
+            query = {"at": str(revision), **_resuming(after)}
+            return await self._json(Request("GET", "/v1/bookmark", query=query), Bookmark)
+        except NoSuchRoute:
+            await self.bookmark(after)
+            await self.bookmark(found := Bookmark(revision=revision))
+            return found
+
     @one_by_one
     async def watch(
         self, path: StorePath = "/", *, since: int | Bookmark | None = None

@@ -10,24 +10,11 @@ from typing import Final
 
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
-from raftfs.client.request import Request
-from raftfs.client.watching import _resuming
-from raftfs.errors import Diverged, NoSuchRoute, Pruned, Unavailable
+from raftfs.errors import Diverged, Pruned, Unavailable
 from raftfs.markers import Marker
 from raftfs.models import Bookmark, WatchEvent
 
 _AHEAD_MAX: Final = 10_000  # changes that are read while the replicator is busy
-
-
-async def timeline_at(source: AsyncClient, revision: int, after: Bookmark) -> str | None:
-    """Return the timeline of a revision; None before data format 5. Raises Diverged if the source lacks this revision,
-    or the history up to ``after``."""
-    query = {"at": str(revision), **_resuming(after)}
-    try:
-        return (await source._json(Request("GET", "/v1/bookmark", query=query), Bookmark)).timeline
-    except NoSuchRoute:
-        await source.bookmark(after)
-        return (await source.bookmark(Bookmark(revision=revision))).timeline
 
 
 async def time_of(source: AsyncClient, revision: int) -> int | None:

@@ -9,7 +9,6 @@ from raftfs.backup.pin import pinned_revision
 from raftfs.client import Transaction
 from raftfs.client.request import Request
 from raftfs.client.staging import drop_upload
-from raftfs.follow import feed
 from raftfs.follow.comparing import Side, differences
 from raftfs.follow.source_check import versions_at
 from raftfs.follow.target import Target
@@ -41,7 +40,7 @@ async def delete_ahead(source: Side, target: Target) -> None:
     source, so it counts as an incomplete copy until it has caught up."""
     marker = target.marker
     if marker.revision is None or not target.status.is_hidden:
-        timeline = await feed.timeline_at(source.client, source.revision, marker.bookmark)
+        timeline = (await source.client._bookmark_at(source.revision, marker.bookmark)).timeline
         marker = target.marked(revision=None, time_ms=None, timeline=timeline)
     await remove_absent(source, target, marker.model_copy(update={"goal": source.revision}))
 

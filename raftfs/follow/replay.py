@@ -71,7 +71,7 @@ async def compare(link: Link, target: Target, goal: int | None, *, accepts_loss:
     ``accepts_loss``, Diverged."""
     async with pinned_revision(link.source, goal) as goal, pinned_revision(target.client, target.status.newest):
         known = Bookmark(revision=0) if accepts_loss else target.marker.bookmark
-        timeline = await feed.timeline_at(link.source, goal, known)
+        timeline = (await link.source._bookmark_at(goal, known)).timeline
         if target.marker.revision is None:  # a partial copy depends on this history, too
             await target.commit(target.marked(goal=goal, timeline=timeline))
         marker, step = target.marker, Step(link, target, goal)

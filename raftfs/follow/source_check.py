@@ -47,7 +47,7 @@ async def verify_source(
     if accepts_loss:
         return completed
     try:
-        timeline = await feed.timeline_at(source, marker.bookmark.revision, marker.bookmark)
+        timeline = (await source._bookmark_at(marker.bookmark.revision, marker.bookmark)).timeline
     except Diverged:
         raise advice.lost_changes(request, marker) from None
     if marker.timeline is None and marker.revision is not None:

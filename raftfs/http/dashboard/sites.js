@@ -12,6 +12,7 @@ let askedAt = -Infinity;
 
 /** Return the health of a target: [look, words]. */
 function health({lag, age_s: age}) {
+  if (lag.is_diverged) return ["bad", "stopped: the source has lost changes"];
   if (age > SILENT_S) return ["bad", `no replicator has reported for ${timeLeft(age)}`];
   if (lag.failed_files) return ["bad", `${count(lag.failed_files)} ${lag.failed_files === 1 ? "file is" : "files are"} not replicated: see raftfs follow --status`];
   if (!lag.revisions) return ["good", "has everything"];

@@ -11,7 +11,9 @@ import msgspec
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.leases import HeldLease
+from raftfs.client.request import Request
 from raftfs.client.storesync import find_cluster_id
+from raftfs.markers import FollowStatus
 from raftfs.models import Bookmark
 
 log = logging.getLogger(__name__)
@@ -41,22 +43,28 @@ class PositionFile:
     def __init__(self, store: AsyncClient, name: str) -> None:
         self._store, self._path = store, f"{FOLDER}/{name}.json"
         self._refused_at = 0  # the store took no writes at this revision, so no earlier change is told
+        self._was_refused = False  # since the last position was opened
 
     async def open(self) -> Position:
-        """Return the stored position. If there is none that counts here, store the present one first. Raises Forbidden
-        if the store takes no writes, and its other errors."""
+        """Return the stored position. If there is none that counts here, store a new one first: that of the promotion
+        if this cluster was a standby, else the present one. Raises Forbidden if the store takes no writes, and its
+        other errors."""
         cluster = await find_cluster_id(self._store)
         while True:
             stored, version = await self._read()
             if stored is not None and stored.cluster == cluster and self._refused_at <= stored.revision:
                 with suppress(errors.Diverged):
                     await self._store.bookmark(stored.bookmark)
+                    self._was_refused = False
                     return stored
             now = await self._store.bookmark()
             self._refused_at = min(self._refused_at, now.revision)  # it is higher after a rollback
+            if self._was_refused or (stored is not None and stored.cluster != cluster):
+                now = await self._since_promotion(now)
             position = Position(cluster, now.revision, timeline=now.timeline)
             with suppress(errors.AlreadyExists, errors.PreconditionFailed):  # another endpoint was quicker
                 await self._write(position, version=version)
+                self._was_refused = False
                 if version is not None:
                     log.warning(
                         "the position in %s is not part of this store's history; notifications resume after r%d",
@@ -67,6 +75,14 @@ class PositionFile:
     async def save(self, position: Position, lease: HeldLease) -> None:
         """Store a position. Raises LeaseLost, and as ``open``."""
         await self._write(position, lease=lease)
+
+    async def _since_promotion(self, now: Bookmark) -> Bookmark:
+        """Return the position at which this cluster began to accept writes, if it was promoted; else ``now``."""
+        with suppress(errors.NoSuchRoute):
+            status = await self._store._json(Request("GET", "/v1/follow"), FollowStatus)
+            if status.marker is not None and not status.is_read_only:
+                return await self._store._bookmark_at(max(status.shown, self._refused_at))
+        return now
 
     async def _read(self) -> tuple[Position | None, int | None]:
         """Return the position in the file, if it has one, and the file's revision, if it exists."""
@@ -89,5 +105,6 @@ class PositionFile:
             )  # fmt: skip
         except errors.Forbidden:
             # A position that another endpoint begins after this refusal is not before the revision of ``open``.
+            self._was_refused = True
             self._refused_at = position.revision if lease is None else await self._store.revision()
             raise
