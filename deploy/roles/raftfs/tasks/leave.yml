@@ -25,9 +25,13 @@
   vars:
     raftfs_leaving_id: "{{ hostvars[raftfs_leaving].raftfs_id | default(raftfs_leaving) }}"
   block:
-    - name: Place the files without it
+    # All at once: no chunk moves to a member that is removed next, and several of them may be dead.
+    - name: Place the files without the members that leave
       ansible.builtin.command:
-        argv: ["{{ raftfs_command }}", cluster, place, --without, "{{ raftfs_leaving_id }}", --timeout, "60"]
+        argv: "{{ [raftfs_command, 'cluster', 'place', '--timeout', '60']
+          + groups['raftfs_now_leaving'] | raftfs_ids(hostvars)
+          | select('in', (raftfs_before_leaving.stdout | from_json).members | map(attribute='id') | list)
+          | map('regex_replace', '^', '--without=') | list }}"
       environment: "{{ raftfs_environment }}"
       changed_when: true
       run_once: true
@@ -39,7 +43,7 @@
 
 - name: End the membership
   ansible.builtin.command:
-    argv: ["{{ raftfs_command }}", cluster, remove, "{{ raftfs_leaving_id }}", --timeout, "60"]
+    argv: ["{{ raftfs_command }}", cluster, remove, "{{ raftfs_leaving_id }}", --timeout, "{{ raftfs_settle_s_max | string }}"]
   environment: "{{ raftfs_environment }}"
   changed_when: true
   run_once: true
