@@ -12,6 +12,7 @@ import typer
 from raftfs import limits
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Unavailable
 from raftfs_cli import connection, output
+from raftfs_cli.erasure import wait_until_erased
 from raftfs_cli.patience import Patience
 
 if TYPE_CHECKING:
@@ -181,8 +182,16 @@ def wait(
     away: Annotated[
         list[str] | None, typer.Option("--away", metavar="ID", help="Do not wait for this member; repeatable.")
     ] = None,
+    erased: Annotated[
+        bool, typer.Option("--erased", help="Wait instead until all members have erased the forgotten versions.")
+    ] = False,
 ) -> None:
     """Wait until all members are reachable and have all data. Only then can you stop another one safely."""
+    if erased:
+        if away:
+            raise typer.BadParameter("--erased and --away exclude each other")
+        output.result(connection.run(wait_until_erased), "all forgotten versions are erased from all members")
+        return
     found = connection.run(lambda client: client.cluster_wait(away or (), on_wait=_Reasons().show))
     there = ", ".join(member.id for member in found.members if member.id not in (away or ()))
     lost = max((member.lost_chunks or 0 for member in found.members), default=0)
@@ -296,6 +305,12 @@ def _status_lines(found: ClusterStatus) -> list[str]:
             if m.clock_ahead_ms is not None and abs(m.clock_ahead_ms) > limits.CLOCK_WRONG_MS
         ),
         *(f"the disk of {m.id} is full: it takes no new bytes" for m in found.members if m.full),
+        *(f"{m.id} has not erased all forgotten versions: {m.erasing}" for m in found.members if m.erasing),
+        *(
+            [f"snapshots keep {found.forgotten_in_snapshots} forgotten versions from being erased"]
+            if found.forgotten_in_snapshots
+            else []
+        ),
         *(f"{m.id} is leaving: it gets no chunks" for m in found.members if m.leaving),
         *([f"of {found.slots_short} of 256 slots too few members have every chunk"] if found.slots_short else []),
         *(

@@ -9,6 +9,7 @@ import typer
 from raftfs.errors import NotFound
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli import connection, output, storepaths
+from raftfs_cli.erasure import wait_until_erased
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -34,6 +35,9 @@ def history(
         bool,
         typer.Option("--as-replicator", help="With --forget: delete an old version on a standby. Requires admin:/."),
     ] = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="With --forget: wait until the bytes are erased from all members.")
+    ] = False,
     at: Annotated[
         str | None,
         typer.Option("--at", metavar="TIME", help="Begin with the version of that time: 2h, yesterday, 2026-12-01."),
@@ -45,10 +49,10 @@ def history(
     --revision N` restores it. --forget N deletes it for good. If that was the present version, the one before it is
     restored.
     """
-    if as_replicator and forget is None:
-        raise typer.BadParameter("it requires --forget", param_hint="--as-replicator")
+    if (as_replicator or wait) and forget is None:
+        raise typer.BadParameter("it requires --forget", param_hint="--wait" if wait else "--as-replicator")
     if forget is not None:
-        _forget_version(path, forget, as_replicator=as_replicator)
+        _forget_version(path, forget, as_replicator=as_replicator, wait=wait)
         return
 
     async def ask(client: AsyncClient) -> VersionList:
@@ -64,7 +68,7 @@ def history(
         output.say(f"there are more: --before {found.next}")
 
 
-def _forget_version(path: str, revision: int, *, as_replicator: bool) -> None:
+def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool) -> None:
     async def ask(client: AsyncClient) -> Forgotten:
         there = await client.stat(path, revision=revision)
         return await client.forget(path, there.revision, as_replicator=as_replicator)
@@ -73,6 +77,11 @@ def _forget_version(path: str, revision: int, *, as_replicator: bool) -> None:
     if not done.versions:
         raise NotFound(f"history has no file that was at {path} at revision {revision}")
     output.result(done, f"forgot {path} as it was at revision {revision}", *([done.detail] if done.detail else []))
+    if wait:
+        # Without a detail, no snapshot shows this version.
+        connection.run(lambda client: wait_until_erased(client, ignores_snapshots=not done.detail))
+        if not output.json_wanted():
+            output.say("erased from all members")
 
 
 def _end_text(version: Version) -> str:

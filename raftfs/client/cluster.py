@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 from urllib.parse import quote
@@ -12,6 +13,7 @@ from raftfs import limits
 from raftfs.client import encoding
 from raftfs.client.answers import read_answer
 from raftfs.client.base import Calls
+from raftfs.client.erasure import ErasureWatch
 from raftfs.client.request import Request, change
 from raftfs.errors import ConfigError, DeadlineExceeded, InvalidRequest, Unavailable
 from raftfs.models import (
@@ -157,6 +159,23 @@ class ClusterCalls(Calls):
                 on_wait("; ".join(missing))
             await asyncio.sleep(limits.SETTLED_POLL_S)
         raise DeadlineExceeded(f"waited in vain: {'; '.join(missing)}")
+
+    async def cluster_wait_erased(self, *, timeout: float = 3600.0) -> ClusterStatus:
+        """Wait until the bytes of all versions that were forgotten before this call have left the files of every
+        member. With the default settings, that takes up to 20 minutes.
+
+        Returns the cluster's status; its ``forgotten_in_snapshots`` counts the versions that snapshots still keep.
+        Raises DeadlineExceeded, whose text says what each member waits for, and UpgradeUnfinished.
+        """
+        time_s = asyncio.get_running_loop().time
+        end_s, watch, missing = time_s() + timeout, ErasureWatch(), ["no node responds"]
+        while (left_s := end_s - time_s()) > 0:
+            with suppress(Unavailable, DeadlineExceeded):
+                status = await self.cluster_status(timeout=min(left_s, self._transport.options.deadline_s))
+                if not (missing := watch.unfinished(status)):
+                    return status
+            await asyncio.sleep(limits.SETTLED_POLL_S)
+        raise DeadlineExceeded(f"forgotten versions are not erased yet: {'; '.join(missing)}")
 
     async def cluster_placement(
         self, *, plan: bool = False, copies: int | None = None, without: Collection[str] | None = None,

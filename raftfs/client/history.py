@@ -114,8 +114,8 @@ class HistoryCalls(ListingCalls):
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Forgotten:
-        """Delete single versions of a file, whatever the settings keep. Their bytes are deleted some minutes later.
-        This cannot be undone.
+        """Delete single versions of a file, whatever the settings keep. Their bytes are erased from all members
+        within 20 minutes; ``cluster_wait_erased`` waits for that. This cannot be undone.
 
         - ``revisions``: the ``revision`` of each version, as in ``history``. It is no error if one is already gone.
         - ``if_match``: do it only if the present file has this revision, else raise PreconditionFailed.

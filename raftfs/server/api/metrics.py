@@ -65,6 +65,7 @@ def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
             status.time_ahead_ms / 1e3,
         ),
         ("slots_short", "Slots of which too few holders are reachable with every chunk", status.slots_short),
+        ("forgotten_in_snapshots", "Forgotten versions that snapshots still keep", status.forgotten_in_snapshots),
         ("cluster_size_bytes", "Bytes of large files that the members can hold, each counted once", status.total_bytes),
         ("cluster_free_bytes", "How much of that is free", status.free_bytes),
         ("disk_free_bytes", "Bytes that this node may still write to the disk of its data directory", node.free_bytes),
@@ -91,6 +92,11 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
         if member.clock_ahead_ms is not None:
             clocks.add_metric([member.id], member.clock_ahead_ms / 1000)
     yield clocks
+    text = "1 until a member has erased the bytes of all forgotten versions"
+    erasing = GaugeMetricFamily("raftfs_member_erasing", text, labels=["member"])
+    for member in status.members:
+        erasing.add_metric([member.id], member.erasing is not None)
+    yield erasing
     for name, text, field in (
         ("format_version_max", "Newest format that a member's code understands", "formats"),
         ("lag_entries", "Entries that a member is behind the commit index", "lag"),
@@ -99,6 +105,7 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
         ("lost_chunks", "Those of which no member has an undamaged copy", "lost_chunks"),
         ("damaged_contents", "Damaged small files that a member could not repair", "damaged_contents"),
         ("state_differs", "1 if a member has come to another state than this node", "differs"),
+        ("erasure_blocked", "1 if a member cannot erase forgotten versions without an operator", "erasure_blocked"),
         ("reachable", "1 if this node reaches the member", "reachable"),
     ):
         family = GaugeMetricFamily(f"raftfs_member_{name}", text, labels=["member"])

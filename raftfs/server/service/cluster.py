@@ -17,6 +17,7 @@ from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.tls import Credentials
 from raftfs.server.consensus import MemberRecord
 from raftfs.server.service.backfill import Backfill
+from raftfs.server.service.erasure_status import ErasureReport, ErasureStatus
 from raftfs.server.service.planning import room
 from raftfs.server.service.ports import Context
 from raftfs.server.service.reports import models
@@ -51,6 +52,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     held_revisions: tuple[int, ...] = ()  # revisions that slow reads on it still need
     reserve_low: bool | None = None  # see Space.is_reserve_low; None from releases that do not report it
     damaged_contents: int | None = None  # small contents that it could not repair so far
+    erasure: ErasureReport | None = None  # None under a format that does not erase
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -73,7 +75,7 @@ class Cluster:
         self._reader, self._clock, self._space = context.reader, context.clock, context.space
         self._backfill, self._certificates, self._hashes = backfill, certificates, hashes
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
-        self.traffic, self._holds = Traffic(), context.holds
+        self.traffic, self._holds, self.erasure = Traffic(), context.holds, ErasureStatus()
         self.count_damaged_contents: Callable[[], int] = lambda: 0
         context.transport.handle("status", self._on_status)
 
@@ -119,6 +121,7 @@ class Cluster:
             total_bytes=room(table, voters, total),
             free_bytes=room(table, voters, free),
             node=self.report(),
+            forgotten_in_snapshots=self.erasure.in_snapshots,
         )
 
     @property
@@ -154,7 +157,9 @@ class Cluster:
         time."""
         others = [member.id for member in self._members if member.id != self.node_id]
         answers = dict(zip(others, await asyncio.gather(*map(self._ask, others)), strict=True))
-        return {**answers, self.node_id: self._own_status()}
+        answers[self.node_id] = self._own_status()
+        self.erasure.note({name: answer and answer.erasure for name, answer in answers.items()})
+        return answers
 
     def _member(
         self, member: MemberRecord, answer: NodeStatus | None, commit: int, hashes: Mapping[int, bytes]
@@ -176,6 +181,7 @@ class Cluster:
             differs=None if answer is None else _differs(hashes, answer),
             leaving=member.id in self._reader.placement().leaving,
             **said,
+            **self.erasure.describe(member.id, is_reachable=answer is not None),
         )
 
     def _role(self, member: MemberRecord) -> Literal["leader", "follower", "learner"]:
@@ -196,7 +202,8 @@ class Cluster:
             clock_ahead_ms=self._consensus.clocks.ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
             placement=self._backfill.placement, complete=self._backfill.is_complete,
             damaged_contents=self.count_damaged_contents(),
-            held_revisions=self._holds.revisions(), reserve_low=self._space.is_reserve_low,
+            held_revisions=self._holds.revisions(),
+            erasure=self.erasure.report(applied, self._reader.erasure_indexes()), reserve_low=self._space.is_reserve_low,
         )  # fmt: skip
 
     async def _on_status(self, peer: str, payload: memoryview) -> bytes:

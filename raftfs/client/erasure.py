@@ -1,0 +1,29 @@
+"""Decides from the cluster's status whether the bytes of forgotten versions have left all members."""
+
+from __future__ import annotations
+
+from raftfs.errors import UpgradeUnfinished
+from raftfs.models import ClusterStatus
+
+
+class ErasureWatch:
+    """Follows the versions that were forgotten before it first sees all members. Later ones do not count, so that the
+    wait also ends in a cluster that forgets all the time."""
+
+    def __init__(self) -> None:
+        self._goal: int | None = None  # a log index
+
+    def unfinished(self, status: ClusterStatus) -> list[str]:
+        """Return a line for each member that is not finished. Raises UpgradeUnfinished if the cluster cannot erase."""
+        members = status.members
+        if status.format and all(member.erased_index is None for member in members):
+            raise UpgradeUnfinished(
+                f"the cluster uses format {status.format}, which does not erase forgotten versions: finish the "
+                "upgrade of all members, and the erasure starts by itself"
+            )
+        if self._goal is None and all(member.reachable for member in members):
+            self._goal = max(member.applied_index or 0 for member in members)
+        if self._goal is None:
+            return [f"{member.id}: unreachable" for member in members if not member.reachable]
+        behind = [member for member in members if (member.erased_index or 0) < self._goal]
+        return [f"{one.id}: {one.erasing or ('checking' if one.reachable else 'unreachable')}" for one in behind]
