@@ -165,7 +165,8 @@ class Member(_Answer):
 
     ``refused`` is the reason why the member refuses connections of the answering node. ``rejoining`` is the progress of
     a member that recovers damaged data and does not vote until it has them. ``differs`` is true if the member's state
-    is not the same as that of the answering node.
+    is not the same as that of the answering node. ``clone_host`` is the host of a second process that connects to the
+    answering node with a copy of the member's data directory, and is rejected.
 
     ``free_bytes`` is what the member can still write to its disk of ``total_bytes``. With ``full``, it accepts no new
     data. ``leaving`` is true while a member is drained: it gets no chunks, and may be removed when the others have all
@@ -200,6 +201,7 @@ class Member(_Answer):
     differs: bool | None = None
     clock_ahead_ms: int | None = None
     leaving: bool = False
+    clone_host: str | None = None
     erased_index: int | None = None
     erasing: str | None = None
     erasure_blocked: bool = False
@@ -523,7 +525,8 @@ class NodeReport(_Answer):
     """The answering node's report about itself. ``version`` is its release and ``time_ms`` its clock. ``total_bytes``
     is the size of the disk with its data directory, and ``free_bytes`` what the node can still write there, including
     the ``reserve_bytes`` that it keeps for a full disk. With ``full``, it accepts no new data. ``fsync_ms`` is the
-    median time of its last fsyncs."""
+    median time of its last fsyncs. ``rollback_ms`` is when it last found that it had been started with an older copy
+    of its data directory; null if never."""
 
     id: str
     version: str
@@ -536,6 +539,7 @@ class NodeReport(_Answer):
     fsync_ms: float | None = None
     checks: list[Check]
     certificates: list[CertificateReport] = Field(default_factory=list)
+    rollback_ms: int | None = None
 
 
 class ClusterStatus(_Answer):

@@ -74,7 +74,7 @@ def _check_data(config: NodeSettings, folder: Path) -> list[str]:
     notes = [] if identity is not None else [f"{folder} holds no data yet"]
     mark = RejoinFile(folder)
     if mark.content is not None:
-        notes.append(f"this member rejoins since its data were damaged: {'; '.join(mark.content.damaged)}")
+        notes.append(f"this member rejoins since it lost data: {'; '.join(mark.content.damaged)}")
     _check_format(folder / "state.db")
     space = Space(folder, config.reserve_bytes)
     if space.full:

@@ -24,7 +24,7 @@ from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError, Conflict, CorruptData, NotFound
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.server.consensus import Configuration, Journal, MemberRecord, encode_configuration
+from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile, encode_configuration
 from raftfs.server.consensus.rejoinfile import NAME as REJOIN
 from raftfs.server.datadir import Identity, check_identity, lock, read_identity, write_identity
 from raftfs.server.offline.survey import Lost, OpenChange, Survey, SurveyMember, choose, take_survey
@@ -153,7 +153,7 @@ def _open(data_dir: Path, config: NodeSettings | None) -> Survivor:
         if not (data_dir / name).exists():
             raise CorruptData(f"{data_dir / name} is missing from offset 0 on")
     assert identity is not None
-    if (data_dir / REJOIN).exists():
+    if _is_damaged(data_dir):
         raise Conflict(
             f"{data_dir / REJOIN} says that this node lost a part of its data and has not got it back from the others: "
             "it may lack what was acknowledged. Recover another survivor; if all are like this one, see 'Damage on all "
@@ -162,6 +162,15 @@ def _open(data_dir: Path, config: NodeSettings | None) -> Survivor:
     if not (data_dir / _MARK).exists():
         install(data_dir)
     return Survivor(data_dir, identity, config)
+
+
+def _is_damaged(data_dir: Path) -> bool:
+    """Return True if the node rejoins after damage. An older copy that rejoins is consistent, like a node that lags."""
+    try:
+        mark = RejoinFile(data_dir)
+    except CorruptData:
+        return True
+    return mark.stage is not None and not mark.rolled_back
 
 
 def finish(data_dir: Path) -> Recovery | None:
@@ -174,6 +183,8 @@ def finish(data_dir: Path) -> Recovery | None:
     with closing(Journal(data_dir / "journal", commit_floor=None)) as journal:
         _append(journal, recovery, data_dir / _MARK)
     write_identity(data_dir, Identity(recovery.uuid, recovery.id, recovery.cluster_id))
+    if (data_dir / REJOIN).exists():  # after a rollback; this log is the cluster's history now
+        RejoinFile(data_dir).set_stage(None)
     os.replace(data_dir / _MARK, data_dir / _RECORD)
     fsync.sync_directory(data_dir)
     return recovery
