@@ -108,6 +108,22 @@ groups:
           summary: Member {{ $labels.member }} of {{ $labels.cluster }} cannot repair {{ $value }} damaged small files
           description: raftfs fsck names the files. Start the members that are down. If none has an undamaged copy, restore or delete the files, and forget their old versions.
 
+      - alert: RaftfsMemberCloned
+        expr: max by (cluster, member) (raftfs_member_cloned) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A clone of member {{ $labels.member }} is running, with a copy of its data directory
+          description: raftfs doctor names its host. Stop the node there, and delete its data directory.
+
+      - alert: RaftfsMemberRolledBack
+        expr: raftfs_rollback_timestamp_seconds > 0 and time() - raftfs_rollback_timestamp_seconds < 3600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} was started with an older copy of its data directory
+          description: It catches up by itself. Keep the other members running until raftfs cluster wait succeeds.
+
       - alert: RaftfsStatesDiffer
         expr: max by (cluster, member) (raftfs_member_state_differs) > 0
         for: 1m

@@ -71,6 +71,11 @@ def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
         ("disk_free_bytes", "Bytes that this node may still write to the disk of its data directory", node.free_bytes),
         ("disk_size_bytes", "Size of the disk of its data directory", node.total_bytes),
         ("disk_reserve_bytes", "Free bytes there that this node keeps for itself", node.reserve_bytes),
+        (
+            "rollback_timestamp_seconds",
+            "When this node last found that it runs on an older copy of its data directory; 0 if never",
+            (node.rollback_ms or 0) / 1e3,
+        ),
         ("disk_full", "1 if this node takes no new bytes, as only its reserve is left", node.full),
     ):
         if value is not None:
@@ -92,6 +97,11 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
         if member.clock_ahead_ms is not None:
             clocks.add_metric([member.id], member.clock_ahead_ms / 1000)
     yield clocks
+    text = "1 if this node rejects a running clone of the member"
+    clones = GaugeMetricFamily("raftfs_member_cloned", text, labels=["member"])
+    for member in status.members:
+        clones.add_metric([member.id], member.clone_host is not None)
+    yield clones
     text = "1 until a member has erased the bytes of all forgotten versions"
     erasing = GaugeMetricFamily("raftfs_member_erasing", text, labels=["member"])
     for member in status.members:
