@@ -130,6 +130,7 @@ _DIVERGED: Final = Kind(
     "replication",
     "`raftfs follow --status` with --from and --to shows how to keep or discard the changes that only the standby has",
 )
+_ERASURE: Final = Kind("warning", "erasure", "remove the cause; `raftfs cluster wait --erased` shows the progress")
 _READY: Final = Kind("warning", "ready", "see its log")
 _CERTIFICATE: Final = Kind(
     "warning",
@@ -402,6 +403,8 @@ def _check_members(best: ClusterStatus, views: list[View], goal: int | None) -> 
             yield _REJOINING.at(member.id, f"takes no part while it gets its data back: {member.rejoining}")
         elif member.lag is not None and member.lag > limits.DOCTOR_LAG_ENTRIES_MAX:
             yield _LAG.at(member.id, f"is {member.lag} log entries behind")
+        if member.erasure_blocked:
+            yield _ERASURE.at(member.id, f"cannot erase forgotten versions: {member.erasing}")
         if member.lost_chunks:
             yield _LOST.at(member.id, f"lacks {member.lost_chunks} chunks of which no member has an undamaged copy")
         if member.damaged_contents:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 import shutil
-import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from raftfs.server.state import Forget, Prune, Reader, SetSettings, StateMachine
 from raftfs.server.state.pages import PAGE_BYTES
 from raftfs.server.state.wiping import wipe_state
 from raftfs.versions import FORMAT_VERSION
+from tests.searching import files_with
 
 from .driver import Driver
 
@@ -26,9 +26,7 @@ def with_usual_packs(path: Path) -> StateMachine:
 
 
 def holders(folder: Path) -> set[str]:
-    """Search in another process: closing a file of the database here would drop SQLite's locks."""
-    found = subprocess.run(["grep", "-rlF", SECRET.decode(), "."], cwd=folder, capture_output=True, text=True)
-    return {Path(line).name for line in found.stdout.split()}
+    return {path.name for path in files_with(SECRET, folder)}
 
 
 def fill(driver: Driver, sizes: list[int], count: int = 300) -> dict[str, bytes]:
