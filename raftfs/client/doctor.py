@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 Severity = Literal["critical", "warning"]
 
-_JUDGED_CHECKS: Final = ("leader", "lag", "format", "disk", "whole")
+_JUDGED_CHECKS: Final = ("leader", "lag", "format", "disk", "whole", "members")
 """Readiness checks of nodes that are not reported again, because ``examine`` judges the same with the answers of all
 members."""
 
@@ -84,7 +84,15 @@ _ALONE: Final = Kind("warning", "redundancy", "add two: `raftfs cluster add`")
 _EVEN: Final = Kind("warning", "redundancy", "add one, or remove one")
 _LEARNER: Final = Kind("warning", "learner", "wait; `raftfs cluster status` shows how far it is")
 _REFUSED: Final = Kind("warning", "refused", "do what it says")
-_REJOINING: Final = Kind("warning", "rejoining", "wait, and keep the others running; think about its disk")
+_REJOINING: Final = Kind(
+    "warning", "rejoining", "wait, and keep all other members running; after damage, check its disk"
+)
+_CLONE: Final = Kind(
+    "critical",
+    "clone",
+    "stop the raftfs node on that host and delete its data directory; a new member needs an empty one and its own id",
+)
+_OUTDATED: Final = Kind("warning", "members", "do what it says; do not recover from this node, and ask another one")
 _LAG: Final = Kind(
     "warning", "lag", "wait until it has caught up; if the number grows, its disk or network is too slow"
 )
@@ -283,10 +291,13 @@ def examine(first: ClusterStatus, views: list[View], goal: int | None = None) ->
     ``goal``: the index of the log up to which members must have every chunk; None: they must have all chunks that are
     referenced now.
     """
+    if outdated := list(_check_member_list(first.node)):  # the members that it lists are gone: nothing else is valid
+        return outdated
     findings = [*_check_reachable(first, views), *_check_leader(views), *_check_redundancy(first)]
     best = _choose_answer(first, views)
     findings += [
         *_check_members(best, views, goal),
+        *_check_clones(views),
         *_check_states(views),
         *_check_formats(best),
         *_check_versions(views),
@@ -422,6 +433,19 @@ def _has_chunks(member: Member, goal: int | None) -> bool:
     return goal <= member.complete_index < member.applied_index
 
 
+def _check_clones(views: list[View]) -> Iterator[Finding]:
+    """Report each clone that some member rejects."""
+    members = [member for view in views if view.status is not None for member in view.status.members]
+    for name, host in sorted({(member.id, member.clone_host) for member in members if member.clone_host}):
+        yield _CLONE.at(name, f"a clone runs on {host} with a copy of its data directory; the members reject it")
+
+
+def _check_member_list(report: NodeReport | None) -> Iterator[Finding]:
+    """Report a node that does not know the present members."""
+    if report is not None:
+        yield from (_OUTDATED.at(report.id, one.text) for one in report.checks if one.name == "members" and not one.ok)
+
+
 def _check_states(views: list[View]) -> Iterator[Finding]:
     """Report members whose states differ. A member that differs from a majority notices that itself and rejoins, so a
     difference that remains has no majority."""
@@ -494,6 +518,7 @@ def _check_node(view: View) -> Iterator[Finding]:
         yield _FSYNC.at(view.id, took)
     for certificate in report.certificates:
         yield from _check_certificate(view.id, certificate)
+    yield from _check_member_list(report)
     for check in report.checks:
         if not check.ok and check.name not in _JUDGED_CHECKS:
             yield _READY.at(view.id, f"is not ready ({check.name}): {check.text}")
