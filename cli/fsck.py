@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -82,10 +81,13 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
         awaited = ", ".join(report.id for report in reports if report.running or _may_change(report))
         read = [report.bytes for report in reports]
         await patience.pause(limits.FSCK_POLL_S, read, f"{awaited} read all of their data")
-        with suppress(Unavailable, DeadlineExceeded):
+        failure = ""
+        try:
             reports = await client.cluster_scrub()
+        except (Unavailable, DeadlineExceeded) as error:
+            failure = f"progress unknown: {error.detail}"
         busy = [report for report in reports if report.running and report.bytes > limits.CHUNK_BYTES]
-        line = ", ".join(f"{report.id}: {output.human_bytes(report.bytes)}" for report in busy)
+        line = failure or ", ".join(f"{report.id}: {output.human_bytes(report.bytes)}" for report in busy)
         if line and line != said:
             output.say(f"reading: {line}")
             said = line
