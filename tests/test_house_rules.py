@@ -130,6 +130,7 @@ READ_ONLY |= {"pack_wiping", "page_wiping", "remnants", "wiping"}
 """Modules of ``raftfs/server/state`` that no command runs through."""
 
 DECIDES_NOTHING = {
+    "defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
     "events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},
     "machine": {
         "STATE_ENTRY_CALM_BYTES", "STATE_WAL_CALM_BYTES", "STATE_WAL_BYTES", "STATE_HASH_ENTRIES", "STATE_HASHES_MAX",

@@ -210,6 +210,11 @@ class Space:
         has_no_inodes = self._files is not None and not self._files[0]
         return self.full and (left_bytes < self.reserve_bytes // 2 or has_no_inodes)
 
+    @property
+    def is_reserve_critical(self) -> bool:
+        """True if only the last part of the reserve is left, which is needed for pruning history."""
+        return self.full and self.free_bytes < min(self.reserve_bytes // 4, limits.RESERVE_CRITICAL_BYTES_MAX)
+
     def measure(self) -> None:
         """Measure the free space again, and enlarge the reserve as far as there is space."""
         with self._lock:

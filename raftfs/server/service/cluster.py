@@ -53,6 +53,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     reserve_low: bool | None = None  # see Space.is_reserve_low; None from releases that do not report it
     damaged_contents: int | None = None  # small contents that it could not repair so far
     erasure: ErasureReport | None = None  # None under a format that does not erase
+    reserve_critical: bool = False  # see Space.is_reserve_critical
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -203,7 +204,8 @@ class Cluster:
             placement=self._backfill.placement, complete=self._backfill.is_complete,
             damaged_contents=self.count_damaged_contents(),
             held_revisions=self._holds.revisions(),
-            erasure=self.erasure.report(applied, self._reader.erasure_indexes()), reserve_low=self._space.is_reserve_low,
+            erasure=self.erasure.report(applied, self._reader.erasure_indexes()),
+            reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
         )  # fmt: skip
 
     async def _on_status(self, peer: str, payload: memoryview) -> bytes:

@@ -14,12 +14,13 @@ members are unreachable. Large files also need as many members with free space a
 from __future__ import annotations
 
 import logging
+import math
 from collections import Counter
-from collections.abc import Set
+from collections.abc import Callable, Set
 
 from raftfs import limits
 from raftfs.disk.space import WAY_OUT
-from raftfs.errors import RaftfsError, StorageFull, Unavailable
+from raftfs.errors import Overloaded, RaftfsError, StorageFull, Unavailable
 from raftfs.server.service.cluster import Cluster, NodeStatus
 from raftfs.server.service.ports import Context
 from raftfs.server.state import Placement, commands
@@ -49,28 +50,77 @@ def takes_room(command: Command) -> bool:
     return not isinstance(command, FITS_ALWAYS)
 
 
+def _is_deletion(command: Command) -> bool:
+    if isinstance(command, commands.Transaction):
+        return any(map(_is_deletion, command.operations))
+    return isinstance(command, commands.Remove)
+
+
+def _inline_bytes(command: Command) -> int:
+    """Return the bytes of files that a command carries."""
+    if isinstance(command, commands.CommitFile | commands.Append):
+        return len(command.data or b"")
+    if isinstance(command, commands.PatchFile):
+        return sum(len(patch.data) for patch in command.patches)
+    return sum(map(_inline_bytes, command.operations)) if isinstance(command, commands.Transaction) else 0
+
+
 class DiskCapacity:
     """Watches the disks of the members, and refuses writes or hands the leadership over when they are full."""
 
     def __init__(self, context: Context, cluster: Cluster) -> None:
         self._space, self._consensus, self._cluster = context.space, context.consensus, cluster
         self._workers, self._clock = context.workers, context.clock
-        self._reader = context.reader
+        self._reader, self._background = context.reader, context.background
         # other members whose last answer was that their disk is full, and those with too little left for the log
         self._full: set[str] = set()
         self._scarce: set[str] = set()
+        self._critical: set[str] = set()  # see Space.is_reserve_critical
+        self._until_poll_bytes = math.inf  # inline bytes after which the members are asked again, before the next round
         self._silent = Counter[str]()  # other members → how many times in a row they did not answer
         self._pause_until_s = 0.0  # monotonic time before which the leadership is not handed over again
 
     def __repr__(self) -> str:
         return f"<DiskCapacity, full: {sorted(self._full)}>"
 
+    @property
+    def has_full_member(self) -> bool:
+        """Return True if this leader knows of a full disk."""
+        return bool(self._full) or self._space.full
+
     def require(self, command: Command) -> None:
-        """Raise the error of ``refusal`` if there is one and the command needs free space."""
-        if (self._full or self._space.full) and takes_room(command):
-            refusal = self.refusal(chunks=isinstance(command, commands.UploadBegin))
-            if refusal is not None:
+        """Raise the error of ``refusal`` if there is one and the command needs free space, and that of
+        ``_check_deletion``."""
+        if self._full or self._space.full:
+            if takes_room(command) and (refusal := self.refusal(chunks=isinstance(command, commands.UploadBegin))):
                 raise refusal
+            if _is_deletion(command):
+                self._check_deletion()
+        self._until_poll_bytes -= _inline_bytes(command)
+        if self._until_poll_bytes < 0:  # within one round, small files could exhaust the reserve of a small disk
+            self._until_poll_bytes = math.inf
+            self._background.spawn(self._poll(), "free space")
+
+    def _check_deletion(self) -> None:
+        """A deletion takes space until its history is pruned. Reject it (not applied) if that would take the rest of
+        the reserve, without which history cannot be pruned."""
+        me, voters = self._cluster.node_id, self._consensus.configuration.voters
+        critical = (self._critical | {me} if self._space.is_reserve_critical else self._critical) & voters
+        if not critical or len(voters - critical - self._away()) > len(voters) // 2:
+            return
+        where = f"the reserve of {', '.join(sorted(critical))} is nearly exhausted"
+        if self._reader.prune_is_due(self._consensus.clocks.time_ms()):
+            detail = f"{where}; deletions resume when old history has been pruned"
+            raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.SPACE_POLL_S)
+        if self._reader.settings()["history_age_s"]:
+            raise StorageFull(
+                f"{where}, and deleted files stay in the history. Keep less history first (raftfs cluster settings "
+                "history_age_s=0 deletes all of it permanently), or enlarge the disks",
+                outcome="not_applied",
+            )
+
+    def _away(self) -> set[str]:
+        return {name for name, times in self._silent.items() if times >= limits.SPACE_SILENCES_MAX}
 
     def refusal(self, *, chunks: bool = True) -> RaftfsError | None:
         """Return the error with which this leader rejects a write now; None if it accepts it. ``chunks``: the write
@@ -80,8 +130,7 @@ class DiskCapacity:
         full = self._full_members() & voters
         if not full:
             return None
-        away = {name for name, times in self._silent.items() if times >= limits.SPACE_SILENCES_MAX}
-        table, majority = self._reader.placement(), len(voters) // 2 + 1
+        away, table, majority = self._away(), self._reader.placement(), len(voters) // 2 + 1
         may_use_reserve = bool(table.slots) or len(voters - full) >= majority
         for_log = voters.difference(self._scarce_members() if may_use_reserve else full, away)
         for_chunks = voters.difference(full, away, table.leaving)
@@ -112,16 +161,26 @@ class DiskCapacity:
         await self._workers.run(self._space.measure)
         if not self._consensus.is_leader:
             return
-        answers = await self._cluster.ask_all()
-        del answers[self._cluster.node_id]
+        answers = await self._poll()
         self._silent = Counter({name: self._silent[name] + 1 for name, said in answers.items() if said is None})
-        self._full = {name for name, said in answers.items() if (name in self._full if said is None else said.full)}
-        self._scarce = {
-            name for name, said in answers.items() if (name in self._scarce if said is None else _is_scarce(said))
-        }
         lacking = self._without_log_room(self._reader.placement())
         if self._cluster.node_id in lacking and self._clock.monotonic() >= self._pause_until_s:
             await self._hand_over(answers, lacking)
+
+    async def _poll(self) -> dict[str, NodeStatus | None]:
+        """Ask the other members for the state of their disks. One that does not respond keeps its last state."""
+        answers = await self._cluster.ask_all()
+        smallest = min(said.total_bytes or math.inf for said in answers.values() if said is not None)
+        self._until_poll_bytes = smallest / limits.SPACE_POLL_DISK_PARTS
+        del answers[self._cluster.node_id]
+
+        def members(before: set[str], applies: Callable[[NodeStatus], bool]) -> set[str]:
+            return {name for name, said in answers.items() if (name in before if said is None else applies(said))}
+
+        self._full = members(self._full, lambda said: said.full)
+        self._scarce = members(self._scarce, _is_scarce)
+        self._critical = members(self._critical, lambda said: said.reserve_critical)
+        return answers
 
     async def _hand_over(self, answers: dict[str, NodeStatus | None], lacking: Set[str]) -> None:
         voters, peers = self._consensus.configuration.voters, self._consensus.status().peers

@@ -14,6 +14,7 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest, Pruned, RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore, CollectReport
 from raftfs.server.service.cluster import Cluster, NodeStatus
+from raftfs.server.service.diskcapacity import DiskCapacity
 from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Reader
@@ -123,6 +124,7 @@ class Expiry:
         self._proposer, self._reader, self._cluster = proposer, context.reader, cluster
         self._consensus, self._clock, self._clocks = context.consensus, context.clock, context.consensus.clocks
         self._holds = HoldKeeper(context, proposer, cluster)
+        self._pruning = asyncio.Lock()
 
     @property
     def _may_end(self) -> bool:
@@ -136,6 +138,15 @@ class Expiry:
     async def prune_history(self) -> None:
         """Delete the history that the settings do not keep: all that is due now, in bounded steps with pauses, in which
         other requests go on."""
+        async with self._pruning:
+            await self._prune()
+
+    async def prune_early(self, capacity: DiskCapacity) -> None:
+        """Prune history without waiting for the next period if a member's disk is full."""
+        if self._consensus.is_leader and capacity.has_full_member:
+            await self.prune_history()
+
+    async def _prune(self) -> None:
         holds_until_s = -math.inf
         if self._may_end and not self._reader.prune_is_due(self._clocks.time_ms()):
             await self._holds.update(will_prune=False)

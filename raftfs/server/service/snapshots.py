@@ -14,7 +14,7 @@ import logging
 import os
 import shutil
 from collections.abc import Awaitable, Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -24,12 +24,15 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.disk import fsync
-from raftfs.errors import CorruptData, DataTooNew, InvalidRequest, NotFound, RaftfsError, StorageFull
+from raftfs.disk.space import Volume
+from raftfs.errors import CorruptData, DataTooNew, InvalidRequest, NotFound, RaftfsError
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import NO_OP, Journal
 from raftfs.server.service.content_repair import ContentRepair
+from raftfs.server.service.pack_eviction import PackEviction, serve_sizes
 from raftfs.server.service.ports import Context
 from raftfs.server.state import StateMachine, check_copy, copied_bytes, copy_database
+from raftfs.server.state.packs import Packs
 
 log = logging.getLogger(__name__)
 
@@ -64,6 +67,8 @@ _NOT_READY = _Copy(0, 0, 0, 0, b"")
 """The answer while a copy is still being made."""
 _MAY_WAIT = b"ask again"
 """The payload by which a member says that it understands ``_NOT_READY``."""
+_SLACK = "slack"
+"""A file beside ``incoming.db`` that holds space for the installation."""
 _decode_copy = msgspec.msgpack.Decoder(_Copy).decode
 _decode_piece = msgspec.msgpack.Decoder(_Piece).decode
 
@@ -91,6 +96,7 @@ class SnapshotSource:
         self._used_s = 0.0  # monotonic time at which a member last asked for the copy
         context.transport.handle("snapshot.open", self._on_open)
         context.transport.handle("snapshot.read", self._on_read)
+        serve_sizes(context)
 
     def __repr__(self) -> str:
         return f"<SnapshotSource, {self._copy}, for {sorted(self._recipients)}>"
@@ -193,6 +199,7 @@ class SnapshotFetcher:
         self._consensus, self._transport = context.consensus, context.transport
         self._workers, self._background = context.workers, context.background
         self._task: asyncio.Task[None] | None = None
+        self._eviction, self._lacked_space = PackEviction(context), False
         # the copy replaces a damaged state; index that it must have applied at least
         self._renews, self._least_index = False, 0
         self._renew_lock, self._source = asyncio.Lock(), ""  # the member from which the copy came, once it is there
@@ -208,6 +215,14 @@ class SnapshotFetcher:
         """Fetch a copy in the background: the leader's log does not reach back to the end of this node's log."""
         if not (self.ready.is_set() or self._renews) and (self._task is None or self._task.done()):
             self._task = self._background.spawn(self._catch_up(leader), "snapshot")
+
+    async def round(self) -> None:
+        """Fetch a copy if the reserve is exhausted, so that the log cannot be applied, and the leader's state has
+        become so much smaller that it frees the reserve."""
+        leader = self._consensus.leader_id
+        is_stuck = self._space.exhausted and not self._consensus.is_leader
+        if is_stuck and leader is not None and await self._eviction.would_help(leader):
+            self.behind(leader)
 
     async def renew(self, sources: Callable[[], Awaitable[list[str]]]) -> str:
         """Fetch a copy from the leader that replaces the damaged state of this node, but not its undamaged log. Returns
@@ -240,21 +255,36 @@ class SnapshotFetcher:
         self._least_index = self._consensus.status().applied_index + 1
         if await self._fetch(leader):
             self.ready.set()
+        elif self._eviction.has_evicted:
+            self._background.spawn(self._replace_evicted(), "snapshot")
+
+    async def _replace_evicted(self) -> None:
+        """Continue until a copy has come, from whichever member leads: the state here is useless without its packs."""
+
+        async def other_voters() -> list[str]:
+            return sorted(self._consensus.configuration.voters - {self._consensus.leader_id})
+
+        await self.renew(other_voters)
+        self.ready.set()
 
     async def _fetch(self, leader: str) -> bool:
         """Fetch and announce a copy. Returns False if that failed; True if a copy waits for the next start, or
         ``too_new`` says why there is none."""
         try:
+            if self._lacked_space and not await self._eviction.may_fit(leader):  # spare the leader a useless copy
+                await asyncio.sleep(limits.SNAPSHOT_RETRY_S)
+                return False
             while not (copy := await self._open(leader)).number:
                 log.info("%s is still copying its state for this node", leader)
             if copy.index < self._least_index:
                 return False
             log.info("fetching a snapshot of %d bytes at index %d from %s", copy.size, copy.index, leader)
-            if copy.size > self._space.free_bytes:
-                raise StorageFull(f"it needs {copy.size} bytes. {self._space.describe()}")
+            self._lacked_space = copy.size > self._space.free_bytes
+            if self._lacked_space:
+                await self._eviction.make_space(leader, copy.size)
             # On a full disk, the copy may use the reserve: only this state lets the node go on, and it replaces the old
             # one.
-            path = await self._workers.run(self._space.with_reserve, self._prepare)
+            path = await self._workers.run(self._space.with_reserve, partial(self._prepare, copy.size))
             for offset in range(0, copy.size, limits.SNAPSHOT_PIECE_BYTES):
                 request = msgspec.msgpack.encode(_Piece(copy.number, offset))
                 piece = await self._transport.request(
@@ -277,11 +307,16 @@ class SnapshotFetcher:
         timeout_s = limits.SNAPSHOT_COPY_S_MAX
         return _decode_copy(await self._transport.request(leader, "snapshot.open", _MAY_WAIT, timeout_s=timeout_s))
 
-    def _prepare(self) -> Path:
+    def _prepare(self, size: int) -> Path:
         shutil.rmtree(self._folder, ignore_errors=True)
         self._folder.mkdir(mode=0o700)
         fsync.sync_directory(self._folder.parent)
-        return self._folder / "incoming.db"
+        path = self._folder / "incoming.db"
+        if self._eviction.has_evicted:  # or the entries that this member lags behind would take the space
+            Volume().reserve(path, size)
+            with suppress(OSError):
+                Volume().reserve(self._folder / _SLACK, limits.SNAPSHOT_SLACK_BYTES + size // 256)
+        return path
 
     def _announce(self, path: Path, copy: _Copy) -> None:
         """Check the whole copy, make it durable, and store durably that it is ready."""
@@ -293,7 +328,10 @@ class SnapshotFetcher:
         with path.open("rb") as file:
             fsync.sync_data(file.fileno(), path)
         fsync.sync_directory(self._folder)
-        announce(self._folder / "ready.json", copy.index, copy.term, copy.digest, renews=self._renews)
+        if (slack := self._folder / _SLACK).exists():
+            os.truncate(slack, slack.stat().st_size // 2)
+        renews = self._renews or self._eviction.has_evicted
+        announce(self._folder / "ready.json", copy.index, copy.term, copy.digest, renews=renews)
 
 
 def announce(path: Path, index: int, term: int, digest: bytes, *, renews: bool = False) -> None:
@@ -313,6 +351,7 @@ def install(data_dir: Path) -> bool:
         shutil.rmtree(folder, ignore_errors=True)  # it was not complete
         return False
     incoming, state = folder / "incoming.db", data_dir / "state.db"
+    (folder / _SLACK).unlink(missing_ok=True)
     if incoming.exists() and not _is_undamaged(incoming, ready):
         log.error("the snapshot in %s was damaged after it was fetched; dropped it", folder)
     elif incoming.exists() and not _is_superseded(data_dir, ready):
@@ -326,6 +365,8 @@ def install(data_dir: Path) -> bool:
         fsync.sync_directory(data_dir)
         os.replace(incoming, state)
         fsync.sync_directory(data_dir)
+        for pack in Packs(state).folder.glob("*.pack"):  # now, as opening the new database needs space
+            pack.unlink()
     (folder / "ready.json").unlink()
     fsync.sync_directory(folder)
     shutil.rmtree(folder)

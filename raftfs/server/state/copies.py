@@ -9,7 +9,7 @@ from pathlib import Path
 
 from raftfs.errors import CorruptData
 from raftfs.server.state.packs import PACKS_SINCE, ContentDamaged, Packs, without_bytes
-from raftfs.server.state.pages import PageSums, read_log
+from raftfs.server.state.pages import PAGE_BYTES, PageSums, read_log
 from raftfs.server.state.reader import Reader
 from raftfs.server.state.schema import SQLITE_ERRORS, Applied, find_damage, open_reader, refers_to_lost, translate
 
@@ -35,6 +35,19 @@ def copy_database(source: Path, target: Path) -> bool:
 def copied_bytes(source: Path) -> int:
     """Return how many bytes a copy of the database may have."""
     return source.stat().st_size + sum(path.stat().st_size for path in Packs(source).folder.glob("*.pack"))
+
+
+def estimate_copy(source: Path) -> int:
+    """Return about how many bytes a copy of the database will have, without its free pages and dead bytes."""
+    with closing(open_reader(source)) as db:
+        try:
+            query = "SELECT page_count - freelist_count FROM pragma_page_count, pragma_freelist_count"
+            size: int = db.execute(query).fetchone()[0] * PAGE_BYTES
+            if db.execute("PRAGMA user_version").fetchone()[0] >= PACKS_SINCE:
+                size += db.execute("SELECT COALESCE(sum(live), 0) FROM pack").fetchone()[0]
+        except SQLITE_ERRORS as error:
+            raise translate(source, error) from error
+    return size
 
 
 def _fill_in(copy: Path, packs: Packs) -> bool:
