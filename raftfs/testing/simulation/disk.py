@@ -33,6 +33,7 @@ _SUMS = "state.db-sums"
 _PACKS = "state.db-packs"
 _DISK_BYTES = 2**40
 _COPIES = "snapshot-out"  # state snapshots for other members, deleted at each start
+SCALE = 64  # a node sees each byte of a limited disk as so many, as its thresholds for free space are in MiB
 
 
 class Disk:
@@ -44,6 +45,9 @@ class Disk:
         self.root = root / "0"
         self.root.mkdir(parents=True)
         self.full = False
+        self.capacity: int | None = None
+        """The bytes that state, log and reserve may take; None: no limit."""
+        self.reserve_bytes = self.reserved_bytes = 0  # the configured size of the reserve, and its present size
         self.fails = False
         self.ends_in: int | None = None
         """The process ends within a later sync; 0 is the next one. None: it does not."""
@@ -61,6 +65,17 @@ class Disk:
         self.chunks = ChunkFiles(root.parent, rng)
 
     # --- while the machine runs ----------------------------------------------------------------------------------
+
+    def used_bytes(self) -> int:
+        folders = (self.root, self.root / _PACKS, self.root / "journal")
+        files = [file for folder in folders if folder.exists() for file in os.scandir(folder) if file.is_file()]
+        return self.reserved_bytes + sum(file.stat().st_size for file in files)
+
+    def free_bytes(self) -> int:
+        """Return the free space. A write of SQLite is only checked before it begins, so it may exceed the capacity."""
+        if self.full:
+            return 0
+        return _DISK_BYTES if self.capacity is None else max(self.capacity - self.used_bytes(), 0)
 
     def sync_data(self, path: Path) -> None:
         if path.is_relative_to(self.chunks.root):
@@ -174,13 +189,16 @@ class SimulatedKernel(Kernel):
 
 
 class SimulatedVolume(Volume):
-    """The free space of a simulated disk: practically unlimited, or none. There is no reserve."""
+    """The free space of a simulated disk. Only a disk with a limited capacity has a reserve."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
 
     def measure(self, folder: Path) -> tuple[int, int]:
-        return 0 if self._disk.full else _DISK_BYTES, _DISK_BYTES
+        disk = self._disk
+        if disk.capacity is None:
+            return disk.free_bytes(), _DISK_BYTES
+        return disk.free_bytes() * SCALE, disk.capacity * SCALE
 
     def files(self, folder: Path) -> tuple[int, int] | None:
         return None
@@ -189,10 +207,15 @@ class SimulatedVolume(Volume):
         return not self._disk.full
 
     def reserved(self, path: Path) -> int:
-        return 0
+        return self._disk.reserved_bytes * SCALE
 
     def reserve(self, path: Path, size: int) -> None:
-        raise OSError(errno.ENOTSUP, "there is no reserve on a simulated disk")
+        disk = self._disk
+        if disk.capacity is None:
+            raise OSError(errno.ENOTSUP, "there is no reserve on this simulated disk")
+        if size // SCALE - disk.reserved_bytes > disk.free_bytes():
+            raise OSError(errno.ENOSPC, "no space left on the simulated disk")
+        disk.reserved_bytes = size // SCALE
 
 
 class SimulatedJournal(Journal):
@@ -215,7 +238,7 @@ class SimulatedJournal(Journal):
 
     def write(self, flush: Flush) -> None:
         disk = _disk()
-        if disk.full:
+        if disk.free_bytes() < sum(len(data) for _, _, buffers in flush.parts for data in buffers):
             current_process().loop.seen["disk: full for the log"] += 1
             raise OSError(errno.ENOSPC, "no space left on the simulated disk")
         super().write(flush)

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import asyncio
 import random
+import sqlite3
 import uuid
-from collections.abc import Callable, Coroutine, Iterable, Sequence, Set
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence, Set
+from contextlib import ExitStack, contextmanager, suppress
 from contextvars import Context
 from dataclasses import dataclass
 from functools import cache
@@ -34,11 +35,11 @@ from raftfs.server.node import StateApplier
 from raftfs.server.service.members import bootstrap
 from raftfs.server.service.service import Service
 from raftfs.server.service.snapshots import install
-from raftfs.server.state import Reader, StateMachine
-from raftfs.server.state.packing import PackSizes
+from raftfs.server.state import Reader, Reclaimed, StateMachine
+from raftfs.server.state.packing import PackSizes, PackWriter
 from raftfs.settings import MemberConfig, NodeSettings
 from raftfs.testing.simulation.chunkfiles import SimulatedChunks
-from raftfs.testing.simulation.disk import Disk, SimulatedJournal, SimulatedVolume
+from raftfs.testing.simulation.disk import SCALE, Disk, SimulatedJournal, SimulatedVolume
 from raftfs.testing.simulation.judge import Judge
 from raftfs.testing.simulation.loop import Process, ProcessEnded, SimulatedWorker, VirtualLoop
 from raftfs.testing.simulation.network import Network, SimulatedTransport
@@ -132,17 +133,28 @@ class WatchedMachine(StateMachine):
     """The real state machine, on a disk that may be full. The judge checks each applied entry."""
 
     def __init__(self, path: Path, node: Node) -> None:
-        super().__init__(path, packs=_PACKS)
+        super().__init__(path, packs=node.pack_sizes)
         self._node = node
 
     def apply(self, index: int, term: int, commands: Sequence[bytes], configuration: bytes | None = None) -> list[Any]:
-        if self._node.machine.disk.full:
+        if self._node.machine.disk.free_bytes() <= sum(map(len, commands)):
             self._node.machine.loop.seen["disk: full for the state"] += 1
             raise StorageFull("no space left on the simulated disk")
         results = super().apply(index, term, commands, configuration)
         self._node.machine.loop.seen["history pruned"] += sum(result.pruned > 0 for result in results)
         self._node.judge.applied(self._node, index, term, commands, results, self.state_hash)
         return results
+
+    @contextmanager
+    def local_transaction(self) -> Iterator[tuple[sqlite3.Connection, PackWriter]]:
+        with super().local_transaction() as parts:
+            yield parts
+            if self._node.machine.disk.free_bytes() <= sum(map(len, self._packs._waiting.values())):
+                raise StorageFull("no space left on the simulated disk")
+
+    def reclaim(self, free_bytes: int, *, is_urgent: bool) -> Reclaimed:
+        scale = 1 if self._node.machine.disk.capacity is None else SCALE
+        return super().reclaim(free_bytes // scale, is_urgent=is_urgent)
 
     def close(self) -> None:
         """Close the database of a dead process without a checkpoint, as these files are not used again."""
@@ -172,6 +184,8 @@ class Node:
         self._sizes, self._flows, self._roster, self._identities = sizes, flows, roster, identities
         self._spoil, self._store, self._spoil_service = spoil, store, spoil_service
         self._emptied = 0
+        self.pack_sizes = _PACKS
+        self._state: WatchedMachine
         self.uuid = ""
         self.name, self.machine, self.judge = config.id, machine, judge
         self._config, self._network, self._parts, self._trace = config, network, parts, trace
@@ -204,6 +218,15 @@ class Node:
     def configure(self, members: list[MemberConfig]) -> None:
         """Use another list of members in the configuration file from the next start on."""
         self._config = replace(self._config, members=members)
+
+    def limit_disk(self, free_bytes: int, reserve_bytes: int, packs: PackSizes) -> None:
+        """Give the disk of this running node a capacity, with so much free space beyond the reserve."""
+        disk = self.machine.disk
+        disk.capacity, disk.reserve_bytes = disk.used_bytes() + free_bytes + reserve_bytes, reserve_bytes
+        self.pack_sizes = self._state._packs.sizes = packs
+        space = self.service.context.space
+        space.reserve_bytes = reserve_bytes * SCALE
+        space.measure()
 
     # --- starts and crashes --------------------------------------------------------------------------------------
 
@@ -240,12 +263,13 @@ class Node:
             for suffix in ("-wal", "-sums"):  # left from a database whose name was lost
                 (root / f"state.db{suffix}").unlink(missing_ok=True)
             (root / "state.db").write_bytes(_fresh_database())
-        state = WatchedMachine(root / "state.db", self)
+        self._state = state = WatchedMachine(root / "state.db", self)
         self._spoil(state)
         self._close.callback(state.close)
         self.judge.restarted(self.label, state)
         roster = self._read_roster(config, state)
         self.transport = transport = SimulatedTransport(self._network, roster, process)
+        space = Space(root, self.machine.disk.reserve_bytes * SCALE or None, SimulatedVolume(self.machine.disk))
         self.consensus = Consensus(
             roster=roster,
             data_dir=root,
@@ -257,6 +281,7 @@ class Node:
             ),
             parts=self._parts,
             sizes=self._sizes,
+            find_room=space.release,
             on_behind=lambda leader: self.service.snapshots.behind(leader),
         )
         raft = self.consensus._raft
@@ -264,7 +289,6 @@ class Node:
         raft.append_bytes_max, raft.in_flight_bytes_max = self._flows.append_bytes, self._flows.in_flight_bytes
         await self.consensus.start()
         self.consensus.failed.add_done_callback(self._failed)
-        space = Space(root, volume=SimulatedVolume(self.machine.disk))
         chunks = self._store(self.machine.disk.chunks.root, clock=process.clock, space=space)
         self._close.callback(chunks.close)
         self.service = Service(

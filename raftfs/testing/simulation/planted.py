@@ -28,7 +28,7 @@ from raftfs.server.consensus.roster import Roster
 from raftfs.server.service.service import Service
 from raftfs.server.state import Code, Forget, Result, StateMachine, Transaction
 from raftfs.server.state.commands import GiveBack, LockSet
-from raftfs.testing.simulation import chunkfaults, trimfaults
+from raftfs.testing.simulation import chunkfaults, full_disks, trimfaults
 from raftfs.testing.simulation.chunkfiles import CHUNK
 from raftfs.testing.simulation.plain import PlainRaft
 from raftfs.testing.simulation.simulation import Plant
@@ -407,6 +407,12 @@ PLANTS: Final[dict[str, Planted]] = {
     "locks: they end with their delegation": Planted(Plant(machine=drop_delegated_locks, locks=True), 20),
     "locks: a mount writes after its lease": Planted(Plant(machine=ignore_leases, locks=True), 100),
     "states that are one are said to differ": Planted(Plant(machine=remember_other_hashes), 5),
+    "full disks: a pack is copied before it is freed": Planted(
+        Plant(machine=full_disks.copy_before_freeing, fills_disks=True, harm=("pause",)), 8
+    ),
+    "full disks: only the leader reclaims space": Planted(
+        Plant(service=full_disks.reclaim_only_as_leader, fills_disks=True, harm=("pause",)), 8
+    ),
     "chunks: bytes are not synced": Planted(_chunks(forgets=CHUNK), 20),
     "chunks: names are not synced": Planted(_chunks(forgets_names=chunkfaults.is_chunk), 20),
     "chunks: a put is forgotten": Planted(_hasty(store=chunkfaults.ForgetsPuts), 100),

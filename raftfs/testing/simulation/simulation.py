@@ -36,6 +36,7 @@ from raftfs.testing.simulation.composer import ComposingClient
 from raftfs.testing.simulation.disk import SimulatedJournal, SimulatedKernel
 from raftfs.testing.simulation.faults import Nemesis
 from raftfs.testing.simulation.forgetter import ForgettingClient
+from raftfs.testing.simulation.full_disks import FullDisks
 from raftfs.testing.simulation.judge import Judge
 from raftfs.testing.simulation.largefiles import large_path, read_back
 from raftfs.testing.simulation.locker import LockingClient
@@ -68,6 +69,7 @@ _CHUNKS_LOOK_S: Final = 0.03  # how often the judge looks at all chunks
 _GRACE_S: Final = (0.5, 1.5)  # for chunks that nothing refers to; short, as a seed takes some seconds
 _EXPIRY_S: Final = 3.0  # of uploads that no client continues
 _RESTS: Final = 0.4  # share of the seeds that end with a single fault
+_FILLS: Final = 0.1  # share of the seeds with fixed members and no large files that end with full disks instead
 _TIMES: Final = RaftTimes(heartbeat_ms=100, election_timeout_ms_min=300, election_timeout_ms_max=1000)
 _LOG_SIZES: Final = (LogSizes(768, 2), LogSizes(2048, 2), LogSizes(64 * 1024, 4))
 _TAIL_BYTES: Final = 2048
@@ -123,8 +125,8 @@ class Plant:
     ``composes``, whether files are composed; ``forgets_versions``, whether versions are deleted from history;
     ``locks``, whether mounts take turns at a lock;
     ``uploads``, whether there are large files, whose unneeded chunks have a grace period of ``grace_s``;
-    ``places``, whether these chunks are on some of the members, ``loses_chunks``, whether single ones disappear; and
-    ``script``, a schedule at the end (a method of ``TrimScripts``).
+    ``places``, whether these chunks are on some of the members, ``loses_chunks``, whether single ones disappear;
+    ``script``, a schedule at the end (a method of ``TrimScripts``); and ``fills_disks``, whether ``FullDisks`` runs.
     """
 
     parts: Components = field(default_factory=Components)
@@ -149,6 +151,7 @@ class Plant:
     loses_chunks: bool = False
     script: str | None = None
     grace_s: float | None = None
+    fills_disks: bool = False
 
 
 class Simulation:
@@ -184,6 +187,8 @@ class Simulation:
         forgets = plant is None and random.Random(f"raftfs forgetting {seed}").random() < _FORGETS
         self._forgets = self._plant.forgets_versions or (forgets and not self._prunes)
         self._locks = self._plant.locks or (plant is None and random.Random(f"raftfs locks {seed}").random() < _LOCKS)
+        fills = plant is None and random.Random(f"raftfs full disks {seed}").random() < _FILLS
+        self._fills_disks = self._plant.fills_disks or (fills and not self._uploads)
         self._out = trace
         self._hash = hashlib.blake2b(digest_size=16)
         self._loop: VirtualLoop
@@ -379,8 +384,15 @@ class Simulation:
         self._judge.walls.check_state(serving[0].service.reader.clock_ms(), written_s)
         for node in self._nodes.values():
             self._judge.ended(node.name, node.oldest_call_s(), self._loop.now_s)
+        await self._finish(serving)
+
+    async def _finish(self, serving: Sequence[Node]) -> None:
+        """Run one of the schedules that need a cluster without other faults."""
         if self._operator is not None:
             await self._rest.stay_quiet(serving)
+        elif self._fills_disks:
+            rng = random.Random(f"raftfs operator of full disks {self.seed}")
+            await FullDisks(self._loop, self._nodes, self._network, rng, self._trace).run()
         elif (self._rng.random() < _RESTS or self._plant.trial is not None) and len(self._names) > 2:
             await self._rest.run(self._plant.trial)
 
