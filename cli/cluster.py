@@ -297,6 +297,8 @@ def _status_lines(found: ClusterStatus) -> list[str]:
         *output.columns([head, *rows], right=[3, 4, 5]),
         *(f"{m.id} refuses the node that answered: {m.refused}" for m in found.members if m.refused),
         *(f"{m.id} is rejoining: {m.rejoining}" for m in found.members if m.rejoining),
+        *(f"{m.id} has a running clone on {m.clone_host}: stop it" for m in found.members if m.clone_host),
+        *(one.text for one in (found.node.checks if found.node else ()) if one.name == "members" and not one.ok),
         *(f"{m.id} has another state than the node that says this" for m in found.members if m.differs),
         *(
             f"the clock of {m.id} is {_span(m.clock_ahead_ms)} {'ahead of' if m.clock_ahead_ms > 0 else 'behind'} the "

@@ -147,6 +147,7 @@ class Cluster:
             fsync_ms=None if fsync_s is None else round(fsync_s * 1000, 3),
             checks=[models.Check(name=name, ok=ok, text=text) for name, ok, text in self.ready()],
             certificates=[models.CertificateReport(name=c.name, expires_ms=c.expires_ms) for c in self._certificates],
+            rollback_ms=self._consensus.status().rollback_ms or None,
         )
 
     def holds_slots(self, member: str) -> bool:
@@ -177,6 +178,7 @@ class Cluster:
             lag=None if answer is None else max(commit - answer.applied_index, 0),
             formats=None if answer is None else models.FormatRange(min=answer.format_min, max=answer.format_max),
             refused=None if link is None else link.refused,
+            clone_host=None if link is None else link.clone_host,
             traffic=None if traffic is None else models.TrafficReport(**msgspec.structs.asdict(traffic)),
             uuid=member.uuid or None,
             differs=None if answer is None else _differs(hashes, answer),
@@ -233,6 +235,7 @@ class Cluster:
             ("disk", not self._space.exhausted, self._space.describe()),
             ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data are missing"),
             ("chunks", True, self._describe_chunks()),  # a node serves without them: it gets them from the others
+            *([("members", False, status.outdated)] if status.outdated else []),
         ]
 
     def _describe_chunks(self) -> str:
