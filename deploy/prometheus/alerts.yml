@@ -244,6 +244,16 @@ groups:
             They are missing or outdated at the target, and retries have failed. `raftfs follow --to TARGET --status`
             lists the paths and the reasons.
 
+      - alert: RaftfsSourceLostChanges
+        expr: max by (cluster, source, target) (raftfs_follow_diverged) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Replication to {{ $labels.target }} has stopped, as {{ $labels.source }} has lost changes
+          description: >-
+            The source was recovered or rolled back, and only the standby has its last changes. `raftfs follow --status`
+            with `--from` and `--to` shows the commands that keep or discard them.
+
       # The youngest report counts: a node that is cut off has an old one.
       - alert: RaftfsReplicatorSilent
         expr: min by (cluster, source, target) (raftfs_follow_report_age_seconds) > 60

@@ -146,6 +146,7 @@ HEALTHY = {
     'raftfs_format_version{instance="1"}': "1",
     'raftfs_follow_lag_seconds{instance="1",source="c",target="d"}': "300",
     'raftfs_follow_failed_files{instance="1",source="c",target="d"}': "0",
+    'raftfs_follow_diverged{instance="1",source="c",target="d"}': "0",
     'raftfs_follow_report_age_seconds{instance="1",source="c",target="d"}': "4",
     'raftfs_follow_report_age_seconds{instance="2",source="c",target="d"}': "900",  # one node alone has an old report
     'node_systemd_unit_state{instance="b",name="raftfs-backup.service",state="failed"}': "0",
@@ -189,6 +190,7 @@ WRONG = {
     "RaftfsServerErrors": {'raftfs_http_request_seconds_count{instance="1",status="500"}': "0+1x150"},
     "RaftfsTargetLags": {'raftfs_follow_lag_seconds{instance="1",source="c",target="d"}': "301"},
     "RaftfsFilesNotReplicated": {'raftfs_follow_failed_files{instance="1",source="c",target="d"}': "1"},
+    "RaftfsSourceLostChanges": {'raftfs_follow_diverged{instance="1",source="c",target="d"}': "1"},
     "RaftfsReplicatorSilent": {'raftfs_follow_report_age_seconds{instance="1",source="c",target="d"}': "61"},
     "RaftfsBackupFailed": {'node_systemd_unit_state{instance="b",name="raftfs-backup.service",state="failed"}': "1"},
     "RaftfsBackupOld": {

@@ -135,6 +135,7 @@ def _follow_metrics(service: Service, *, shows_sites: bool) -> Iterator[Metric]:
         ("lag_revisions", "Revisions of the source that the target lacks", [one.lag.revisions for one in reports]),
         ("lag_bytes", "Bytes of the files that these revisions write", [one.lag.size for one in reports]),
         ("failed_files", "Files that replication has skipped", [one.lag.failed_files for one in reports]),
+        ("diverged", "1 if the source has lost changes that the target has", [one.lag.is_diverged for one in reports]),
         ("report_age_seconds", "Time since a replicator told that", [(now_ms - one.time_ms) / 1000 for one in reports]),
     ):
         family = GaugeMetricFamily(f"raftfs_follow_{name}", text, labels=["source", "target"])
