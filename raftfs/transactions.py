@@ -152,6 +152,15 @@ class MetadataOperation(MetadataPatch):
     if_match: _Revision | None = None
 
 
+class RevertOperation(_Request):
+    """For replicators, in a transaction with a ``marker``: restore the file that was at ``path`` at ``revision``. This
+    copies no bytes, so a full cluster accepts it."""
+
+    op: Literal["revert"] = "revert"
+    path: str
+    revision: _Revision
+
+
 Operation = Annotated[
     WriteOperation
     | AppendOperation
@@ -160,7 +169,8 @@ Operation = Annotated[
     | RemoveOperation
     | RenameOperation
     | CopyOperation
-    | MetadataOperation,
+    | MetadataOperation
+    | RevertOperation,
     Field(discriminator="op"),
 ]
 

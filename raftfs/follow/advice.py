@@ -191,8 +191,8 @@ def _drop_history(target: str) -> str:
 
 def target_full(request: Request, error: StorageFull) -> StorageFull:
     return StorageFull(
-        f"the target is full ({error.detail}). To free space on it, {request.once('--delete-before')} applies the "
-        f"source's deletions first, and {_drop_history(request.target)}"
+        f"the target is full ({error.detail}). To free space on it, {_drop_history(request.target)}, and "
+        f"{request.once('--delete-before')} applies the source's deletions first"
     )
 
 

@@ -17,7 +17,7 @@ from raftfs.follow.rate import Pace
 from raftfs.follow.target import Target
 from raftfs.markers import Marker
 from raftfs.models import Change
-from raftfs.transactions import WriteOperation
+from raftfs.transactions import RevertOperation, WriteOperation
 
 _GROUP: Final = 250  # differences whose bytes are fetched at the same time
 _GROUP_BYTES: Final = 1024**3  # a step that takes several transactions anyway makes one after so many
@@ -34,6 +34,7 @@ class Step:
         self._link, self._target, self._goal = link, target, goal
         self.before = target.side
         self.newest_ms = 0
+        self._is_undo = link.source is target.client and target.status.identity is not None  # needs format 5
         self._waiting: list[Change | Difference] = []
         self._waiting_bytes, self._is_divided = 0, target.status.is_hidden or target.marker.revision is None
         self._begin()
@@ -120,6 +121,9 @@ class Step:
             # While the step may be a single transaction, contents that the request has no room for become uploads.
             await self._make_room(1, size + len(content) * self._is_divided)
             self._asked.write(path, content, content_type=kind, metadata=metadata, parents=True)
+        elif self._is_undo and isinstance(old := content[0], Slice) and old.revision is not None:
+            await self._make_room(1, size)
+            self._asked.operations.append(RevertOperation(path=path, revision=old.revision))
         elif len(content) == 1 and isinstance(held := content[0], Held):
             await self._make_room(1, size)
             self._asked.operations.append(WriteOperation(

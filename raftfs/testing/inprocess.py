@@ -31,7 +31,7 @@ class InProcessNode:
         self.id, self.url = config.id, config.me.url
         self.consensus = FakeConsensus(log, config.id, SystemClock())
         self._config, self._log, self._machine = config, log, machine
-        self._stack = AsyncExitStack()
+        self._stack, self.volume = AsyncExitStack(), FakeVolume()
         self.service: Service
 
     async def start(self) -> None:
@@ -43,7 +43,7 @@ class InProcessNode:
             chunks=ChunkStore(config.data_dir / "chunks", verify_once=config.verify == "once"),
             open_reader=lambda: Reader(config.data_dir / "state.db"),
             clock=SystemClock(),
-            space=Space(config.data_dir, volume=FakeVolume()),
+            space=Space(config.data_dir, volume=self.volume),
         )
         stack.push_async_callback(self.service.stop)
         upstream = Upstream()

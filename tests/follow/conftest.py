@@ -6,6 +6,7 @@ import pytest
 
 from raftfs.client import AsyncClient
 from raftfs.testing.inprocess import InProcessCluster
+from tests.follow.clusters import Clusters
 
 
 @pytest.fixture
@@ -17,3 +18,9 @@ async def sites(tmp_path) -> AsyncIterator[tuple[AsyncClient, AsyncClient]]:
         AsyncClient(other.urls[0]) as target,
     ):
         yield source, target
+
+
+@pytest.fixture
+async def clusters(tmp_path) -> AsyncIterator[Clusters]:
+    async with Clusters(tmp_path) as made:
+        yield made

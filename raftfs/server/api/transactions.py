@@ -91,6 +91,8 @@ def _parse_transaction(
             conditions.append(_condition(condition))
         for number, operation in enumerate(asked.operations):
             where = f"do[{number}]"
+            if isinstance(operation, shapes.RevertOperation) and asked.marker is None:
+                raise errors.InvalidRequest("only replicators revert files in a transaction: use POST /v1/undelete")
             operations.append(_operation(operation))
             if isinstance(operation, shapes.WriteOperation | shapes.AppendOperation) and operation.upload is not None:
                 uploads[number] = _upload(operation.upload)
@@ -127,6 +129,8 @@ def _operation(asked: shapes.Operation) -> state.Operation:
             return metadata_command(asked.path, asked, asked.if_match)
         case shapes.ComposeOperation():
             return _file(asked)
+        case shapes.RevertOperation():
+            return state.Undelete(normalize(asked.path), asked.revision, replace=True, parents=True)
 
 
 def _move_command(kind: type[state.Rename | state.Copy], asked: MoveRequest) -> state.Rename | state.Copy:

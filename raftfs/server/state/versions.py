@@ -34,6 +34,7 @@ from raftfs.server.state.commands import (
     TokenRevoke,
     Transaction,
     TruncateContent,
+    Undelete,
     UploadChunk,
     UploadCopy,
 )
@@ -183,6 +184,8 @@ def required_version(command: Command) -> int:
         needed = max([needed, *map(required_version, command.operations)])
         if command.marker is not None and command.marker.failures is not None:
             needed = max(needed, FAILURES_SINCE)
+        if any(type(operation) is Undelete for operation in command.operations):
+            needed = max(needed, 5)
     return needed
 
 

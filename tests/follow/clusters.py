@@ -1,0 +1,89 @@
+"""In-process clusters that tests can roll back, upgrade, restore and fill up."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+from raftfs import backup, limits
+from raftfs.client import AsyncClient
+from raftfs.follow import Rate, follow
+from raftfs.server.state import SwitchVersion
+from raftfs.testing.inprocess import InProcessCluster
+from raftfs.versions import FORMAT_VERSION
+from tests.follow.sites import tree, wait_for_status
+
+
+class Clusters(AsyncExitStack):
+    """Each cluster has one node, and is represented by its client."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__()
+        self._folder = folder
+        self._made: dict[AsyncClient, tuple[InProcessCluster, str, int]] = {}
+
+    async def new(self, name: str, *files: str, version: int = FORMAT_VERSION) -> AsyncClient:
+        """Each of the files contains its own path."""
+        cluster = InProcessCluster(self._folder / str(len(self._made)), nodes=1, cluster_id=name, version=version)
+        await self.enter_async_context(cluster)
+        client = await self.enter_async_context(AsyncClient(cluster.urls[0]))
+        self._made[client] = cluster, name, version
+        for path in files:
+            await client.write(path, path.encode(), parents=True)
+        return client
+
+    def log_length(self, site: AsyncClient) -> int:
+        return len(self._made[site][0].log.entries)
+
+    async def rolled_back(self, site: AsyncClient, log_length: int) -> AsyncClient:
+        """Return the cluster as it starts from an older copy of its disk. It must have only small files."""
+        old, name, version = self._made[site]
+        client = await self.new(name, version=version)
+        log = self._made[client][0].log
+        log.entries, log.term = old.log.entries[:log_length], old.log.term + 1
+        log.catch_up("n1")
+        await asyncio.sleep(0.002)  # in format 4, only their timestamps distinguish the new changes from the lost ones
+        return client
+
+    async def restored(self, site: AsyncClient, name: str) -> AsyncClient:
+        """Return a new cluster into which a backup was restored."""
+        client, folder = await self.new(name), self._folder / f"backup-{len(self._made)}"
+        await backup.create(site, folder)
+        source = backup.open_source(str(folder))
+        await backup.restore(client, source)
+        source.close()
+        return client
+
+    async def upgrade(self, site: AsyncClient) -> None:
+        await self._made[site][0].nodes["n1"].service.proposer.propose(SwitchVersion(4, 5, str(id(site)).encode()))
+
+    def set_full(self, site: AsyncClient, is_full: bool = True) -> None:
+        """Leave a cluster nothing but its reserve, or give it free space again."""
+        node = self._made[site][0].nodes["n1"]
+        node.service.context.space.measure()
+        node.volume.free_bytes = 0 if is_full else 2**39
+        node.service.context.space.measure()
+
+
+async def files(site: AsyncClient) -> dict[str, bytes]:
+    return {path: entry[3] for path, entry in (await tree(site)).items() if entry[0] == "file"}
+
+
+async def interrupt_large_change(source: AsyncClient, target: AsyncClient, top: str) -> None:
+    """Replace the followed directory ``top`` by a larger one, of which the target gets only a part, hidden. The file
+    ``0`` is overwritten, and all others are removed."""
+    async with source.transaction() as asked:
+        asked.write("/staging/0", b"", parents=True)
+        asked.write("/staging/~large", bytes(2 * limits.CHUNK_BYTES))
+    for part in "xy":
+        async with source.transaction() as asked:
+            for number in range(limits.TRANSACTION_OPERATIONS_MAX * 2 // 3):
+                asked.mkdir(f"/staging/{part}{number}")
+    await source.rename("/staging", top, replace=True)
+    running = asyncio.create_task(follow(source, target, [top], rates=[Rate(10)]))  # it never gets the second chunk
+    await wait_for_status(target, lambda status: status.is_hidden)
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    for lease in await target.lease_list():
+        await target.lease_release(lease.name)
