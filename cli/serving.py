@@ -28,6 +28,7 @@ log = logging.getLogger("raftfs")
 _START_S: Final = 10.0  # other servers of this machine may start at the same time, so wait with further imports
 _STOP_S_MAX: Final = 10.0
 _GARBAGE_OBJECTS: Final = 10_000
+_GARBAGE_PERIOD_S: Final = 15.0
 """So many new objects start the garbage collector. By Python's default it would start with each few dozen requests, and
 look through those that are being answered."""
 
@@ -91,6 +92,15 @@ def _keep_freed_memory() -> None:
         set_option(_M_TRIM_THRESHOLD, 16 * 1024 * 1024)
 
 
+async def collect_garbage(period_s: float = _GARBAGE_PERIOD_S) -> None:
+    """Run a full garbage collection periodically, until cancelled. Python's own trigger counts objects, not bytes, so
+    the reference cycles of failed requests would keep their buffers for minutes, or for hours once they are in an older
+    generation."""
+    while True:
+        await asyncio.sleep(period_s)
+        gc.collect()
+
+
 async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:
     """Start the server, wait for its end or a signal, and stop it in order. A signal also ends a start that is under
     way."""
@@ -132,10 +142,12 @@ async def _serve_until_end(
     gc.freeze()  # objects from the start live on, so the garbage collector can skip them
     gc.set_threshold(_GARBAGE_OBJECTS)
     informing = asyncio.create_task(manager.keep_informed(running.describe), name="service-manager")
+    collecting = asyncio.create_task(collect_garbage(), name="garbage-collector")
     try:
         await end(running)
     finally:
         informing.cancel()
+        collecting.cancel()
         manager.stopping()
 
 

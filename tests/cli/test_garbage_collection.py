@@ -1,0 +1,24 @@
+"""A server frees reference cycles although it allocates too few objects to trigger Python's garbage collector."""
+
+import asyncio
+import gc
+import weakref
+
+from raftfs_cli.serving import collect_garbage
+
+
+class FailedRequest:
+    def __init__(self):
+        self.cycle = self
+
+
+async def test_a_cycle_in_the_oldest_generation_is_freed():
+    request, freed = FailedRequest(), asyncio.Event()
+    gc.collect()
+    weakref.finalize(request, asyncio.get_running_loop().call_soon_threadsafe, freed.set)
+    del request
+    collecting = asyncio.create_task(collect_garbage(0.01))
+    try:
+        await asyncio.wait_for(freed.wait(), 30)
+    finally:
+        collecting.cancel()
