@@ -13,6 +13,7 @@ from yarl import URL
 
 from raftfs.client.body import Body, BytesBody
 from raftfs.client.resume import Upload
+from raftfs.limits import INLINE_BYTES_MAX
 
 if TYPE_CHECKING:
     from raftfs.client.begunread import BegunRead
@@ -48,6 +49,13 @@ class Request:
     def is_small(self) -> bool:
         """Return True if it concerns one small file or entry, which a server handles at once."""
         return not self.transfer and not self.target.startswith("/v1/transactions")
+
+    @property
+    def may_write_chunks(self) -> bool:
+        """Return True if it is a write whose bytes may have to be sent to the members as chunks."""
+        size = 0 if self.body is None else self.body.size
+        is_long = size is None or size > INLINE_BYTES_MAX
+        return self.mutation and (is_long or self.target.startswith("/v1/compose"))
 
     def full_target(self, *, direct: bool = False) -> str:
         """Return the target with its query. ``direct``: a member that does not lead must not forward the request."""

@@ -22,6 +22,8 @@ class Watchdog:
         self._slots = slots
         self._timeout = asyncio.timeout_at(None)
         self._active = False
+        self._is_producing = False
+        self.moved_s = 0.0
 
     async def __aenter__(self) -> Watchdog:
         await self._timeout.__aenter__()
@@ -35,17 +37,25 @@ class Watchdog:
         await self._timeout.__aexit__(*exc)  # type: ignore[arg-type]
 
     def moved(self) -> None:
+        self.moved_s, self._is_producing = self._loop.time(), False
+        self.server_transfers()
+
+    def server_transfers(self) -> None:
+        """The server is passing bytes on to other members, which is progress, too."""
         now_s = self._slots.moved_s = self._loop.time()
         self._budget.moved(now_s)
-        self._set(min(now_s + self._idle_s, self._budget.end_s))
+        if not self._is_producing:
+            self._set(min(now_s + self._idle_s, self._budget.end_s))
 
     def extend(self, until_s: float) -> None:
         """The server is alive: wait for its response until then, but not beyond the end of the call."""
-        self._set(min(until_s, self._budget.end_s))
+        if not self._is_producing:
+            self._set(min(max(until_s, self.moved_s + self._idle_s), self._budget.end_s))
 
     def producer_works(self) -> None:
         """The next bytes have to come from the caller: a slow producer does not mean that the server is dead. A fixed
         deadline still holds."""
+        self._is_producing = True
         self._set(self._budget.end_s if self._budget.fixed else None)
 
     def _set(self, when_s: float | None) -> None:

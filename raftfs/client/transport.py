@@ -206,7 +206,7 @@ class Transport:
             async with watchdog:
                 try:
                     url = request.url(endpoint, direct=direct)
-                    with self._heartbeat(request, endpoint, idle_s, budget, watchdog.extend):
+                    with self._heartbeat(request, endpoint, idle_s, budget, watchdog.extend, watchdog):
                         response = await self._exchange(endpoint, request.method, url, headers, data)
                 except BaseException:
                     slots.release()
@@ -241,10 +241,18 @@ class Transport:
         return min(self.options.attempt_s, most_s)
 
     def _heartbeat(
-        self, request: Request, endpoint: str, idle_s: float, budget: Budget, extend: Callable[[float], None]
-    ) -> contextlib.AbstractContextManager[None]:
+        self, request: Request, endpoint: str, idle_s: float, budget: Budget, extend: Callable[[float], None],
+        watchdog: Watchdog | None = None,
+    ) -> contextlib.AbstractContextManager[None]:  # fmt: skip
         """Return a context in which a read waits for longer than ``idle_s``, as long as its server is alive. A
-        HEAD is never long, so its silence means a stalled connection."""
+        HEAD is never long, so its silence means a stalled connection. A write waits as long as the server is
+        sending chunks to other members."""
+        if request.may_write_chunks:
+            return Heartbeat(
+                self._liveness, endpoint, idle_s, Health.TRANSFERRING, budget.end_s, extend,
+                on_transfer=None if watchdog is None else watchdog.server_transfers,
+                moved_s=lambda: 0.0 if watchdog is None else watchdog.moved_s,
+            )  # fmt: skip
         if request.mutation or request is QUESTION or request.method == "HEAD":
             return contextlib.nullcontext()
         needed = Health.RUNNING if request.query.get("consistency") in ("stale", "bounded") else Health.READY

@@ -91,13 +91,16 @@ def problem_response(
     return Response(_encode(problem), status=status, headers=all_headers, content_type=PROBLEM_TYPE)
 
 
-def health_response(checks: Sequence[tuple[str, bool, str]], *, verbose: bool) -> Response:
+def health_response(checks: Sequence[tuple[str, bool, str]], *, verbose: bool, transferring: bool = False) -> Response:
     """Return the response of ``/livez`` and ``/readyz``: 200 if every check (name, passed, explanation) has passed,
-    otherwise 503 with the failed ones. ``verbose``: show all checks, for people."""
+    otherwise 503 with the failed ones. ``verbose``: show all checks, for people. ``transferring``: see
+    ``names.TRANSFERRING``."""
     ok = all(good for _, good, _ in checks)
     lines = [f"[{'+' if good else '-'}] {name}: {text}" for name, good, text in checks if verbose or not good]
     lines.append("ok" if ok else "not ok")
     headers = {"Cache-Control": "no-store"} if ok else {"Cache-Control": "no-store", "Retry-After": "1"}
+    if transferring:
+        headers[names.TRANSFERRING] = "true"
     return Response(
         ("\n".join(lines) + "\n").encode(), status=200 if ok else 503, headers=headers,
         content_type="text/plain; charset=utf-8",

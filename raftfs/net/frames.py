@@ -11,8 +11,8 @@ from typing import Final, Generic, TypeVar, cast
 from raftfs.net.buffers import new_buffer
 
 Answer = TypeVar("Answer")
-_LENGTH: Final = struct.Struct(">I")
-_SHORT_BYTES: Final = 64 * 1024
+LENGTH: Final = struct.Struct(">I")
+SHORT_BYTES: Final = 64 * 1024
 
 
 class Connection(asyncio.BufferedProtocol):
@@ -36,7 +36,7 @@ class Connection(asyncio.BufferedProtocol):
         self.on_frame = on_frame
         self.on_lost = on_lost
         self._on_made = on_made
-        self._short = memoryview(bytearray(_SHORT_BYTES))  # buffer of short frames, and of the head of a long one
+        self._short = memoryview(bytearray(SHORT_BYTES))  # buffer of short frames, and of the head of a long one
         self._frame: memoryview | None = None  # the buffer of a long frame that is arriving
         self._filled = 0  # bytes in _frame; in _short if there is none
         self._transport: asyncio.Transport | None = None
@@ -75,14 +75,16 @@ class Connection(asyncio.BufferedProtocol):
         """Pass on the complete frames in the short buffer. An incomplete one stays there, or moves to a buffer of its
         own if it is long."""
         start, end = 0, self._filled
-        while end - start >= _LENGTH.size and not self.closed:
-            (length,) = _LENGTH.unpack_from(self._short, start)
+        while end - start >= LENGTH.size and not self.closed:
+            (length,) = LENGTH.unpack_from(self._short, start)
+            body = start + LENGTH.size
             if length > self.frame_bytes_max:
-                self.close()
-                return
-            body = start + _LENGTH.size
+                if (after := self._cut_record(length, body, end)) is None:
+                    return
+                start = after
+                continue
             if length > end - body:
-                if _LENGTH.size + length > _SHORT_BYTES:
+                if LENGTH.size + length > SHORT_BYTES:
                     self._frame, self._filled = new_buffer(length), end - body
                     self._frame[: end - body] = self._short[body:end]
                     return
@@ -92,6 +94,12 @@ class Connection(asyncio.BufferedProtocol):
         self._filled = end - start
         if start:
             self._short[: end - start] = bytes(self._short[start:end])
+
+    def _cut_record(self, header: int, start: int, end: int) -> int | None:
+        """Handle four bytes that are not the length of an acceptable frame; the short buffer has further bytes from
+        ``start`` to ``end``. Return where the next frame begins, or None if none of these bytes are left."""
+        self.close()
+        return None
 
     def _give(self, frame: memoryview) -> None:
         try:
@@ -119,13 +127,13 @@ class Connection(asyncio.BufferedProtocol):
         if self.closed or self._transport is None:
             return
         length = sum(map(len, parts))
-        if length <= _SHORT_BYTES:
+        if length <= SHORT_BYTES:
             if not self._waiting:
                 asyncio.get_running_loop().call_soon(self._flush)
-            self._waiting += (_LENGTH.pack(length), *parts)
+            self._waiting += (LENGTH.pack(length), *parts)
             return
         self._flush()
-        for part in (_LENGTH.pack(length), *parts):
+        for part in (LENGTH.pack(length), *parts):
             self._write(part)
 
     def send_at_once(self, frame: bytes) -> None:
@@ -133,10 +141,10 @@ class Connection(asyncio.BufferedProtocol):
         if self.closed:
             return
         self._flush()
-        if len(frame) <= _SHORT_BYTES:
-            self._write(_LENGTH.pack(len(frame)) + frame)
+        if len(frame) <= SHORT_BYTES:
+            self._write(LENGTH.pack(len(frame)) + frame)
         else:
-            self._write(_LENGTH.pack(len(frame)))
+            self._write(LENGTH.pack(len(frame)))
             self._write(frame)
 
     def _flush(self) -> None:

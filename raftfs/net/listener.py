@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Final
 
 from raftfs.limits import TLS_HANDSHAKE_S_MAX, TLS_HANDSHAKES_MAX, TLS_REFUSALS_LOGGED_MAX
+from raftfs.net.resolver import RESOLVER
 from raftfs.net.tls import Contexts
 
 log = logging.getLogger(__name__)
@@ -67,7 +68,8 @@ class TlsListener:
     async def start(self, host: str, port: int, *, backlog: int = 100) -> None:
         """Begin to listen. Raises OSError if an address is in use or not available."""
         loop = asyncio.get_running_loop()
-        found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        addresses = await RESOLVER.resolve_to_listen(host)
+        found = [one for ip in addresses for one in await loop.getaddrinfo(ip, port, type=socket.SOCK_STREAM)]
         try:
             for family, _, _, _, address in dict.fromkeys(found):
                 self.sockets.append(socket.create_server(address, family=family, backlog=backlog))

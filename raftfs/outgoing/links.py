@@ -22,6 +22,7 @@ from raftfs.http.framed import CANCEL, PROTOCOLS, TARGET, FramedAnswer, FramedRe
 from raftfs.http.sentheaders import SentHeaders
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection
+from raftfs.net.resolver import RESOLVER
 from raftfs.net.sockets import Adjustable
 from raftfs.outgoing.sessions import Answer, Tls
 
@@ -34,6 +35,7 @@ _decode: Final = msgspec.msgpack.Decoder(FramedAnswer).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 _NO_HEADERS: Final = encode_headers([])
 
+_MAKE_S_MAX: Final = 5.0  # several round trips; no request waits for them
 _HEADS_KEPT: Final = 1024
 _PASSING: Final = tuple((istr(name), f"\r\n{name}: ".encode()) for name in ("Raftfs-Revision", "Date"))
 """The headers that differ between answers about the same version of a file."""
@@ -211,8 +213,9 @@ class Links:
     async def _make(self, node: str, tls: Tls) -> None:
         self._not_before_s[node] = asyncio.get_running_loop().time() + limits.FRAMED_PAUSE_S
         try:
-            async with asyncio.timeout(limits.UPSTREAM_CONNECT_S_MAX):
-                transport, protocol = await _connect(node, tls)
+            transport, protocol = await RESOLVER.connect(
+                URL(node).host or "", partial(_connect, node, tls), _MAKE_S_MAX
+            )
             if self._on_made is not None:
                 self._on_made(transport.get_extra_info("socket"))
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:  # TimeoutError is an OSError
@@ -231,22 +234,23 @@ class Links:
             self._not_before_s.pop(link.node, None)
 
 
-async def _connect(node: str, tls: Tls) -> tuple[asyncio.Transport, str]:
+async def _connect(node: str, tls: Tls, ip: str) -> tuple[asyncio.Transport, str]:
     """Return a connection on which the node expects frames, and the newest protocol for them that it knows. Raises
     OSError or IncompleteReadError, also if the node knows no frames."""
     for protocol in PROTOCOLS:
-        if (transport := await _upgrade(node, tls, protocol)) is not None:
+        if (transport := await _upgrade(node, tls, ip, protocol)) is not None:
             return transport, protocol
     raise ConnectionError("it answered something else")
 
 
-async def _upgrade(node: str, tls: Tls, protocol: str) -> asyncio.Transport | None:
+async def _upgrade(node: str, tls: Tls, ip: str, protocol: str) -> asyncio.Transport | None:
     """Return a connection that carries frames of this protocol, None if the node refuses. Raises as ``_connect``."""
     url, answer = URL(node), asyncio.StreamReader()
     used_tls = tls if url.scheme == "https" else None
     transport, _ = await asyncio.get_running_loop().create_connection(
-        lambda: asyncio.StreamReaderProtocol(answer), url.host or "", url.port or 0, ssl=used_tls
-    )
+        lambda: asyncio.StreamReaderProtocol(answer), ip, url.port or 0, ssl=used_tls,
+        server_hostname=url.host if used_tls else None,
+    )  # fmt: skip
     try:
         host = f"Host: {url.host_port_subcomponent}\r\n"
         transport.write(f"GET {TARGET} HTTP/1.1\r\n{host}Connection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode())

@@ -3,6 +3,10 @@
 Both send nothing. So while a read waits, its server is probed with ``GET /readyz``, and each response extends the wait.
 Reads that are answered quickly cause no probe, and concurrent reads share one. A probe proves nothing about the
 read's own connection or the server's disk, so the last part of a read's time is kept for another attempt.
+
+A write or a read may also wait for chunks that cross a slow link between the members. The server reports that in its
+response to the probe, and the wait then continues for as long as it does: another attempt would only send the same
+bytes again.
 """
 
 from __future__ import annotations
@@ -14,11 +18,14 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from raftfs.errors import RaftfsError
+from raftfs.http import names
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, Answer, read_body
 
 PROBE_TARGET: Final = "/readyz"
 _PROBES_PER_SILENCE: Final = 4
 _SHARE_OF_DEADLINE: Final = 2 / 3
+_TRANSFER_S_MAX: Final = 1800.0  # the reported transfers may be those of other requests
+_TRANSFERRING_S: Final = 2.0  # a forwarder passes the report on for this long
 _PROBE_BYTES_MAX: Final = 64 * 1024
 
 
@@ -29,6 +36,8 @@ class Health(IntEnum):
     RUNNING = 1
     """The server responds, but has no quorum or lags: it can serve only stale reads."""
     READY = 2
+    TRANSFERRING = 3
+    """The server is ready, and requests wait for chunks that are moving between the members."""
 
 
 Probe: TypeAlias = Callable[[str], Awaitable[Answer]]
@@ -44,7 +53,9 @@ async def _health(answer: Answer) -> Health:
     if lines[-1:] not in ([b"ok"], [b"not ok"]):
         return Health.SILENT
     # A node with a full disk is not ready, but still serves reads.
-    return Health.READY if all(line.startswith(b"[-] disk:") for line in lines[:-1]) else Health.RUNNING
+    if not all(line.startswith(b"[-] disk:") for line in lines[:-1]):
+        return Health.RUNNING
+    return Health.TRANSFERRING if names.TRANSFERRING in answer.headers else Health.READY
 
 
 class Liveness:
@@ -57,6 +68,12 @@ class Liveness:
 
     def __repr__(self) -> str:
         return f"<Liveness, probing {sorted(self._running)}>"
+
+    @property
+    def is_transferring(self) -> bool:
+        """True if a server has just reported ``Health.TRANSFERRING``."""
+        since_s = asyncio.get_running_loop().time() - _TRANSFERRING_S
+        return any(health is Health.TRANSFERRING and at_s > since_s for at_s, health in self._last.values())
 
     def check(self, server: str, fresh_s: float, timeout_s: float, report: Callable[[float, Health], None]) -> None:
         """Call ``report`` with the time and result of a probe that is at most ``fresh_s`` old."""
@@ -95,15 +112,20 @@ def _report(report: Callable[[float, Health], None], probe: asyncio.Task[Health]
 class Heartbeat:
     """A context for the wait for one response. Whenever a probe finds the server as healthy as ``needed``, it calls
     ``extend`` with the time until which to wait: ``silence_s`` after that probe, by the clock of the event loop.
-    ``deadline_s``: the end of the whole read, by the same clock."""
+    ``deadline_s``: the end of the whole read, by the same clock. ``on_transfer`` is also called
+    whenever the server reports a transfer. ``moved_s`` returns when the request itself last made progress, after which
+    no probe is needed for a while."""
 
-    __slots__ = ("_extend", "_latest_s", "_liveness", "_needed", "_server", "_silence_s", "_timer")
+    __slots__ = ("_begun_s", "_extend", "_latest_s", "_liveness", "_moved_s", "_needed", "_on_transfer", "_server",
+                 "_silence_s", "_timer")  # fmt: skip
 
     def __init__(
         self, liveness: Liveness, server: str, silence_s: float, needed: Health, deadline_s: float,
-        extend: Callable[[float], None],
+        extend: Callable[[float], None], *, on_transfer: Callable[[], None] | None = None,
+        moved_s: Callable[[], float] = lambda: 0.0,
     ) -> None:  # fmt: skip
-        now_s = asyncio.get_running_loop().time()
+        self._begun_s = now_s = asyncio.get_running_loop().time()
+        self._on_transfer, self._moved_s = on_transfer, moved_s
         self._latest_s = now_s + max(silence_s, (deadline_s - now_s) * _SHARE_OF_DEADLINE)
         self._liveness, self._server, self._silence_s = liveness, server, silence_s
         self._needed, self._extend = needed, extend
@@ -121,13 +143,22 @@ class Heartbeat:
         self._timer = asyncio.get_running_loop().call_later(self._silence_s / _PROBES_PER_SILENCE, self._check)
 
     def _check(self) -> None:
-        self._liveness.check(self._server, self._silence_s / _PROBES_PER_SILENCE / 2, self._silence_s, self._note)
+        fresh_s = self._silence_s / _PROBES_PER_SILENCE / 2
+        if asyncio.get_running_loop().time() - self._moved_s() < fresh_s:
+            self._schedule()
+        else:
+            self._liveness.check(self._server, fresh_s, self._silence_s, self._note)
 
     def _note(self, probed_s: float, health: Health) -> None:
-        if self._timer is not None:
-            if health >= self._needed:
-                self._extend(min(probed_s + self._silence_s, self._latest_s))
-            self._schedule()
+        if self._timer is None:
+            return
+        if health is Health.TRANSFERRING and probed_s - max(self._begun_s, self._moved_s()) < _TRANSFER_S_MAX:
+            self._latest_s = max(self._latest_s, probed_s + self._silence_s)
+            if self._on_transfer is not None:
+                self._on_transfer()
+        if health >= self._needed:
+            self._extend(min(probed_s + self._silence_s, self._latest_s))
+        self._schedule()
 
 
 def postpone(timeout: asyncio.Timeout, deadline_s: float, until_s: float) -> None:

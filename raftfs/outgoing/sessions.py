@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import aiohttp
+from aiohttp.abc import AbstractResolver, ResolveResult
 from aiohttp.client_middlewares import ClientHandlerType
 
 from raftfs import limits
 from raftfs.net.fileparts import Descriptor, socket_of
+from raftfs.net.resolver import RESOLVER
 from raftfs.net.tls import refused_by_server
 
 if TYPE_CHECKING:
@@ -47,8 +50,29 @@ CONNECT_ERRORS: Final = (
 at any."""
 
 
+class CachingResolver(AbstractResolver):
+    """Lets aiohttp use ``raftfs.net.resolver``."""
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[ResolveResult]:
+        return [
+            ResolveResult(
+                hostname=host, host=ip, port=port, family=socket.AF_INET6 if ":" in ip else socket.AF_INET, proto=0,
+                flags=socket.AI_NUMERICHOST | socket.AI_NUMERICSERV,
+            )
+            for ip in await RESOLVER.resolve(host)
+        ]  # fmt: skip
+
+    async def close(self) -> None:
+        pass
+
+
 class Connector(aiohttp.TCPConnector):
     """Makes connections, and keeps them for the next request."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(resolver=CachingResolver(), **options)
 
     async def connect(
         self, req: aiohttp.ClientRequest, traces: list[Trace], timeout: aiohttp.ClientTimeout

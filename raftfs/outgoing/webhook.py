@@ -17,6 +17,7 @@ from yarl import URL
 from raftfs import limits
 from raftfs.disk import textfiles
 from raftfs.errors import ConfigError
+from raftfs.outgoing.sessions import CachingResolver
 
 log = logging.getLogger(__name__)
 
@@ -40,7 +41,8 @@ class Webhook:
 
     async def __aenter__(self) -> Self:
         timeout, cookies = aiohttp.ClientTimeout(total=_ANSWER_S_MAX), aiohttp.DummyCookieJar()
-        self._session = aiohttp.ClientSession(timeout=timeout, cookie_jar=cookies, trust_env=True)
+        connector = aiohttp.TCPConnector(resolver=CachingResolver())
+        self._session = aiohttp.ClientSession(connector=connector, timeout=timeout, cookie_jar=cookies, trust_env=True)
         return self
 
     async def __aexit__(self, *_: object) -> None:

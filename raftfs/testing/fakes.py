@@ -19,6 +19,7 @@ from raftfs.disk.fsync import Kernel
 from raftfs.disk.space import Volume
 from raftfs.errors import Conflict, InvalidRequest, NotLeader, Unavailable, UnknownOutcome
 from raftfs.server.consensus import Clocks, Configuration, ConsensusStatus, PeerStatus
+from raftfs.server.consensus.link_state import LinkState
 from raftfs.server.consensus.raftstate import RaftState
 from raftfs.server.service.ports import Buffer, Clock, Handler
 from raftfs.server.state import StateMachine
@@ -181,6 +182,9 @@ class FakeTransport:
 
     def connected(self, peer: str) -> bool:
         return self._network.reaches(self._me, peer)
+
+    def link(self, peer: str) -> LinkState:
+        return LinkState()
 
 
 class FakeLog:

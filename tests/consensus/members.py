@@ -49,6 +49,12 @@ class Wire:
     def clone_host(self, peer: str) -> str | None:
         return None
 
+    def outage(self, peer: str) -> str | None:
+        return None if self.connected(peer) else "cut off"
+
+    def entry_budget_bytes(self, peer: str) -> int:
+        return 2**30
+
     def set_cut(self, cut: bool) -> None:
         """Cut this node off, or connect it again, and tell all nodes."""
         if cut == self.cut:

@@ -69,12 +69,12 @@ async def test_messages_arrive_in_order_and_connections_are_reported() -> None:
 
 
 async def test_who_was_away_is_dialed_as_soon_as_it_greets(caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.DEBUG, "raftfs.server.consensus.peers")
+    caplog.set_level(logging.DEBUG, "raftfs.server.consensus")
     members = {"a": free_address(), "b": free_address()}
     a, b = peer_transport("a", members, redial_s=(3600.0, 3600.0)), peer_transport("b", members)
     await a.start()
     try:
-        await until(lambda: caplog.text.count("cannot reach member b") == 2)  # for both channels
+        await until(lambda: caplog.text.count("cannot connect to member b") == 2)  # for both channels
         b.handle("echo", echo)
         await b.start()
         await until(lambda: a.connected("b"))

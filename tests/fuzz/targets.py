@@ -27,6 +27,7 @@ from raftfs.limits import HEADER_LINE_BYTES_MAX, HEADERS_MAX
 from raftfs.models import ClusterStatus, Entry, EntryList
 from raftfs.net import frames
 from raftfs.net.decoding import UNDECODABLE
+from raftfs.net.paced_connection import PacedConnection
 from raftfs.server.chunks import DIGEST_BYTES, ChunkStore, hash_chunk
 from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster, our_versions, rpc
 from raftfs.server.consensus import messages as m
@@ -167,9 +168,7 @@ def bulk(
 
     async def run(data: bytes) -> None:
         answering, wires = server(), [_Wire(), _Wire()]
-        ends = [
-            frames.Connection(frame_bytes_max=10**6, on_frame=lambda *_: None, on_lost=lambda _: None) for _ in wires
-        ]
+        ends = [PacedConnection(frame_bytes_max=10**6, on_frame=lambda *_: None, on_lost=lambda _: None) for _ in wires]
         for end, wire in zip(ends, wires, strict=True):
             end.connection_made(wire)
         asking = client("n2", ends[0])

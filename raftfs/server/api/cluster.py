@@ -7,6 +7,7 @@ from typing import Final
 from raftfs.http import HttpMetrics, Request, Response, json_response, names
 from raftfs.http.page import page_response
 from raftfs.http.response import health_response
+from raftfs.outgoing.liveness import Liveness
 from raftfs.paths import ROOT
 from raftfs.server.api.metrics import NodeMetrics
 from raftfs.server.api.operations import Answer, Parameter, Routes, operation
@@ -23,8 +24,9 @@ _HEALTH: Final = {
 class ClusterRoutes(Routes):
     """Views of the cluster as this node sees it. They work without a quorum, too."""
 
-    def __init__(self, service: Service, metrics: HttpMetrics) -> None:
+    def __init__(self, service: Service, metrics: HttpMetrics, liveness: Liveness) -> None:
         super().__init__(service)
+        self._liveness = liveness  # probes the leader for the writes that this node forwards
         self._metrics, self._of_node = metrics, NodeMetrics(service)
         metrics.registry.register(self._of_node)
 
@@ -80,7 +82,10 @@ class ClusterRoutes(Routes):
 
     @operation("GET /readyz", "Check whether the node can serve requests.", query=(_VERBOSE,), answers=_HEALTH)
     async def readyz(self, request: Request) -> Response:
-        return health_response(self.service.cluster.ready(), verbose=request.query.get("verbose"))
+        transferring = self.service.replicas.putter.fitness.links.is_transferring or self._liveness.is_transferring
+        return health_response(
+            self.service.cluster.ready(), verbose=request.query.get("verbose"), transferring=transferring
+        )
 
     @operation("GET /metrics", "Metrics for Prometheus.", answers={200: Answer("All metrics.", "text/plain")})
     async def metrics(self, request: Request) -> Response:

@@ -102,6 +102,12 @@ class Engine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         for node in answered_s:
             answered_s[node] = min(answered_s[node] + seconds, now_s)
 
+    def heard(self, peer: str) -> None:
+        """As leader, count ``peer`` as responsive although it has acknowledged nothing new."""
+        answered_s = self._raft._SyncObj__lastResponseTime
+        if Node(peer) in answered_s:
+            answered_s[Node(peer)] = self._context.clock()
+
     def append(self, data: bytes) -> int:
         """As leader, append an entry to the log and return its index. PySyncObj's own queue for commands is not needed,
         as it counts every entry of the log."""

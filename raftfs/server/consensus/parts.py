@@ -90,6 +90,8 @@ class PeerStatus(msgspec.Struct, frozen=True):
     """why there is no connection, if that member refuses this node or this node refuses it"""
     clone_host: str | None = None
     """the host of a second process that connects with a copy of the member's data directory, and is rejected"""
+    outage: str | None = None
+    """why this node lacks a connection to it, whatever the cause; None if it is connected"""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True):

@@ -1,10 +1,10 @@
 """The peer port, over which members exchange Raft messages and bulk requests.
 
-Every member opens two connections to each other member: one for its own Raft messages, one for its bulk requests
-(chunks, status) and their answers, so that a heartbeat never waits behind four megabytes of data. A connection begins
-with a greeting that names cluster, sender, receiver and channel; with TLS, the certificate must name the sender, too. A
-sender that is not a member of this cluster is refused before anything else that it sends is decoded. Nothing is
-unpickled.
+Every member opens three connections to each other member: one for its own Raft messages, one for its bulk requests
+(chunks, snapshots), and one for control requests (status), so that neither a heartbeat nor a status waits behind
+megabytes of data. A connection begins with a greeting that names cluster, sender, receiver and channel; with TLS, the
+certificate must name the sender, too. A sender that is not a member of this cluster is refused before anything else
+that it sends is decoded. Nothing is unpickled.
 """
 
 from __future__ import annotations
@@ -26,25 +26,31 @@ from raftfs.net.addresses import split_address
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection
 from raftfs.net.listener import TlsListener
+from raftfs.net.paced_connection import PacedConnection
+from raftfs.net.resolver import RESOLVER, Resolver
 from raftfs.net.sockets import Adjustable, end_when_unacked
 from raftfs.net.tls import Contexts, dns_names, explain
 from raftfs.server.consensus import clones
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.clones import CloneGuard, Instance, OwnInstance
 from raftfs.server.consensus.compatibility import Versions, disagreement, our_versions
+from raftfs.server.consensus.link_state import LinkState, Outage
 from raftfs.server.consensus.membership import Configuration
 from raftfs.server.consensus.roster import Roster
 from raftfs.server.consensus.rpc import BulkClient, BulkServer, Handler
 
 log = logging.getLogger(__name__)
 
-Channel = Literal["raft", "bulk"]
-_CHANNELS: Final[tuple[Channel, ...]] = ("raft", "bulk")
+Channel = Literal["raft", "bulk", "control"]
+_CHANNELS: Final[tuple[Channel, ...]] = ("raft", "bulk", "control")
+_CONTROL_REQUESTS: Final = frozenset({"status", "scrub", "locks.recalls", clones.CHECK})  # short, and answered at once
+_ORDERED: Final = (m.Append, m.SnapshotRequired, m.TimeoutNow)  # other Raft messages overtake queued entries
+_QUEUED_ENTRY_BYTES_MIN: Final = 128 * 1024  # that may wait for a link, however slow it is
 _Frames = asyncio.Queue[memoryview | None]
 """The frames received on a connection that this node opened, then None when it is lost."""
 _HELLO_BYTES_MAX: Final = 1024
 _WELCOME_BYTES_MAX: Final = 16 * 1024  # with up to MEMBERS_MAX members in it
-_DIAL_S_MAX: Final = 1.0
+_DIAL_S_MAX: Final = 2.0  # for the handshakes of TCP and TLS at one address
 _REDIAL_S: Final = (0.02, 0.5)  # pause before the next try to connect, at first and at most
 _REFUSED_REDIAL_S: Final = 1.0
 _UNACKED_S_MAX: Final = 10
@@ -70,12 +76,14 @@ class Hello(msgspec.Struct, frozen=True):
     """UUID of the receiver's data directory by the sender's configuration, which is at ``configuration_index``"""
     receiver_position: m.Position | None = None
     """the log position that this directory is known to have reached"""
+    paced: bool = False
+    """whether the sender supports ``PacedConnection`` and the control channel"""
 
 
 class Welcome(msgspec.Struct, frozen=True):
     """The answer to a greeting. ``refused``: why the connection is refused, None if it is accepted. ``configuration``:
-    the newest one in the sender's log, at ``configuration_index``. ``uuid``, ``fresh`` and ``instance``: as in
-    ``Hello``. ``positions``: those of all members. ``rival_uptime_s``: if the receiver is refused as a clone, the
+    the newest one in the sender's log, at ``configuration_index``. ``uuid``, ``fresh``, ``instance`` and ``paced``:
+    as in ``Hello``. ``positions``: those of all members. ``rival_uptime_s``: if the receiver is refused as a clone, the
     uptime of the process that is kept."""
 
     refused: str | None = None
@@ -87,6 +95,7 @@ class Welcome(msgspec.Struct, frozen=True):
     instance: Instance | None = None
     positions: list[m.Position] = []
     rival_uptime_s: float | None = None
+    paced: bool = False
 
 
 class _Peer(msgspec.Struct):
@@ -99,13 +108,18 @@ class _Peer(msgspec.Struct):
     """UUID of its data directory by the configuration, empty if its name is not bound to one yet"""
     tasks: list[asyncio.Task[None]] = msgspec.field(default_factory=list)
     """one for each channel, which keeps this node's connection to the member open"""
-    raft: Connection | None = None
+    raft: PacedConnection | None = None
     """this node's connection for Raft messages to it, None while there is none"""
     bulk: BulkClient | None = None
     """the same for bulk requests"""
+    control: BulkClient | None = None
+    """the same for control requests; without it, they use the bulk connection"""
+    has_control: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
+    """set while the bulk connection shows that the member's release accepts a control connection"""
+    outage: Outage = msgspec.field(default_factory=Outage)
     refused: str | None = None
     """why the last try to connect was refused, by either side; None if it was not"""
-    incoming: dict[Channel, Connection] = msgspec.field(default_factory=dict)
+    incoming: dict[Channel, PacedConnection] = msgspec.field(default_factory=dict)
     """the newest connection for each channel that the member opened to this node"""
     came: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
     """set, and replaced by a new one, when the member greets this node"""
@@ -122,6 +136,8 @@ class Callbacks(msgspec.Struct):
     """messages can no longer be sent"""
     lost: Callable[[str], None] = lambda _peer: None
     """the connection that the other member opened has ended: its process may have died"""
+    alive: Callable[[str], None] = lambda _peer: None
+    """the other member runs, but its messages or this node's are still on their way over a slow link"""
 
 
 class PeerTransport:
@@ -146,6 +162,7 @@ class PeerTransport:
         versions: Callable[[], Versions] = our_versions,
         redial_s: tuple[float, float] = _REDIAL_S,
         configured: Mapping[str, str] | None = None,
+        resolver: Resolver = RESOLVER,
     ) -> None:
         self._me = roster.me
         self._roster = roster
@@ -153,7 +170,7 @@ class PeerTransport:
         self._cluster_id = cluster_id
         self._listen = split_address(listen)
         self._tls = tls
-        self._redial_s = redial_s
+        self._redial_s, self._resolver = redial_s, resolver
         self._configured = {name: split_address(address) for name, address in (configured or {}).items()}
         self._peers: dict[str, _Peer] = {}  # the other members of the roster, by id
         self._server: asyncio.Server | TlsListener | None = None
@@ -176,7 +193,8 @@ class PeerTransport:
         host, port = self._listen
         if self._tls is None:
             loop = asyncio.get_running_loop()
-            self._server = await loop.create_server(self._accept, host, port, reuse_address=True)
+            addresses = await self._resolver.resolve_to_listen(host)
+            self._server = await loop.create_server(self._accept, addresses, port, reuse_address=True)
         else:
             self._server = TlsListener("peer", self._tls, self._accept)
             await self._server.start(host, port)
@@ -252,8 +270,36 @@ class PeerTransport:
     def send(self, peer: str, message: m.Message) -> None:
         """Send a Raft message, or drop it if there is no connection. Never blocks."""
         found = self._peers.get(peer)
-        if found is not None and found.raft is not None:
-            found.raft.send_at_once(m.encode(message))
+        if found is None or (connection := found.raft) is None:
+            return
+        if not isinstance(message, _ORDERED):
+            connection.send_at_once(m.encode(message))
+        elif connection.queued_bytes and connection.paced and isinstance(message, m.Append) and not message.entries:
+            connection.ping()  # a heartbeat must not wait for the entries, and would not fit the log ahead of them
+        else:
+            connection.enqueue([m.encode(message)])
+
+    def entry_budget_bytes(self, peer: str) -> int:
+        """Return how many more bytes of log entries the link to ``peer`` can deliver soon. A message that waited for
+        long would carry an outdated commit index and time."""
+        found = self._peers.get(peer)
+        if found is None or found.raft is None or not found.raft.paced:
+            return PEER_FRAME_BYTES_MAX
+        return max(2 * found.raft.window.size_bytes, _QUEUED_ENTRY_BYTES_MIN) - found.raft.queued_bytes
+
+    def link(self, peer: str) -> LinkState:
+        """Return how chunks and snapshots move between this node and ``peer``."""
+        found = self._peers.get(peer)
+        if found is None or found.bulk is None:
+            return LinkState()
+        return LinkState.of(found.bulk.connection, [found.incoming["bulk"]] if "bulk" in found.incoming else [])
+
+    def outage(self, peer: str) -> str | None:
+        """Return why this node lacks a connection to ``peer``; None if it has them."""
+        found = self._peers.get(peer)
+        if found is None or (found.raft is not None and found.bulk is not None):
+            return None
+        return found.refused or found.outage.reason or f"still resolving or connecting to {found.address[0]}"
 
     def handle(self, kind: str, handler: Handler) -> None:
         """Answer bulk requests of ``kind`` with the result of ``handler(peer, payload)``. A RaftfsError that it raises
@@ -264,9 +310,9 @@ class PeerTransport:
         self, peer: str, kind: str, payload: bytes | Sequence[bytes | bytearray | memoryview], *, timeout_s: float
     ) -> bytes:
         """Send a bulk request to a member and return the answer. Raises Unavailable if there is no connection, the
-        connection breaks or no answer comes in time; otherwise the error that the member's handler raised."""
+        connection breaks or nothing moves for ``timeout_s``; otherwise the error that the member's handler raised."""
         found = self._peers.get(peer)
-        client = None if found is None else found.bulk
+        client = None if found is None else (found.control if kind in _CONTROL_REQUESTS else None) or found.bulk
         if client is None:
             raise Unavailable(f"member {peer} is not connected")
         parts: list[bytes | bytearray | memoryview] = [payload] if isinstance(payload, bytes) else list(payload)
@@ -274,11 +320,12 @@ class PeerTransport:
 
     # --- accepting -----------------------------------------------------------------------------------------------
 
-    def _accept(self) -> Connection:
-        return Connection(
-            frame_bytes_max=_HELLO_BYTES_MAX, on_frame=self._greeted, on_lost=self._incoming_lost,
-            on_made=self._incoming_made,
+    def _accept(self) -> PacedConnection:
+        connection: PacedConnection = PacedConnection(
+            frame_bytes_max=_HELLO_BYTES_MAX, on_frame=lambda _, raw: self._greeted(connection, raw),
+            on_lost=self._incoming_lost, on_made=self._incoming_made,
         )  # fmt: skip
+        return connection
 
     def _incoming_made(self, connection: Connection) -> None:
         self._incoming.add(connection)
@@ -305,7 +352,7 @@ class PeerTransport:
             if self._peers.get(peer.id) is peer and channel == "raft":
                 self.on.lost(peer.id)
 
-    def _greeted(self, connection: Connection, frame: memoryview) -> None:
+    def _greeted(self, connection: PacedConnection, frame: memoryview) -> None:
         """Check the first frame of an accepted connection, and answer it."""
         try:
             hello = msgspec.msgpack.decode(frame, type=Hello)
@@ -326,7 +373,7 @@ class PeerTransport:
         self._greetings[subject] = task = asyncio.create_task(work, name="greeting")
         task.add_done_callback(lambda _: self._greetings.pop(subject))
 
-    async def _arbitrate(self, connection: Connection, peer: _Peer, hello: Hello) -> None:
+    async def _arbitrate(self, connection: PacedConnection, peer: _Peer, hello: Hello) -> None:
         """Answer the greeting of a second process of a member, which is a clone or has replaced the first."""
         host = _host(connection)
         if await peer.guard.is_clone(hello.instance, host):
@@ -346,17 +393,18 @@ class PeerTransport:
         connection.send(msgspec.msgpack.encode(answer))
         connection.close()
 
-    def _admit(self, connection: Connection, peer: _Peer, hello: Hello) -> None:
+    def _admit(self, connection: PacedConnection, peer: _Peer, hello: Hello) -> None:
         """Accept a greeting. A rollback is detected here, before the first message on the connection."""
         roster = self._roster
         if hello.receiver_position is not None:
             roster.positions.merge([hello.receiver_position])
         answer = msgspec.structs.replace(
             self._introduction(), configuration_index=roster.index, configuration=roster.configuration,
-            positions=roster.positions.all(),
+            positions=roster.positions.all(), paced=True,
         )  # fmt: skip
         connection.send(msgspec.msgpack.encode(answer))
         peer.guard.add(connection, hello.instance, dialed=False)
+        connection.paced = hello.paced
         self._welcome(connection, peer, hello.channel)
 
     def _note_refusal(self, sender: str, connection: Connection, reason: str) -> None:
@@ -369,7 +417,7 @@ class PeerTransport:
         level = logging.DEBUG if known else logging.WARNING
         log.log(level, "refused %s on the peer port: %s", connection.extra("peername"), reason)
 
-    def _welcome(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
+    def _welcome(self, connection: PacedConnection, peer: _Peer, channel: Channel) -> None:
         """Accept the connection as the member's, and close its older one for this channel. That one must be dead, even
         if it looks open: a machine that lost power closes none, and such connections would pile up."""
         self._ungreeted.remove(connection)
@@ -379,8 +427,9 @@ class PeerTransport:
         connection.on_lost = lambda c: self._member_lost(c, peer, channel)
         if channel == "raft":
             connection.on_frame = lambda c, raw: self._raft_frame(c, peer.id, raw)
+            connection.on_alive = partial(self._alive, peer)
         else:
-            connection.on_frame = lambda c, raw: self._bulk.frame(c, peer.id, raw)
+            connection.on_frame = lambda _, raw: self._bulk.frame(connection, peer.id, raw)
         old = peer.incoming.get(channel)
         peer.incoming[channel] = connection
         if old is not None:
@@ -414,6 +463,10 @@ class PeerTransport:
         address = self._configured[name]
         await self._dial(self._new_peer(name, address, ""), address, "bulk", asyncio.Queue())
 
+    def _alive(self, peer: _Peer) -> None:
+        if "raft" in peer.incoming:  # a member that cannot send Raft messages must not count for a quorum
+            self.on.alive(peer.id)
+
     def _raft_frame(self, connection: Connection, peer: str, raw: memoryview) -> None:
         try:
             message = m.decode(raw)
@@ -434,6 +487,8 @@ class PeerTransport:
         cancelled."""
         delay_s, longest_s = self._redial_s
         while True:
+            if channel == "control":
+                await peer.has_control.wait()
             came = peer.came
             frames: _Frames = asyncio.Queue()
             connection = await self._dial(peer, peer.address, channel, frames)
@@ -459,26 +514,23 @@ class PeerTransport:
 
     async def _dial(
         self, peer: _Peer, address: tuple[str, int], channel: Channel, frames: _Frames
-    ) -> Connection | None:
+    ) -> PacedConnection | None:
         """Connect to a member at ``address`` and greet it. Return the connection, or None if there is none; then
         ``peer.refused`` says if either side refused it."""
-        connection = Connection(
-            frame_bytes_max=_WELCOME_BYTES_MAX, on_frame=lambda _, raw: frames.put_nowait(raw),
-            on_lost=lambda _: frames.put_nowait(None),
-        )  # fmt: skip
+        connection, begun_s = None, asyncio.get_running_loop().time()
         try:
-            async with asyncio.timeout(_DIAL_S_MAX):
-                welcome = await self._greet(peer, address, channel, connection, frames)
-        except (OSError, ValueError, TimeoutError, *UNDECODABLE) as error:  # ValueError: an id that TLS cannot name
-            if address == peer.address:
-                self._log_unreachable(peer, connection.error or error)
-            connection.abort()
-            return None
-        try:
+            connection = await self._connect(peer, address, frames)
+            async with asyncio.timeout(PEER_HELLO_S_MAX):
+                welcome = await self._greet(peer, channel, connection, frames)
             refused, whose = await self._check_welcome(peer, welcome, connection)
-        except asyncio.CancelledError:
-            connection.abort()
-            raise
+        except BaseException as error:
+            if connection is not None:
+                connection.abort()
+            if not isinstance(error, (OSError, ValueError, *UNDECODABLE)):  # ValueError: an id that TLS cannot name
+                raise
+            if address == peer.address:
+                self._log_unreachable(peer, (None if connection is None else connection.error) or error, begun_s)
+            return None
         if refused is not None and address != peer.address:  # at an old address, another member may answer by now
             connection.abort()
             return None
@@ -490,7 +542,7 @@ class PeerTransport:
             return None
         self._roster.positions.merge(welcome.positions)  # detects a rollback, before this node sends anything
         peer.guard.add(connection, welcome.instance, dialed=True)
-        connection.frame_bytes_max = PEER_FRAME_BYTES_MAX
+        connection.frame_bytes_max, connection.paced = PEER_FRAME_BYTES_MAX, welcome.paced
         return connection
 
     async def _check_welcome(self, peer: _Peer, welcome: Welcome, connection: Connection) -> tuple[str | None, str]:
@@ -512,54 +564,76 @@ class PeerTransport:
             refused = clones.describe_clone(peer.id, host)
         return refused, "is refused"
 
-    async def _greet(
-        self, peer: _Peer, address: tuple[str, int], channel: Channel, connection: Connection, frames: _Frames
-    ) -> Welcome:
-        """Connect, check with TLS that the certificate names the member, send the greeting, and return the answer.
-        Raises OSError, ValueError or one of UNDECODABLE."""
-        host, port = address
-        tls = self._tls.client if self._tls else None
-        await asyncio.get_running_loop().create_connection(
-            lambda: connection, host, port, ssl=tls, server_hostname=peer.id if tls else None
-        )
+    async def _connect(self, peer: _Peer, address: tuple[str, int], frames: _Frames) -> PacedConnection:
+        """Return a connection to ``address``, whose frames go to ``frames``. Raises OSError or ValueError."""
+        loop, tls = asyncio.get_running_loop(), self._tls.client if self._tls else None
+
+        async def attempt(ip: str) -> PacedConnection:
+            connection = PacedConnection(
+                frame_bytes_max=_WELCOME_BYTES_MAX, on_frame=lambda _, raw: frames.put_nowait(raw),
+                on_lost=lambda _: None,
+            )  # fmt: skip
+            name = peer.id if tls else None
+            await loop.create_connection(lambda: connection, ip, address[1], ssl=tls, server_hostname=name)
+            connection.on_lost = lambda _: frames.put_nowait(None)
+            if connection.closed:
+                frames.put_nowait(None)
+            return connection
+
+        return await self._resolver.connect(address[0], attempt, _DIAL_S_MAX)
+
+    async def _greet(self, peer: _Peer, channel: Channel, connection: Connection, frames: _Frames) -> Welcome:
+        """Check with TLS that the certificate names the member, send the greeting, and return the answer. Raises
+        OSError or one of UNDECODABLE."""
         # TLS libraries accept *.example for n1.example, and N1 for n1; a member's certificate must have its exact name.
-        if tls is not None and peer.id not in dns_names(connection.extra("peercert")):
+        if self._tls is not None and peer.id not in dns_names(connection.extra("peercert")):
             raise ssl.SSLCertVerificationError(f"its certificate does not name {peer.id!r}")
         _limit_unacked(connection)
         roster = self._roster
         hello = Hello(
             self._cluster_id, self._me, peer.id, channel, self._versions(), roster.uuid, roster.fresh(),
             instance=self._instance.describe(), configuration_index=roster.index, receiver_uuid=peer.uuid,
-            receiver_position=roster.positions.get(peer.uuid or peer.id),
+            receiver_position=roster.positions.get(peer.uuid or peer.id), paced=True,
         )  # fmt: skip
         connection.send(msgspec.msgpack.encode(hello))
         if (raw := await frames.get()) is None:
             raise ConnectionError("the connection was closed during the greeting")
         return msgspec.msgpack.decode(raw, type=Welcome)
 
-    def _log_unreachable(self, peer: _Peer, error: BaseException) -> None:
-        """Log why a member could not be reached: for debugging only, as members may be down. If TLS failed because one
-        side does not trust the other, log an error once, and show the reason in the status of the cluster."""
+    def _log_unreachable(self, peer: _Peer, error: BaseException, begun_s: float) -> None:
+        """Log why an attempt to connect, which began at ``begun_s``, has failed. If one side of TLS does not trust the
+        other, log an error once, and show the reason as a refusal."""
         host, port = peer.address
-        log.debug("cannot reach member %s at %s:%d: %s", peer.id, host, port, error)
         reason = explain(error) if self._tls is not None else None
-        if reason is not None:
+        if reason is None:
+            peer.outage.failed(peer.id, peer.address, error, begun_s)
+        else:
             if peer.refused != reason:
                 log.error("no connection to member %s at %s:%d: %s", peer.id, host, port, reason)
             peer.refused = reason
 
-    def _made(self, peer: _Peer, channel: Channel, connection: Connection) -> None:
-        if channel == "bulk":
+    def _made(self, peer: _Peer, channel: Channel, connection: PacedConnection) -> None:
+        peer.outage.ended(peer.id)
+        if channel == "control":
+            peer.control = BulkClient(peer.id, connection, immediate=True)
+        elif channel == "bulk":
             peer.bulk = BulkClient(peer.id, connection)
+            if connection.paced:
+                peer.has_control.set()
         else:
-            peer.raft = connection
+            peer.raft, connection.on_alive = connection, partial(self._alive, peer)
             self.on.connected(peer.id)
 
     def _lost(self, peer: _Peer, channel: Channel) -> None:
-        if channel == "bulk":
+        if channel == "control":
+            if peer.control is not None:
+                peer.control.close()
+            peer.control = None
+        elif channel == "bulk":
             if peer.bulk is not None:
                 peer.bulk.close()
             peer.bulk = None
+            peer.has_control.clear()
         elif peer.raft is not None:
             peer.raft = None
             self.on.disconnected(peer.id)

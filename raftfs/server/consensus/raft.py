@@ -61,6 +61,8 @@ class Hooks(msgspec.Struct, frozen=True):
     known_voters: Callable[[], frozenset[str]] = frozenset
     """returns the other voters that this member has heard of, also from other members: its own log may lack the newest
     configuration"""
+    entry_budget_bytes: Callable[[str], int] = lambda _peer: APPEND_MESSAGE_BYTES_MAX
+    """returns how many more bytes of entries the link to a peer can deliver soon"""
 
 
 class Raft:
@@ -201,6 +203,15 @@ class Raft:
         self._replicate_all(_COMMIT_TOLD_AFTER_S if applied_index == self.state.last_index else float("inf"))
         self.rejoin.tick(applied_index)
         self.reads.tick()
+
+    def alive(self, peer: str) -> None:
+        """``peer`` runs, and messages between it and this member are moving over a slow link. That is as good as the
+        heartbeat or the acknowledgement that waits behind them."""
+        if self.state.is_leader:
+            if (progress := self._progress.get(peer)) is not None and progress.counts:
+                self._engine.heard(peer)
+        elif peer == self.state.leader_id:
+            self.elections.heard_leader(peer, self.state.term)
 
     def slept(self, seconds: float) -> None:
         """This process got no processor for a while. That the others were not heard then does not mean that they were
@@ -440,8 +451,10 @@ class Raft:
         # apply them before that (rule 1).
         commit = self._cap_at_durable(state.commit_index)
         while progress.has_room and progress.sent_index < state.last_index:
-            prev = progress.sent_index
-            self._emit_append(peer, progress, prev, commit, self._take_entries(progress))
+            prev, size_max = progress.sent_index, min(self.append_bytes_max, self.hooks.entry_budget_bytes(peer))
+            if size_max <= 0:
+                break
+            self._emit_append(peer, progress, prev, commit, self._take_entries(progress, size_max))
         quiet_s = self._clock() - progress.sent_at_s
         if quiet_s >= 0.9 * self._heartbeat_s or (quiet_s >= tell_after_s and commit > progress.commit_sent):
             self._emit_append(peer, progress, progress.sent_index, commit, [])
@@ -454,12 +467,12 @@ class Raft:
         known = self.rollback.to_send(peer, with_entries=bool(taken))
         self._emit(peer, m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken, None, known))
 
-    def _take_entries(self, progress: Progress) -> list[m.WireEntry]:
+    def _take_entries(self, progress: Progress, size_max: int) -> list[m.WireEntry]:
         """Return the next entries for one message, and count them as sent. They are few, as reading them from disk
         blocks the event loop."""
         taken, size, first = list[m.WireEntry](), 0, progress.sent_index + 1
         for index in range(first, min(self.state.last_index + 1, first + PEER_ENTRIES_PART_MAX)):
-            if not progress.has_room or size >= self.append_bytes_max:
+            if not progress.has_room or size >= size_max:
                 break
             data = self.journal.data(index)
             taken.append(m.WireEntry(self.journal.term(index), data))

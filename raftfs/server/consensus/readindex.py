@@ -60,10 +60,10 @@ class ReadIndex:
         self._waiting.append(callback)
 
     def tick(self) -> None:
-        """Begin a round or a question if reads wait. End those that lost their leader, and send unanswered probes
-        again."""
+        """Begin a round or a question if reads wait. End those that lost their leader, and repeat unanswered
+        ones."""
         self._end_or_repeat_round()
-        self._end_lost_question()
+        self._end_or_repeat_question()
         if not self._waiting:
             return
         if self._state.is_leader:
@@ -169,9 +169,15 @@ class ReadIndex:
         self._question = _Question(self._number, leader, self._clock(), callbacks)
         self._emit(leader, m.ReadIndexRequest(self._state.term, self._number))
 
-    def _end_lost_question(self) -> None:
+    def _end_or_repeat_question(self) -> None:
         question, late_s = self._question, self._clock() - self._patience_s
-        if question is not None and (self._state.leader_id != question.leader or question.sent_at_s < late_s):
+        if question is None or (self._state.leader_id == question.leader and question.sent_at_s >= late_s):
+            return
+        if self._state.leader_id == question.leader and self._state.leader_heard_s >= late_s:
+            # The leader is alive and may be far away. Under the same number, its answer to the first one still counts.
+            question.sent_at_s = self._clock()
+            self._emit(question.leader, m.ReadIndexRequest(self._state.term, question.number))
+        else:
             self._question = None
             _answer(question.callbacks, None)
 

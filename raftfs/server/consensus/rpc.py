@@ -1,4 +1,4 @@
-"""Requests between two members on their connection for chunks: many at once, answered in any order.
+"""Requests between two members on a multiplexed connection: many at once, answered in any order.
 
 A frame has two bytes of header length, a header in msgpack, and the payload unchanged, as chunks are never packed.
 """
@@ -14,8 +14,12 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftfs import errors
+from raftfs.lateness import Lateness
+from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection, PendingAnswers
+from raftfs.net.paced_connection import PacedConnection, Part, QueuedFrame
+from raftfs.net.stall_timeout import stall_timeout
 
 log = logging.getLogger(__name__)
 
@@ -25,6 +29,7 @@ Handler = Callable[[str, memoryview], Awaitable[bytes]]
 
 _HEADER: Final = struct.Struct(">H")
 _AT_ONCE_MAX: Final = 16  # requests of one connection that are answered at once; then reading from it pauses
+_SMALL_BYTES_MAX: Final = BUFFERED_BODY_BYTES_MAX + 64 * 1024  # such frames need not wait for whole chunks
 
 
 class _Ask(msgspec.Struct, frozen=True, array_like=True):
@@ -39,24 +44,32 @@ class _Answer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BulkClient:
-    """Sends requests on one connection."""
+    """Sends requests on one connection. ``immediate``: the peer answers them at once, so their time is the latency of
+    the path, and their timeouts grow with it."""
 
-    def __init__(self, peer: str, connection: Connection) -> None:
+    def __init__(self, peer: str, connection: PacedConnection, *, immediate: bool = False) -> None:
         self._peer = peer
-        self._connection = connection
+        self.connection = connection
         self._answers = PendingAnswers[bytes]()
+        self._now = asyncio.get_running_loop().time
+        self._latency = Lateness(self._now) if immediate else None
+        self._timed: tuple[int, float] | None = None  # number and start of a request whose response time is measured
         connection.on_frame = self._frame
 
-    async def request(self, kind: str, parts: list[bytes | bytearray | memoryview], *, timeout_s: float) -> bytes:
-        number, answer = self._answers.expect()
+    async def request(self, kind: str, parts: list[Part], *, timeout_s: float) -> bytes:
+        """Return the response. ``timeout_s`` does not count the time in which the request, a response that may be its
+        own, or the frames ahead of them are moving."""
+        connection, (number, answer) = self.connection, self._answers.expect()
+        if self._latency is not None:
+            timeout_s, self._timed = self._latency.allow(timeout_s), self._timed or (number, self._now())
+        frame = _enqueue(connection, _Ask(number, kind), parts)
         try:
-            async with asyncio.timeout(timeout_s):
-                await self._connection.writable()
-                self._connection.send(*_frame(_Ask(number, kind)), *parts)
+            async with stall_timeout(timeout_s, lambda: max(connection.advanced_s(frame), connection.received_s)):
                 return await answer
         except TimeoutError:
             raise errors.Unavailable(f"member {self._peer} did not answer {kind} within {timeout_s:g} s") from None
         finally:
+            connection.withdraw(frame)
             self._answers.forget(number)
 
     def close(self) -> None:
@@ -69,6 +82,9 @@ class BulkClient:
             log.warning("closed the bulk connection to %s: not an answer", self._peer)
             connection.abort()
             return
+        if self._latency is not None and self._timed is not None and answer.number >= self._timed[0]:
+            self._latency.note(self._now() - self._timed[1])  # also if the request has timed out
+            self._timed = None
         error = None if answer.code is None else errors.BY_CODE.get(answer.code, errors.RaftfsError)(answer.detail)
         self._answers.resolve(answer.number, bytes(payload) if error is None else error)
 
@@ -81,7 +97,7 @@ class BulkServer:
         self._tasks: set[asyncio.Task[None]] = set()
         self._busy: dict[Connection, int] = {}
 
-    def frame(self, connection: Connection, peer: str, raw: memoryview) -> None:
+    def frame(self, connection: PacedConnection, peer: str, raw: memoryview) -> None:
         """Answer a request in the background. A frame that is not a request closes the connection."""
         try:
             ask, payload = _split(raw, _Ask)
@@ -101,7 +117,7 @@ class BulkServer:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    async def _answer(self, connection: Connection, peer: str, ask: _Ask, payload: memoryview) -> None:
+    async def _answer(self, connection: PacedConnection, peer: str, ask: _Ask, payload: memoryview) -> None:
         try:
             handler = self.handlers.get(ask.kind)
             if handler is None:
@@ -114,8 +130,7 @@ class BulkServer:
             answer, body = _Answer(ask.number, errors.RaftfsError.code, "internal error, see that node's log"), b""
         finally:
             self._done(connection)
-        connection.send(*_frame(answer), body)
-        await connection.writable()
+        _enqueue(connection, answer, [body])
 
     def _done(self, connection: Connection) -> None:
         left = self._busy.pop(connection) - 1
@@ -125,9 +140,10 @@ class BulkServer:
             connection.resume_reading()
 
 
-def _frame(header: _Ask | _Answer) -> tuple[bytes, bytes]:
+def _enqueue(connection: PacedConnection, header: _Ask | _Answer, payload: list[Part]) -> QueuedFrame:
     packed = msgspec.msgpack.encode(header)
-    return _HEADER.pack(len(packed)), packed
+    lane = int(sum(map(len, payload)) > _SMALL_BYTES_MAX)
+    return connection.enqueue([_HEADER.pack(len(packed)), packed, *payload], lane)
 
 
 def _split(raw: memoryview, header: type[Header]) -> tuple[Header, memoryview]:

@@ -70,7 +70,10 @@ class FrontendApp:
             case "readyz":
                 leader = await self._forwarder.directory.find()  # the leader that was known may have gone
                 found = "no node knows a leader" if leader is None else f"{leader} leads"
-                return health_response([("leader", leader is not None, found)], verbose=request.query.get("verbose"))
+                return health_response(
+                    [("leader", leader is not None, found)], verbose=request.query.get("verbose"),
+                    transferring=self._forwarder.upstream.liveness.is_transferring,
+                )  # fmt: skip
             case "metrics":
                 return self.metrics.response(request.headers.get("Accept", ""))
             case _:

@@ -10,16 +10,18 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Final
 
 import msgspec
+from yarl import URL
 
 from raftfs import limits
 from raftfs.errors import Unavailable
 from raftfs.lateness import Lateness
 from raftfs.net.addresses import in_the_clear
 from raftfs.net.decoding import UNDECODABLE
+from raftfs.net.resolver import RESOLVER
 from raftfs.outgoing.rest import Rest
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.server.frontend.upstream import Upstream
@@ -28,6 +30,9 @@ if TYPE_CHECKING:
     from raftfs.models import LeaderRef
 
 log = logging.getLogger(__name__)
+
+_MEASURED_S_MAX: Final = 5.0  # time for a distant node to respond on a new connection
+_RESPONSE_S_MAX: Final = 1.0  # a longer response time is not latency: the node was frozen
 
 
 class _Ref(msgspec.Struct):
@@ -53,6 +58,8 @@ class _Node:
     def __init__(self) -> None:
         self.rest = Rest(limits.NODE_REST_S_MIN, limits.NODE_REST_S_MAX)  # begins with each failure
         self.asked = 0  # reads that wait for the beginning of its answer; >= 0
+        self.response_s = 0.0  # the time that it last took to name the leader
+        self.late: asyncio.Task[LeaderAnswer | None] | None = None  # a question that no round waits for any more
 
 
 class NodeDirectory:
@@ -91,6 +98,8 @@ class NodeDirectory:
         url = url.rstrip("/")
         if url != self._me and url not in self._nodes and len(self._nodes) < limits.NODES_KNOWN_MAX:
             self._nodes[url] = _Node()
+            with suppress(ValueError):  # a wrong URL fails when it is used
+                RESOLVER.prefetch(URL(url).host or "")  # a failover must not wait for the name server
         return url
 
     def _usable(self, url: str) -> bool:
@@ -180,6 +189,10 @@ class NodeDirectory:
         if self._round is not None and not self._round.done():
             self._round.cancel()
             await asyncio.gather(self._round, return_exceptions=True)
+        late = [node.late for node in self._nodes.values() if node.late is not None]
+        for task in late:
+            task.cancel()
+        await asyncio.gather(*late, return_exceptions=True)
 
     async def _ask_all(self, suspect: str | None) -> str | None:
         loop = asyncio.get_running_loop()
@@ -230,12 +243,30 @@ class NodeDirectory:
         return self._leader
 
     async def _ask(self, url: str) -> LeaderAnswer | None:
-        patience_s = self.lateness.allow(limits.PROBE_S_MAX)
+        """Ask a node for the leader. If it takes too long, the question continues in the background: it opens the
+        connection to a distant node, and shows how long to wait for that node next time."""
+        node, asking = self._nodes[url], asyncio.create_task(self._request(url))
         try:
-            answer = _decode(await self._upstream.ask(url, "/v1/cluster/leader", timeout_s=patience_s))
+            await asyncio.wait([asking], timeout=self.lateness.allow(limits.PROBE_S_MAX) + node.response_s)
+        except asyncio.CancelledError:
+            asking.cancel()
+            raise
+        if asking.done():
+            return asking.result()
+        if node.late is None or node.late.done():
+            node.late = asking
+        else:
+            asking.cancel()
+        return None
+
+    async def _request(self, url: str) -> LeaderAnswer | None:
+        begun_s = time.monotonic()
+        try:
+            answer = _decode(await self._upstream.ask(url, "/v1/cluster/leader", timeout_s=_MEASURED_S_MAX))
         except (*ATTEMPT_ERRORS, Unavailable, *UNDECODABLE) as error:
             log.debug("%s did not name the leader: %s", url, error)
             return None
+        self._nodes[url].response_s = min(time.monotonic() - begun_s, _RESPONSE_S_MAX)
         for member in answer.members:
             if self._usable(member.url):
                 self._add(member.url)

@@ -16,6 +16,7 @@ from raftfs import errors, limits
 from raftfs.http import Request, Response, names
 from raftfs.http.framed import FramedAnswer
 from raftfs.net.tokens import make_key
+from raftfs.outgoing.liveness import Health, Heartbeat
 from raftfs.outgoing.repeating import (
     REPEATED_BY_FRONTENDS,
     REPEATED_WITH_ACK_ALL,
@@ -32,6 +33,7 @@ from raftfs.server.frontend.resumableput import ResumablePut
 from raftfs.server.frontend.upstream import Upstream, forward_headers, read_response
 
 _LONGER: Final = 1.25  # growth of the pauses of a write that finds no leader; small, so that a new leader is found soon
+_PROBED_S: Final = 2.0  # time for a probe of a leader that does not take a long body; it is probed four times as often
 
 
 class LocalWriter(NamedTuple):
@@ -80,6 +82,8 @@ class Write:
         self._explanation = ""  # a leader's last reason for being unavailable
         self._suspect: str | None = None  # the leader that was asked last
         self._asked: set[str] = set()  # leaders asked since the last pause
+        self._moved_s = 0.0  # when the present attempt last sent bytes
+        self._transferred_s = 0.0  # when the leader last reported that it sends chunks to other members
 
     def __repr__(self) -> str:
         return f"<Write {self._request.method} {self._request.target}, asked {sorted(self._asked)}>"
@@ -197,7 +201,8 @@ class Write:
         try:
             has_place = self._data is None or self._begun is not None
             async with contextlib.nullcontext() if has_place else self._upstream.turn(self._left_s()):
-                answer = await self._watch(leader, self._send(leader))
+                with self._heartbeat(leader):
+                    answer = await self._watch(leader, self._send(leader))
             response = await read_response(self._request, answer)
         except errors.Overloaded as error:
             self._refused(error)
@@ -218,6 +223,21 @@ class Write:
             return self._judge(leader, response)
         self._is_repeated(attempt, reason, late=late)
         return None
+
+    def _heartbeat(self, leader: str) -> contextlib.AbstractContextManager[None]:
+        """Return a context in which the time of the write does not run while the leader is replicating chunks."""
+        request = self._request
+        if self._data is not None and len(self._data) <= limits.INLINE_BYTES_MAX and request.route != "compose":
+            return contextlib.nullcontext()
+
+        def on_transfer() -> None:
+            self._transferred_s = asyncio.get_running_loop().time()
+            request.deadline = max(request.deadline, self._transferred_s + max(request.timeout_s, _PROBED_S))
+
+        return Heartbeat(
+            self._upstream.liveness, leader, _PROBED_S, Health.TRANSFERRING, request.deadline, lambda _: None,
+            on_transfer=on_transfer, moved_s=lambda: self._moved_s,
+        )  # fmt: skip
 
     def _lost(self) -> Attempt:
         # A leader notices that a body is incomplete, and commits no part of it.
@@ -266,6 +286,7 @@ class Write:
                     return task.result()
                 if body.given_bytes != given_bytes or body.waiting:
                     given_bytes, moved_s, pause_s = body.given_bytes, now_s, patient(limits.SLOW_S)
+                    self._moved_s = now_s
                     continue
                 if self._data is None and body.complete and whole_s is None:
                     whole_s = now_s  # the deadline of a streamed write begins when its body is whole
@@ -284,8 +305,8 @@ class Write:
         if self._data is not None or request.body.given_bytes == 0:
             return now_s >= request.deadline
         if whole_s is not None:
-            return now_s >= whole_s + request.timeout_s
-        return now_s >= moved_s + limits.BODY_IDLE_S_MAX
+            return now_s >= max(whole_s + request.timeout_s, request.deadline if self._transferred_s else 0.0)
+        return now_s >= max(moved_s, self._transferred_s) + limits.BODY_IDLE_S_MAX
 
     async def _has_moved(self, leader: str, answer: asyncio.Future[Answer]) -> bool:
         """Return True if another node leads by now, and False if the answer comes first: a frozen node can delay the

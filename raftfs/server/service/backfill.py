@@ -291,7 +291,7 @@ class Backfill:
         nowhere, oldest = set[bytes](), next(iter(again), None)
         while waiting:
             page = [waiting.pop().ref for _ in range(min(len(waiting), limits.BACKFILL_FETCH_CHUNKS))]
-            wanted = await self._still_wanted(page)
+            wanted = await self._still_wanted(await self._replicas.fetcher.not_coming(page))
             holders, everybody = await self._replicas.who_has([ref.digest for ref in wanted])
             if back := [digest for digest, peers in holders.items() if peers and digest in self._lost]:
                 self._queue_lost(back)
@@ -330,7 +330,7 @@ class Backfill:
             return False
         loop = asyncio.get_running_loop()
         room, ends_s = True, loop.time() + self._period_s
-        places = asyncio.Semaphore(limits.CHUNK_TRANSFERS_AT_ONCE_MAX)
+        places = asyncio.Semaphore(self._replicas.fetcher.at_once())
 
         async def fetch(ref: ChunkRef) -> None:
             nonlocal room

@@ -50,6 +50,7 @@ class ChunkSender:
         self._proposer, self._replicas, self._refusal = proposer, replicas, refusal
         self._workers, self._clock, self._consensus = context.workers, context.clock, context.consensus
         self._grace_s = context.config.chunk_grace_s  # how long a peer keeps a chunk to which nothing refers
+        self.links = replicas.putter.fitness.links
         self.memory = WeightedSemaphore(limits.UPLOADS_BYTES_MAX)
         # upload's id → copies of its chunks that are still on their way, each with its member
         self._coming = defaultdict[int, dict[asyncio.Task[None], str]](dict)
@@ -293,6 +294,8 @@ class ChunkWriter:
     async def _acquire(self, size: int) -> None:
         await self._budget.acquire(size)
         try:
+            if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks overtake the queue
+                await self._sender.links.admit(everywhere=self._write.ack == "all")
             await self._sender.memory.acquire(size)
         except BaseException:
             self._budget.release(size)

@@ -74,12 +74,16 @@ class Everywhere:
         return sorted(lacking)
 
     async def _pause(self, behind: list[str], ends_s: float, poll_s: float) -> None:
-        """Wait before the next look. Raises Unavailable if the time is over or this node does not lead any more."""
-        if not self._consensus.is_leader or asyncio.get_running_loop().time() >= ends_s:
+        """Wait before the next look. Raises Unavailable if this node does not lead any more, or if the time is over,
+        unless the members are behind because they are receiving chunks over slow links."""
+        links = self._replicas.putter.fitness.links
+        is_late = asyncio.get_running_loop().time() >= ends_s
+        if not self._consensus.is_leader or (is_late and not all(map(links.is_busy, behind))):
             raise errors.Unavailable(
                 f"the write is done, but {', '.join(behind)} did not confirm it", outcome="applied", retry_after_s=1.0
             )
-        await asyncio.sleep(poll_s)
+        with links.waiting_for(lambda: behind):
+            await asyncio.sleep(poll_s)
 
 
 def _chunks_written(reader: Reader, result: Result) -> Iterator[bytes | None]:

@@ -12,13 +12,15 @@ from raftfs.errors import ChunkUnavailable, RaftfsError
 from raftfs.server.chunks import DIGEST_BYTES, hash_chunk
 from raftfs.server.service.fitness import Fitness
 from raftfs.server.service.ports import Context
+from raftfs.server.state.commands import ChunkRef
 
 PART: Final = struct.Struct(">II")
 """Behind the digest in ``chunk.part``: where the part begins in the chunk, and where it ends."""
 
 
 class ChunkFetcher:
-    """Gets chunks from the peers. Those that answer come first, then those that should have the chunk."""
+    """Gets chunks from the peers. Those that answer come first, then those that should have the chunk, then those
+    with a fast link."""
 
     def __init__(self, context: Context, fitness: Fitness) -> None:
         self._me, self._consensus, self._reader = context.config.id, context.consensus, context.reader
@@ -49,10 +51,28 @@ class ChunkFetcher:
             away = {peer for peer in peers if not self._transport.connected(peer)}
         else:
             away = self._fitness.late()
+        is_slow = self._fitness.links.is_slow
         return sorted(
             peers[turn:] + peers[:turn],
-            key=lambda peer: (peer in away, peer not in known, peer not in (holders or ())),
+            key=lambda peer: (peer in away, peer not in known, peer not in (holders or ()), is_slow(peer)),
         )[::-1]
+
+    def at_once(self) -> int:
+        """Return how many chunks backfill may fetch at once."""
+        return self._fitness.links.fetches_at_once()
+
+    async def not_coming(self, refs: list[ChunkRef]) -> list[ChunkRef]:
+        """Return the chunks that the leader is not sending to this node already. Over a slow link, they arrive long
+        after the log has referred to them."""
+        leader = self._consensus.leader_id
+        if leader is None or not self._fitness.links.is_moving(leader):
+            return refs
+        digests = b"".join(ref.digest for ref in refs)
+        try:
+            coming = await self._transport.request(leader, "chunk.coming", digests, timeout_s=limits.CHUNK_GET_S_MAX)
+        except RaftfsError:  # older releases do not know the request
+            return refs
+        return [ref for ref, is_coming in zip(refs, coming, strict=False) if not is_coming]
 
     async def _ask_in_turn(
         self, digest: bytes, kind: str, request: bytes, check: Callable[[bytes], bool], known: Collection[str] = ()
@@ -89,5 +109,5 @@ class ChunkFetcher:
         raise ChunkUnavailable(f"chunk {digest.hex()}: {'; '.join(reasons) or 'no peers'}", retry_after_s=1.0)
 
     async def _ask(self, peer: str, kind: str, request: bytes) -> bytes:
-        with self._fitness.asked(peer):
+        with self._fitness.asked(peer), self._fitness.links.waiting_for(lambda: [peer]):
             return await self._transport.request(peer, kind, request, timeout_s=limits.CHUNK_GET_S_MAX)

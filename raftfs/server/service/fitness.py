@@ -1,9 +1,9 @@
 """Which members are fit to take new chunks and to answer reads: not away, not silent, and, for new chunks, not full.
 Others take their place for a while.
 
-A member is silent if it has answered nothing for a second longer than the others need. These need longer, too, while
-the link of this node is busy, or all machines are. When no member answers, that is probably the reason, so this node is
-more patient then.
+A member is silent if it has answered nothing, and no bytes have moved on its link, for a second longer than the others
+need. These need longer, too, while all machines are busy. When no member answers, that is probably the reason, so this
+node is more patient then. A member whose link is much slower than another's is passed over, too.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from contextlib import contextmanager
 from raftfs import limits
 from raftfs.lateness import Lateness
 from raftfs.server.chunks import ChunkStore
+from raftfs.server.service.link_watch import LinkWatch
 from raftfs.server.service.ports import Context
 
 
@@ -24,7 +25,7 @@ class Fitness:
 
     def __init__(self, context: Context, store: ChunkStore) -> None:
         self._me, self._consensus, self._transport = context.config.id, context.consensus, context.transport
-        self._store = store
+        self._store, self.links = store, LinkWatch(context)
         self.silence_s = limits.CHUNK_SILENCE_S_MAX
         self._usual = Lateness(asyncio.get_running_loop().time)  # how long the first of the members took lately
         # member → until when others take its place, because it was silent or because it was full
@@ -48,27 +49,32 @@ class Fitness:
     def late(self) -> set[str]:
         """Return the members from which no answer is to be expected soon."""
         now_s = asyncio.get_running_loop().time()
-        for member, since_s in self._silent_since_s.items():
+        for member in self._silent_since_s:
+            since_s = self._heard_s(member)
             patience_s = self.silence_s * (1 if self._answer_s > since_s else limits.LATE_WAITS_MAX)
             patience_s += limits.GROUP_S_MAX  # for which it may have waited for more chunks
             if now_s - since_s >= patience_s + limits.LATE_TIMES * self._usual.lately_s():
                 self.note_late(member)
-        late = {member for member, until_s in self._late_until_s.items() if until_s > now_s}
+        late = {member for member, until_s in self._late_until_s.items() if until_s > now_s} | self.links.outpaced()
         others = (one.id for one in self._consensus.configuration.members if one.id != self._me)
         return late.union(member for member in others if not self._transport.connected(member))
 
     def is_silent(self, member: str) -> bool:
-        """Return True if a member was asked for something, and has answered nothing for a second."""
-        since_s = self._silent_since_s.get(member)
-        return since_s is not None and asyncio.get_running_loop().time() - since_s >= self.silence_s
+        """Return True if a member was asked for something, and has shown no progress for a second."""
+        now_s = asyncio.get_running_loop().time()
+        return member in self._silent_since_s and now_s - self._heard_s(member) >= self.silence_s
+
+    def _heard_s(self, member: str) -> float:
+        return max(self._silent_since_s[member], self.links.moved_s([member]))
 
     def note_first(self, took_s: float) -> None:
         """Note how long the first of the members took that were sent the same chunk."""
         self._usual.note(took_s)
 
     def note_awaited(self, member: str) -> None:
-        """Note that a file waited for a copy on a member for ``silence_s``. That counts unless all are slow."""
-        if limits.LATE_TIMES * self._usual.lately_s() < self.silence_s:
+        """Note that a file waited for a copy on a member for ``silence_s``. That counts unless all are slow, or its
+        link is: links are compared with each other."""
+        if limits.LATE_TIMES * self._usual.lately_s() < self.silence_s and not self.links.is_slow(member):
             self.note_late(member)
 
     def note_late(self, member: str) -> None:

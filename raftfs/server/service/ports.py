@@ -17,6 +17,7 @@ import msgspec
 
 from raftfs.disk.space import Space
 from raftfs.server.consensus import Clocks, Configuration, ConsensusStatus, wall_ms
+from raftfs.server.consensus.link_state import LinkState
 from raftfs.server.service.revision_holds import RevisionHolds
 from raftfs.server.service.workers import Background, ReaderThread, Workers
 from raftfs.server.state import Reader, StateMachine
@@ -98,6 +99,7 @@ class TransportPort(Protocol):
     def handle(self, kind: str, handler: Handler) -> None: ...
     async def request(self, peer: str, kind: str, payload: bytes | Sequence[Buffer], *, timeout_s: float) -> bytes: ...
     def connected(self, peer: str) -> bool: ...
+    def link(self, peer: str) -> LinkState: ...
 
 
 class Clock(Protocol):

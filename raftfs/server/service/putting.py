@@ -13,9 +13,11 @@ import msgspec
 from raftfs import limits
 from raftfs.disk.space import WAY_OUT
 from raftfs.errors import InvalidRequest, RaftfsError, StorageFull, Unavailable
+from raftfs.net.stall_timeout import stall_timeout
 from raftfs.server.service.counters import Counters
 from raftfs.server.service.fitness import Fitness
 from raftfs.server.service.groupcommit import GroupCommit
+from raftfs.server.service.peerchunks import read_digests
 from raftfs.server.service.ports import Context
 from raftfs.server.service.spread import Goal, Spread
 from raftfs.server.service.workers import WeightedSemaphore
@@ -48,6 +50,10 @@ class _Put(msgspec.Struct, eq=False):
     answered: bool = False  # a member has them
     settled: bool = False  # enough members hold them, or the write has failed: no peer is asked again
 
+    def awaited(self) -> set[str]:
+        """Return the members whose first attempt to take the chunks is still under way."""
+        return {member for task, (member, _) in self.tasks.items() if not task.done()} - self.refusals.keys()
+
     def only(self, digests: Sequence[bytes]) -> Chunks:
         return self.chunks if len(digests) == len(self.chunks) else {digest: self.chunks[digest] for digest in digests}
 
@@ -70,6 +76,8 @@ class ChunkPutter:
         self._open_groups: set[str] = set()  # members that may wait for more chunks of their groups
         self._grouped = 0  # chunks that were sent since these groups began
         self.on_short: Callable[[bytes, int], None] = lambda digest, length: None
+        self._on_the_way = defaultdict[str, dict[asyncio.Task[None], Chunks]](dict)  # peer → its unfinished copies
+        self._transport.handle("chunk.coming", self._on_coming)
 
     def __repr__(self) -> str:
         return f"<ChunkPutter of {self._me}, {len(self._sending)} peers>"
@@ -84,13 +92,14 @@ class ChunkPutter:
 
         Members that were not needed get the chunks too, as far as their budgets allow; backfill does the rest. Raises
         StorageFull if too many disks are full, or, without a table, that of this node; Unavailable if too few members
-        took the chunks in time. Both are not applied.
+        took the chunks and nothing has moved towards the others for ``timeout_s``. Both are not applied.
         """
         spread = Spread(self._reader.placement(), self._consensus.configuration, self._me, chunks, goal)
         put = _Put(chunks, spread, retry, grouped)
         try:
-            async with asyncio.timeout(timeout_s):
-                await self._finish(put)
+            with self.fitness.links.waiting_for(put.awaited) as moved_s:
+                async with stall_timeout(timeout_s, moved_s):
+                    await self._finish(put)
         except TimeoutError:
             raise self._error(put) from None
         finally:
@@ -147,20 +156,26 @@ class ChunkPutter:
         task = self._background.spawn(work, f"{len(chunks)} chunks to {member}")
         put.tasks[task] = member, sum(map(len, chunks.values()))
         task.add_done_callback(lambda _: put.news.set())
+        self._on_the_way[member][task] = chunks
+        task.add_done_callback(self._on_the_way[member].pop)
+
+    async def _on_coming(self, peer: str, payload: memoryview) -> bytes:
+        """Answer which of these chunks this node is sending to the peer: one byte, 1 or 0, for each digest."""
+        coming = {digest for chunks in self._on_the_way[peer].values() for digest in chunks}
+        return bytes(digest in coming for digest in read_digests(payload, limits.BACKFILL_FETCH_CHUNKS))
 
     def _error(self, put: _Put) -> RaftfsError:
         if not put.spread.fits(put.full):
             full = ", ".join(sorted(put.full))
             return StorageFull(f"too many members have no room: {full}. {WAY_OUT}", outcome="not_applied")
-        silent = {member for task, (member, _) in put.tasks.items() if not task.done()} - put.refusals.keys()
         reasons = [f"{member}: {reason}" for member, reason in put.refusals.items()]
-        reasons += [f"{member}: no answer yet" for member in sorted(silent)]
+        reasons += [f"{member}: no answer yet" for member in sorted(put.awaited())]
         return Unavailable(f"{put.spread.describe()} ({'; '.join(reasons)})", outcome="not_applied", retry_after_s=1.0)
 
     def _continue_or_cancel(self, enough: bool, count: int, member: str, size: int, task: asyncio.Task[None]) -> None:
         """Let a copy that was not needed go on in the background if the write succeeded and the member's budget allows
         it; cancel it otherwise."""
-        if not enough or self._surplus_bytes[member] + size > limits.PEER_BYTES_TRAILING_MAX:
+        if not enough or self._surplus_bytes[member] + size > self.fitness.links.trailing_bytes_max(member):
             if enough:
                 self._counters.skipped += count
             task.cancel()

@@ -17,6 +17,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from raftfs import errors, limits, paths
+from raftfs.net.stall_timeout import stall_timeout
 from raftfs.net.tokens import part_name
 from raftfs.server.service.access import require, require_upload
 from raftfs.server.service.body import Body
@@ -448,8 +449,9 @@ class Uploads:
         timeout_s = 0.0 if too_many else self._proposer.timeout_s(write.timeout_s)
         self._waiting += 1
         try:
-            async with asyncio.timeout(timeout_s):
-                await self.slots.acquire(1)
+            with self._sender.links.waiting_for(lambda: () if too_many else self._sender.links.slow()) as moved_s:
+                async with stall_timeout(timeout_s, moved_s):
+                    await self.slots.acquire(1)
         except TimeoutError:
             raise errors.Overloaded(
                 f"{limits.UPLOADS_AT_ONCE_MAX} uploads are running, no place came free in {timeout_s:g} s",

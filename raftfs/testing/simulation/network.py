@@ -18,8 +18,10 @@ from dataclasses import dataclass
 import msgspec
 
 from raftfs.errors import RaftfsError, Unavailable
+from raftfs.limits import PEER_FRAME_BYTES_MAX
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.link_state import LinkState
 from raftfs.server.consensus.peers import Callbacks
 from raftfs.server.consensus.roster import Roster
 from raftfs.server.consensus.rpc import Handler
@@ -436,6 +438,15 @@ class SimulatedTransport:
 
     def clone_host(self, peer: str) -> str | None:
         return None
+
+    def outage(self, peer: str) -> str | None:
+        return None if self.connected(peer) else "not connected"
+
+    def link(self, peer: str) -> LinkState:
+        return LinkState()
+
+    def entry_budget_bytes(self, peer: str) -> int:
+        return PEER_FRAME_BYTES_MAX
 
     def handle(self, kind: str, handler: Handler) -> None:
         self.handlers[kind] = handler

@@ -1,0 +1,267 @@
+"""A connection with frames that sends long frames in segments, as fast as its path delivers them.
+
+The backlog stays in this process, where other frames can overtake it and cancelled ones can be withdrawn, and both
+sides know whether bytes are moving. If both sides have agreed on it (``paced``), the highest byte of a frame's length
+says which kind of record follows; 0 is a whole frame, as in ``raftfs.net.frames``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from raftfs.net.buffers import new_buffer
+from raftfs.net.frames import LENGTH, SHORT_BYTES, Connection
+from raftfs.net.send_window import SendWindow
+
+Part = bytes | bytearray | memoryview
+
+_KIND_SHIFT: Final = 24
+_BEGIN: Final = (1, 2)  # for each lane: segments of a frame of this length follow
+_SEGMENT: Final = (3, 4)  # for each lane: so many bytes of that frame follow
+_MARK: Final = 5  # is answered with _ACK
+_ACK: Final = 6
+_RECEIVING: Final = 7  # a segment is arriving slowly
+_PING: Final = 8  # is answered with _PONG
+_PONG: Final = 9
+
+_RECEIVING_S: Final = 0.1  # between two such records
+_OVERTAKE_S: Final = 0.25  # frames leave in their order unless one has waited for this long
+_MEASURED_BYTES_MIN: Final = 1024 * 1024  # the time of a shorter frame is mostly latency
+_MEASURED_S_MIN: Final = 0.5  # an unfinished frame shows the throughput after this time
+
+
+def _record(kind: int, length: int = 0) -> bytes:
+    return LENGTH.pack(kind << _KIND_SHIFT | length)
+
+
+class QueuedFrame:
+    """A frame that is waiting or being sent. ``arrived_s``: when the other side had all but its last few bytes."""
+
+    __slots__ = ("arrived_s", "begun_s", "left_bytes", "number", "parts", "queued_s", "size")
+
+    def __init__(self, parts: Iterable[Part], number: int, now_s: float) -> None:
+        self.parts = deque(parts)
+        self.size = self.left_bytes = sum(map(len, self.parts))
+        self.number, self.queued_s, self.begun_s = number, now_s, now_s
+        self.arrived_s: float | None = None
+
+    def take(self, size: int) -> list[Part]:
+        """Remove and return the next ``size`` bytes, without copying them."""
+        taken: list[Part] = []
+        self.left_bytes -= size
+        while size:
+            part = self.parts.popleft()
+            if len(part) > size:
+                view = memoryview(part)
+                part = view[:size]
+                self.parts.appendleft(view[size:])
+            taken.append(part)
+            size -= len(part)
+        return taken
+
+
+class _Assembly:
+    """A frame whose segments are arriving."""
+
+    def __init__(self, size: int, now_s: float) -> None:
+        self.buffer, self.filled, self.begun_s = new_buffer(size), 0, now_s
+
+
+class PacedConnection(Connection):
+    """A connection with two lanes, 0 and 1. The frames that ``enqueue`` puts into one lane keep their order, and the
+    lanes share a slow path equally. ``send`` and ``send_at_once`` bypass both. Unless ``paced`` is set, frames leave
+    whole, whenever the socket takes more.
+
+    ``on_alive`` is called whenever the other process proves that it runs by anything but a whole frame.
+    """
+
+    def __init__(
+        self,
+        *,
+        frame_bytes_max: int,
+        on_frame: Callable[[Connection, memoryview], None],
+        on_lost: Callable[[Connection], None],
+        on_made: Callable[[Connection], None] | None = None,
+    ) -> None:
+        super().__init__(frame_bytes_max=frame_bytes_max, on_frame=on_frame, on_lost=on_lost, on_made=on_made)
+        self.paced = False
+        self.on_alive: Callable[[], None] = lambda: None
+        self.window = SendWindow()
+        self.queued_bytes = 0
+        self.delivered_s = self.received_s = -math.inf
+        """when bytes from the lanes last reached the other side, and when bytes of a long frame last arrived here"""
+        self.throughput = -math.inf, 0.0
+        """when a long frame last moved in either direction, and its bytes per second"""
+        self._now = asyncio.get_running_loop().time
+        self._lanes: tuple[deque[QueuedFrame], deque[QueuedFrame]] = deque(), deque()
+        self._lane_bytes = [0, 0]  # sent from each lane since they began to share the path
+        self._frames = 0
+        self._timer: asyncio.TimerHandle | None = None  # sends the next segment
+        self._in_flight: deque[tuple[int, QueuedFrame]] = deque()  # frames that have left, with the marks sent by then
+        self._assemblies: list[_Assembly | None] = [None, None]
+        self._arriving_lane: int | None = None  # of the segment that ``_frame`` receives; None for a whole frame
+        self._reported_s = 0.0
+
+    # --- sending -------------------------------------------------------------------------------------------------
+
+    def enqueue(self, parts: Iterable[Part], lane: int = 0) -> QueuedFrame:
+        """Queue a frame made of ``parts``, which must not change until they are sent."""
+        self._frames += 1
+        frame = QueuedFrame(parts, self._frames, self._now())
+        if not self.closed:
+            self._lanes[lane].append(frame)
+            self.queued_bytes += frame.size
+            self._pump()
+        return frame
+
+    def withdraw(self, frame: QueuedFrame) -> None:
+        """Drop a frame, unless some of it has been sent."""
+        if frame.left_bytes == frame.size:
+            for lane in self._lanes:
+                if frame in lane:
+                    lane.remove(frame)
+                    self.queued_bytes -= frame.size
+
+    def advanced_s(self, frame: QueuedFrame) -> float:
+        """Return when the frame, or those ahead of it, last came closer to the other side."""
+        return self.delivered_s if frame.arrived_s is None else frame.arrived_s
+
+    def ping(self) -> None:
+        """Have ``on_alive`` called on both sides, ahead of all queued frames. Requires ``paced``."""
+        self._write(_record(_PING))
+
+    def resume_writing(self) -> None:
+        super().resume_writing()
+        if not self.paced:
+            self.delivered_s = self._now()
+        self._pump()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        for lane in self._lanes:
+            lane.clear()
+        self.queued_bytes, self._assemblies = 0, [None, None]
+        super().connection_lost(exc)
+
+    def _pump(self) -> None:
+        now_s = self._now()
+        while any(self._lanes) and self.is_writable and not self.closed and self.window.admits(now_s):
+            if wait_s := self.window.wait_s(now_s):
+                if self._timer is not None:
+                    self._timer.cancel()
+                self._timer = asyncio.get_running_loop().call_later(wait_s, self._pump)
+                return
+            self._send_segment(self._next_lane(now_s), now_s)
+
+    def _next_lane(self, now_s: float) -> int:
+        first, second = self._lanes
+        if first and second and now_s - min(first[0].queued_s, second[0].queued_s) >= _OVERTAKE_S:
+            return int(self._lane_bytes[1] < self._lane_bytes[0])
+        self._lane_bytes = [0, 0]
+        return int(not first or (bool(second) and second[0].number < first[0].number))
+
+    def _send_segment(self, lane: int, now_s: float) -> None:
+        frame = self._lanes[lane][0]
+        size = min(frame.left_bytes, self.window.segment_bytes) if self.paced else frame.size
+        if size == frame.size:
+            head = LENGTH.pack(size)
+        elif frame.left_bytes == frame.size:
+            head, frame.begun_s = _record(_BEGIN[lane], frame.size) + _record(_SEGMENT[lane], size), now_s
+        else:
+            head = _record(_SEGMENT[lane], size)
+        pieces = [head, *frame.take(size)]
+        self.queued_bytes -= size
+        self._lane_bytes[lane] += size
+        if self.paced and self.window.sent(size, now_s):
+            pieces.append(_record(_MARK))
+        if not frame.left_bytes:
+            self._in_flight.append((self.window.marks_sent, self._lanes[lane].popleft()))
+            self._note_arrivals(now_s)
+        if size != frame.size:
+            self._measure(frame.size - frame.left_bytes, frame.size, frame.begun_s, now_s)
+        self._flush()
+        for piece in [b"".join(pieces)] if size <= SHORT_BYTES else pieces:
+            self._write(piece)
+
+    def _note_arrivals(self, now_s: float) -> None:
+        while self._in_flight and self._in_flight[0][0] <= self.window.marks_acknowledged:
+            self._in_flight.popleft()[1].arrived_s = now_s
+
+    def _measure(self, moved_bytes: int, size: int, begun_s: float, now_s: float) -> None:
+        if size >= _MEASURED_BYTES_MIN and (moved_bytes == size or now_s - begun_s >= _MEASURED_S_MIN):
+            self.throughput = now_s, moved_bytes / max(now_s - begun_s, 1e-3)
+
+    # --- receiving -----------------------------------------------------------------------------------------------
+
+    def buffer_updated(self, nbytes: int) -> None:
+        was_long = self._frame is not None
+        super().buffer_updated(nbytes)
+        if self.closed or not (was_long or self._frame is not None):
+            return
+        self.received_s = now_s = self._now()
+        if not was_long:
+            self._reported_s = now_s
+        elif self.paced and now_s - self._reported_s >= _RECEIVING_S:
+            self._reported_s = now_s
+            self._write(_record(_RECEIVING))
+        self.on_alive()
+
+    def _cut_record(self, header: int, start: int, end: int) -> int | None:
+        kind, length = header >> _KIND_SHIFT, header & ((1 << _KIND_SHIFT) - 1)
+        if self.paced and kind in _SEGMENT:
+            return self._begin_segment(_SEGMENT.index(kind), length, start, end)
+        if not (self.paced and self._obey(kind, length)):
+            return super()._cut_record(header, start, end)
+        self.on_alive()
+        return start
+
+    def _obey(self, kind: int, length: int) -> bool:
+        """Process a record without a body. Return False if no correct peer sends it."""
+        now_s = self._now()
+        if kind in _BEGIN and 0 < length <= self.frame_bytes_max and self._assemblies[_BEGIN.index(kind)] is None:
+            self._assemblies[_BEGIN.index(kind)] = _Assembly(length, now_s)
+        elif kind in (_MARK, _PING):
+            self._write(_record(_ACK if kind == _MARK else _PONG))
+        elif kind == _ACK and self.window.marks_acknowledged < self.window.marks_sent:
+            self.delivered_s = now_s
+            self.window.acknowledged(now_s)
+            self._note_arrivals(now_s)
+            self._pump()
+        elif kind == _RECEIVING:
+            self.delivered_s = now_s
+            self.window.progressed(now_s)
+        else:
+            return kind == _PONG
+        return True
+
+    def _begin_segment(self, lane: int, length: int, start: int, end: int) -> int | None:
+        assembly = self._assemblies[lane]
+        if assembly is None or not 0 < length <= len(assembly.buffer) - assembly.filled:
+            self.close()
+            return None
+        segment, here = assembly.buffer[assembly.filled : assembly.filled + length], min(length, end - start)
+        segment[:here] = self._short[start : start + here]
+        self._arriving_lane = lane
+        if here < length:
+            self._frame, self._filled = segment, here
+            return None
+        self._give(segment)
+        self.on_alive()
+        return start + length
+
+    def _give(self, frame: memoryview) -> None:
+        lane, self._arriving_lane = self._arriving_lane, None
+        if lane is None:
+            return super()._give(frame)
+        assembly = self._assemblies[lane]
+        assert assembly is not None, "a segment is accepted only for a frame that has begun"
+        assembly.filled += len(frame)
+        self.received_s = self._now()
+        self._measure(assembly.filled, len(assembly.buffer), assembly.begun_s, self.received_s)
+        if assembly.filled == len(assembly.buffer):
+            self._assemblies[lane] = None
+            super()._give(assembly.buffer)
+        return None

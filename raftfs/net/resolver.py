@@ -1,0 +1,162 @@
+"""Resolves host names so that a slow or failing name server delays only the first connection to a host.
+
+A lookup runs in a thread of its own, at most one for each name, so it blocks neither the event loop nor a shared thread
+pool. It continues when its caller gives up, and its result serves the next one. Known addresses are used while the
+name server is slow or fails.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import logging
+import os
+import socket
+import threading
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final, TypeVar
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+_FRESH_S: Final = 1.0  # a result is used for this long without another lookup
+_QUICK_S: Final = 0.1  # with known addresses, a caller waits this long for newer ones, unless the last lookup was slow
+_NAMES_MAX: Final = 256
+_LISTEN_RETRY_S: Final = 1.0
+_LISTEN_S_MAX: Final = 60.0  # a server that starts waits this long for the name server
+
+
+def _ask_system(host: str) -> list[str]:
+    found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    # getnameinfo keeps the scope of a link-local address.
+    return list(dict.fromkeys(socket.getnameinfo(entry[4][:4], socket.NI_NUMERICHOST)[0] for entry in found))  # type: ignore[arg-type]
+
+
+class _Name:
+    """What is known about one host name."""
+
+    def __init__(self) -> None:
+        self.addresses: list[str] = []
+        self.error: tuple[int, str] | None = None  # number and text, if the last lookup failed
+        self.resolved_s = float("-inf")  # when the last lookup ended
+        self.is_slow = self.is_running = False
+        self.waiters: set[asyncio.Future[None]] = set()
+
+
+class Resolver:
+    """A cache of addresses, for any number of threads and event loops. ``lookup`` returns the IP addresses of a name,
+    and may block."""
+
+    def __init__(self, lookup: Callable[[str], list[str]] = _ask_system) -> None:
+        self._lookup = lookup
+        self.reset()
+
+    def __repr__(self) -> str:
+        return f"<Resolver of {sorted(self._names)}>"
+
+    def reset(self) -> None:
+        """Forget everything. A forked process must, as the threads of its parent do not run in it."""
+        self._names: dict[str, _Name] = {}
+        self._lock = threading.Lock()
+
+    def prefetch(self, host: str) -> None:
+        """Begin to resolve a name in the background."""
+        if not _is_address(host):
+            with self._lock:
+                self._refresh(host)
+
+    async def resolve(self, host: str) -> list[str]:
+        """Return the IP addresses of a host, at least one. Raises socket.gaierror."""
+        if _is_address(host):
+            return [host]
+        done = asyncio.get_running_loop().create_future()
+        with self._lock:
+            name = self._refresh(host)
+            if name.addresses and (name.is_slow or not name.is_running):
+                return name.addresses
+            if name.is_running:
+                name.waiters.add(done)
+            else:
+                done.set_result(None)
+        try:
+            await asyncio.wait([done], timeout=_QUICK_S if name.addresses else None)
+        finally:
+            with self._lock:
+                name.waiters.discard(done)
+        with self._lock:
+            name.is_slow |= not done.done()
+            if name.addresses:
+                return name.addresses
+            raise socket.gaierror(*name.error or ())
+
+    def _refresh(self, host: str) -> _Name:
+        """Start a lookup unless one is running or has just ended. Requires the lock."""
+        name = self._names[host] = self._names.pop(host, None) or _Name()
+        if len(self._names) > _NAMES_MAX:
+            del self._names[next(iter(self._names))]
+        if not name.is_running and time.monotonic() - name.resolved_s >= _FRESH_S:
+            threading.Thread(target=self._run, args=(host, name), name="resolver", daemon=True).start()
+            name.is_running = True
+        return name
+
+    def _run(self, host: str, name: _Name) -> None:
+        begun_s, addresses, error = time.monotonic(), [], None
+        try:
+            addresses = self._lookup(host)
+        except OSError as failure:
+            error = failure.errno or socket.EAI_AGAIN, failure.strerror or str(failure)
+        except ValueError as failure:  # a name that IDNA cannot encode
+            error = socket.EAI_NONAME, str(failure)
+        with self._lock:
+            if error is None or error[0] == socket.EAI_NONAME:  # the address of a deleted name may be reassigned
+                name.addresses = addresses
+            name.error, name.resolved_s, name.is_running = error, time.monotonic(), False
+            name.is_slow = name.resolved_s - begun_s > _QUICK_S
+            waiters, name.waiters = name.waiters, set()
+        for waiter in waiters:
+            with suppress(RuntimeError):  # its loop is closed
+                waiter.get_loop().call_soon_threadsafe(waiter.set_result, None)
+
+    async def connect(self, host: str, attempt: Callable[[str], Awaitable[T]], timeout_s: float) -> T:
+        """Call ``attempt`` with each address of a host, and return the first result. ``timeout_s`` applies to each
+        attempt, and not to the resolution. Raises the OSError of the resolution, or of the last attempt that did not
+        merely find no listener."""
+        failure: OSError | None = None
+        for address in await self.resolve(host):
+            try:
+                async with asyncio.timeout(timeout_s):
+                    return await attempt(address)
+            except OSError as error:
+                if failure is None or not isinstance(error, ConnectionRefusedError):
+                    failure = error
+        assert failure is not None, "a host has at least one address"
+        raise failure
+
+    async def resolve_to_listen(self, host: str) -> list[str]:
+        """Do the same as ``resolve`` for a server that starts, which outlasts temporary failures of the name server."""
+        ends_s = time.monotonic() + _LISTEN_S_MAX
+        while True:
+            try:
+                return await self.resolve(host)
+            except socket.gaierror as error:
+                if error.errno != socket.EAI_AGAIN or time.monotonic() >= ends_s:
+                    raise
+                log.warning("cannot resolve %s to listen on it, retrying: %s", host, error.strerror)
+            await asyncio.sleep(_LISTEN_RETRY_S)
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+RESOLVER: Final = Resolver()
+"""The resolver of this process."""
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=RESOLVER.reset)

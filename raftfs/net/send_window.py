@@ -1,0 +1,129 @@
+"""Delay-based flow control: how many bytes a connection may have in flight without building a queue on its path.
+
+TCP fills every buffer between two machines, and on a slow link a heartbeat then waits for seconds. So the sender puts
+*marks* between its bytes, which the receiving process acknowledges. A round trip that takes longer than the path's
+latency shows a queue, and the window shrinks until that queue is short. Sans-IO; all times are in seconds.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final, NamedTuple
+
+_WINDOW_BYTES_MIN: Final = 8 * 1024
+_WINDOW_BYTES_INITIAL: Final = 32 * 1024
+_WINDOW_BYTES_MAX: Final = 32 * 1024 * 1024
+_SEGMENT_BYTES_MIN: Final = 4 * 1024
+_SEGMENT_BYTES_MAX: Final = 1024 * 1024
+_SEGMENTS_PER_WINDOW: Final = 8
+_QUEUE_S: Final = 0.05  # the queueing delay to aim at, plus a quarter of the latency
+_IDLE_S: Final = 1.0  # after this time without traffic, the capacity of the path is measured anew
+_GAP_S_MIN: Final = 0.01  # shorter gaps between segments are not worth a timer
+_GAP_S_MAX: Final = 0.1
+_DRAIN_PERIOD_S: Final = 8.0
+_PROBES: Final = 2  # the first one may still meet the rest of another connection's queue
+
+
+class _Mark(NamedTuple):
+    sent_s: float
+    covered_bytes: int  # sent between the previous mark and this one
+    flight_bytes: int  # that had to cross the path before the acknowledgement
+    is_first: bool  # it measures the latency anew
+
+
+class SendWindow:
+    """The window of one direction of a connection.
+
+    The latency is the shortest round trip since the path was last empty. Another connection's queue would count as
+    latency, so all connections of a machine drain at the same moments, and then probe with single segments. A pause
+    between two acknowledgements does not shrink the window: it shows a busy receiver, as a queue delivers steadily.
+    """
+
+    def __init__(self) -> None:
+        self.size_bytes = _WINDOW_BYTES_INITIAL
+        self.marks_sent = self.marks_acknowledged = 0
+        self._latency_s = 0.0
+        self._marks: deque[_Mark] = deque()  # unacknowledged, the oldest first
+        self._flight_bytes = 0  # covered by these marks
+        self._unmarked_bytes = 0
+        self._heard_s = 0.0  # when the receiver last reported progress, or the present flight began
+        self._period = 0  # the drain period in which the present flight began
+        self._probes = 0  # acknowledgements to wait for before more than one segment may be in flight
+        self._pause = 0.0, 0.0  # the longest recent time without a report, and when it ended
+
+    def __repr__(self) -> str:
+        return f"<SendWindow, {self._flight_bytes} of {self.size_bytes} bytes in flight>"
+
+    @property
+    def segment_bytes(self) -> int:
+        """The most bytes to send between two marks."""
+        return max(_SEGMENT_BYTES_MIN, min(self.size_bytes // _SEGMENTS_PER_WINDOW, _SEGMENT_BYTES_MAX))
+
+    @property
+    def bytes_per_s(self) -> float:
+        """The throughput that the present window allows."""
+        return self.size_bytes / (self._latency_s + self._target_s)
+
+    @property
+    def _target_s(self) -> float:
+        return _QUEUE_S + self._latency_s / 4
+
+    def admits(self, now_s: float) -> bool:
+        """Return True if another segment may be sent. If not, an acknowledgement is still to come."""
+        if self._marks:
+            if now_s // _DRAIN_PERIOD_S != self._period:
+                self._period, self._probes = int(now_s // _DRAIN_PERIOD_S), len(self._marks) + _PROBES
+            return self._flight_bytes < self.size_bytes and not self._probes
+        if now_s - self._heard_s > _IDLE_S:
+            self.size_bytes = min(self.size_bytes, _WINDOW_BYTES_INITIAL)
+        return True
+
+    def wait_s(self, now_s: float) -> float:
+        """Return how long to wait before a segment that the window admits. On a long path, the window is spread over
+        the round trip: sent at once, all of it would stand in the queue."""
+        if self._flight_bytes < _WINDOW_BYTES_INITIAL:
+            return 0.0
+        last = self._marks[-1]
+        gap_s = min(self._latency_s * last.covered_bytes / self.size_bytes, _GAP_S_MAX)
+        wait_s = last.sent_s + gap_s - now_s
+        return wait_s if gap_s >= _GAP_S_MIN and wait_s >= _GAP_S_MIN / 2 else 0.0
+
+    def sent(self, size: int, now_s: float) -> bool:
+        """Count a segment as sent. Return True if a mark must follow it."""
+        self._unmarked_bytes += size
+        if self._unmarked_bytes < self.segment_bytes:
+            return False
+        is_first = not self._marks and self._probes != 1  # the last probe can only lower what the first has measured
+        if not self._marks:
+            self._heard_s, self._period = now_s, int(now_s // _DRAIN_PERIOD_S)
+        # Small frames without a mark may have arrived long ago, so they say nothing about the throughput.
+        self._marks.append(_Mark(now_s, self._unmarked_bytes, self._flight_bytes + size, is_first))
+        self._flight_bytes += self._unmarked_bytes
+        self._unmarked_bytes = 0
+        self.marks_sent += 1
+        return True
+
+    def progressed(self, now_s: float) -> None:
+        """The receiver has reported that it is in the middle of a segment."""
+        self._heard_s = now_s
+
+    def acknowledged(self, now_s: float) -> None:
+        """The oldest mark has arrived. Raises IndexError if there is none."""
+        mark = self._marks.popleft()
+        self.marks_acknowledged += 1
+        self._flight_bytes -= mark.covered_bytes
+        round_trip_s = max(now_s - mark.sent_s, 1e-6)
+        self._latency_s = round_trip_s if mark.is_first else min(round_trip_s, self._latency_s)
+        if now_s - self._heard_s > self._pause[0] or self._pause[1] <= mark.sent_s:
+            self._pause = now_s - self._heard_s, now_s
+        self._heard_s, self._probes = now_s, max(0, self._probes - 1)
+        queue_s, target_s = round_trip_s - self._latency_s, self._target_s
+        ideal = int(mark.flight_bytes * (self._latency_s + target_s) / round_trip_s)
+        if queue_s > target_s:
+            ideal = int(mark.flight_bytes * (max(self._latency_s, self._pause[0]) + target_s) / round_trip_s)
+            if round_trip_s - self._pause[0] > target_s:
+                self.size_bytes = max(_WINDOW_BYTES_MIN, min(self.size_bytes, ideal))
+            return
+        if queue_s < target_s / 2:
+            ideal = max(ideal, 2 * mark.flight_bytes)
+        self.size_bytes = max(self.size_bytes, min(ideal, self.size_bytes + mark.covered_bytes, _WINDOW_BYTES_MAX))

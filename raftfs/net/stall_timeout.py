@@ -1,0 +1,30 @@
+"""A timeout that counts only the time without progress."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+
+
+@asynccontextmanager
+async def stall_timeout(timeout_s: float, progress_s: Callable[[], float]) -> AsyncIterator[None]:
+    """Do the same as ``asyncio.timeout``, but count from the last progress. ``progress_s`` returns when that was, by
+    the clock of the event loop."""
+    loop = asyncio.get_running_loop()
+
+    def check(planned_s: float) -> None:
+        nonlocal timer
+        ends_s = progress_s() + timeout_s
+        if ends_s > planned_s:
+            timer = loop.call_at(ends_s, check, ends_s)
+        else:
+            timeout.reschedule(loop.time())
+
+    async with asyncio.timeout(None) as timeout:
+        first_s = loop.time() + timeout_s
+        timer = loop.call_at(first_s, check, first_s)
+        try:
+            yield
+        finally:
+            timer.cancel()

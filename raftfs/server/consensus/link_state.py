@@ -1,0 +1,81 @@
+"""What a member knows about its network path to another member: how data move on it, and why it cannot connect."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import socket
+from collections.abc import Iterable
+from typing import Final, NamedTuple, Self
+
+from raftfs.net.paced_connection import PacedConnection
+
+log = logging.getLogger(__name__)
+
+_THROUGHPUT_AGE_S_MAX: Final = 30.0
+_WARN_AFTER_S: Final = 5.0  # a shorter outage is a restart, or the start of the cluster
+_WARN_AGAIN_S: Final = 60.0
+
+
+class LinkState(NamedTuple):
+    """The transfers of chunks and snapshots between this node and one member. The default is an idle link."""
+
+    moved_s: float = -math.inf
+    """when bytes last moved in either direction, by the clock of the event loop"""
+    bytes_per_s: float | None = None
+    """the throughput of the latest large transfer; None if there was none lately"""
+    queued_bytes: int = 0
+    """of this node's requests, waiting to be sent"""
+    queued_s: float = 0.0
+    """an estimate of the time that they will take"""
+
+    @classmethod
+    def of(cls, own: PacedConnection, others: Iterable[PacedConnection]) -> Self:
+        """Summarize the bulk connections with a member. ``own``: the one that this node opened."""
+        connections = [own, *others]
+        measured_s, bytes_per_s = max(connection.throughput for connection in connections)
+        is_recent = asyncio.get_running_loop().time() - measured_s < _THROUGHPUT_AGE_S_MAX
+        return cls(
+            max(max(connection.delivered_s, connection.received_s) for connection in connections),
+            bytes_per_s if is_recent else None,
+            own.queued_bytes,
+            own.queued_bytes / own.window.bytes_per_s,
+        )
+
+
+class Outage:
+    """The failed attempts to connect to one member. Logs a warning once they have lasted a while, and then one a
+    minute."""
+
+    def __init__(self) -> None:
+        self.reason: str | None = None
+        self._warn_s = math.inf  # when the next warning is due
+        self._has_warned = False
+
+    def failed(self, member: str, address: tuple[str, int], error: BaseException, begun_s: float) -> None:
+        """Note that an attempt that began at ``begun_s`` has failed."""
+        now_s = asyncio.get_running_loop().time()
+        if self.reason is None:
+            self._warn_s = begun_s + _WARN_AFTER_S
+        self.reason = _explain(address, error)
+        level = logging.DEBUG
+        if now_s >= self._warn_s:
+            level, self._warn_s, self._has_warned = logging.WARNING, now_s + _WARN_AGAIN_S, True
+        log.log(level, "cannot connect to member %s: %s", member, self.reason)
+
+    def ended(self, member: str) -> None:
+        if self._has_warned:
+            log.info("connected to member %s", member)
+        self.reason, self._has_warned = None, False
+
+
+def _explain(address: tuple[str, int], error: BaseException) -> str:
+    host, port = address
+    if isinstance(error, socket.gaierror):
+        return f"the name {host} cannot be resolved ({error.strerror}); check the name and the name server"
+    if isinstance(error, ConnectionRefusedError):
+        return f"{host}:{port} refuses connections; check that the node runs and listens there"
+    if isinstance(error, TimeoutError):
+        return f"{host}:{port} does not respond; check its machine, the network and the firewalls"
+    return f"{host}:{port}: {error}"

@@ -1,0 +1,55 @@
+"""The send window on a simulated link with an unlimited queue, in virtual time."""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+from collections.abc import Callable
+
+import pytest
+
+from raftfs.net.send_window import SendWindow
+
+MBIT = 125_000
+
+
+def simulate(
+    bytes_per_s: float, starts_s: list[float], acknowledged_s: Callable[[float], float]
+) -> tuple[float, float]:
+    """Let connections that start at these times share a link for a minute. ``acknowledged_s`` returns when the sender
+    learns of bytes that have crossed the link at a given time. Return the link's utilization and its longest queue."""
+    order, free_s, busy_s, longest_s = itertools.count(), 0.0, 0.0, 0.0
+    events = [(start_s, next(order), SendWindow(), False) for start_s in starts_s]
+    while (event := heapq.heappop(events))[0] < 60:
+        now_s, _, window, is_acknowledgement = event
+        if is_acknowledgement:
+            window.acknowledged(now_s)
+        while window.admits(now_s):
+            if wait_s := window.wait_s(now_s):
+                heapq.heappush(events, (now_s + wait_s, next(order), window, False))
+                break
+            size = window.segment_bytes
+            assert window.sent(size, now_s)
+            free_s = max(free_s, now_s) + size / bytes_per_s
+            busy_s, longest_s = busy_s + size / bytes_per_s, max(longest_s, free_s - now_s)
+            heapq.heappush(events, (acknowledged_s(free_s), next(order), window, True))
+    return busy_s / 60, longest_s
+
+
+@pytest.mark.parametrize("starts_s", [[0.0], [0.0, 0.0], [0.0, 2.3, 7.1, 11.9]], ids=["one", "two", "latecomers"])
+@pytest.mark.parametrize("round_trip_s", [0.001, 0.02, 0.3])
+@pytest.mark.parametrize("mbit", [2, 20, 500])
+def test_the_link_is_full_and_its_queue_short(mbit: int, round_trip_s: float, starts_s: list[float]) -> None:
+    utilization, queue_s = simulate(mbit * MBIT, starts_s, lambda at_s: at_s + round_trip_s)
+    assert utilization > 0.8
+    assert queue_s < 0.2 * len(starts_s) + 1.5 * round_trip_s
+
+
+def test_a_route_that_gets_longer_is_not_taken_for_a_queue() -> None:
+    utilization, _ = simulate(20 * MBIT, [0.0], lambda at_s: at_s + (0.001 if at_s < 3 else 0.3))
+    assert utilization > 0.7
+
+
+def test_a_receiver_that_reads_five_times_a_second_gets_megabytes_each_time() -> None:
+    utilization, _ = simulate(500 * MBIT, [0.0], lambda at_s: (at_s // 0.2 + 1) * 0.2 + 0.001)
+    assert utilization * 500 * MBIT * 0.2 > 2**20
