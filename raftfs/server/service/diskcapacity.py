@@ -56,6 +56,15 @@ def _is_deletion(command: Command) -> bool:
     return isinstance(command, commands.Remove)
 
 
+def _is_undo(command: Command) -> bool:
+    """Return True for a replicator's transaction that undoes an unfinished step, or that stores only directories and
+    metadata. A full standby cannot be promoted without these."""
+    if not isinstance(command, commands.Transaction) or command.marker is None:
+        return False
+    only_rows = commands.Undelete | commands.Remove | commands.MakeDirectory | commands.SetMetadata
+    return command.marker.marker.is_promoted or all(isinstance(one, only_rows) for one in command.operations)
+
+
 def _inline_bytes(command: Command) -> int:
     """Return the bytes of files that a command carries."""
     if isinstance(command, commands.CommitFile | commands.Append):
@@ -92,7 +101,8 @@ class DiskCapacity:
         """Raise the error of ``refusal`` if there is one and the command needs free space, and that of
         ``_check_deletion``."""
         if self._full or self._space.full:
-            if takes_room(command) and (refusal := self.refusal(chunks=isinstance(command, commands.UploadBegin))):
+            needs_space = takes_room(command) and not (_is_undo(command) and not self._critical_majority())
+            if needs_space and (refusal := self.refusal(chunks=isinstance(command, commands.UploadBegin))):
                 raise refusal
             if _is_deletion(command):
                 self._check_deletion()
@@ -104,9 +114,7 @@ class DiskCapacity:
     def _check_deletion(self) -> None:
         """A deletion takes space until its history is pruned. Reject it (not applied) if that would take the rest of
         the reserve, without which history cannot be pruned."""
-        me, voters = self._cluster.node_id, self._consensus.configuration.voters
-        critical = (self._critical | {me} if self._space.is_reserve_critical else self._critical) & voters
-        if not critical or len(voters - critical - self._away()) > len(voters) // 2:
+        if not (critical := self._critical_majority()):
             return
         where = f"the reserve of {', '.join(sorted(critical))} is nearly exhausted"
         if self._reader.prune_is_due(self._consensus.clocks.time_ms()):
@@ -118,6 +126,12 @@ class DiskCapacity:
                 "history_age_s=0 deletes all of it permanently), or enlarge the disks",
                 outcome="not_applied",
             )
+
+    def _critical_majority(self) -> Set[str]:
+        """Return the members whose reserve is nearly exhausted; none if the others form a majority."""
+        me, voters = self._cluster.node_id, self._consensus.configuration.voters
+        critical = (self._critical | {me} if self._space.is_reserve_critical else self._critical) & voters
+        return set() if len(voters - critical - self._away()) > len(voters) // 2 else critical
 
     def _away(self) -> set[str]:
         return {name for name, times in self._silent.items() if times >= limits.SPACE_SILENCES_MAX}
