@@ -140,8 +140,8 @@ DECIDES_NOTHING = {
     "namesahead": {"_NAMES_AT_ONCE", "_NAMES_FEW", "_NAMES_MIN"},
     "newrows": {"_ROWS_AT_ONCE"},
     "namespace": {"PRUNED_INODE"},  # a number that stands in the tables, like ROOT_INODE
-    "packing": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX"},  # where the bytes of small files are, results do not tell
-    "packs": {"_ALIGNED", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES"},
+    "packing": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},  # results do not depend on packs
+    "packs": {"_ALIGNED", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
     "pathhistory": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_AT_ONCE"},
     "pieces": {"CHUNK_BYTES"},
     "removed": {"PAGE_SCAN_ENTRIES_MAX"},

@@ -94,6 +94,7 @@ async def test_a_file_without_a_good_copy_fails_alone(three: Trio, caplog: pytes
         (damage,) = report.damages
         assert (damage.what.startswith("/1 (file of"), damage.repaired_from, report.lost_contents) == (True, None, 1)
     assert "Affected: /1 (file of revision 2)" in caplog.text
+    assert [member.damaged_contents for member in (await three.leader.cluster.status()).members] == [1, 1, 1]
     page, _ = await three.leader.files.export("/", LINEAR, limit=10, cursor=None, since=0)
     assert {entry.stat.path: entry.data for entry in page.entries[1:]} == FILES | {"/1": None}
     (chunk,) = page.entries[2].chunks
@@ -226,7 +227,7 @@ async def test_more_damage_than_is_remembered_is_repaired_when_the_peers_return(
     count = limits.UNREPAIRED_CONTENTS_MAX + 500
     for first in range(0, count, 500):
         files = [CommitFile(f"/f{number}", 256, data=os.urandom(256)) for number in range(first, first + 500)]
-        await three.leader.proposer.propose(Transaction((), files))
+        await three.leader.proposer.propose(Transaction([], files))
     (three.folder / "n2" / "state.db-packs" / "1.pack").unlink()
     repair = three.services["n2"].repair
     async with three.without("n2"):

@@ -141,6 +141,7 @@ def test_damaged_small_files_on_all_members_are_repaired_without_an_election() -
         assert client.read("/small-1") == files["/small-1"]
 
 
+@pytest.mark.deep
 def test_a_flipped_bit_in_the_database_and_the_log_of_every_member_is_survived() -> None:
     with running(**CALM) as cluster, Client(cluster.url) as client:
         client.write("/tiny", tiny := random.randbytes(100))
