@@ -289,6 +289,7 @@ def _status_lines(found: ClusterStatus) -> list[str]:
         )
         for member in found.members
     ]
+    reachable, refusing = {m.id for m in found.members if m.reachable}, {m.id for m in found.members if m.refused}
     head = ("ID", "ROLE", "REACHABLE", "APPLIED", "LAG", "MISSING", "FORMATS", "URL", "PEER")
     return [
         f"cluster {found.cluster_id}: leader {leader}, term {found.term}, revision {found.revision}, "
@@ -296,6 +297,12 @@ def _status_lines(found: ClusterStatus) -> list[str]:
         + (f", identity {found.identity}" if found.identity else ""),
         *output.columns([head, *rows], right=[3, 4, 5]),
         *(f"{m.id} refuses the node that answered: {m.refused}" for m in found.members if m.refused),
+        *(
+            f"{m.id} cannot connect to {peer}: {reason}"
+            for m in found.members
+            for peer, reason in (m.cannot_connect or {}).items()
+            if peer in reachable or (found.node is not None and found.node.id == m.id and peer not in refusing)
+        ),
         *(f"{m.id} is rejoining: {m.rejoining}" for m in found.members if m.rejoining),
         *(f"{m.id} has a running clone on {m.clone_host}: stop it" for m in found.members if m.clone_host),
         *(one.text for one in (found.node.checks if found.node else ()) if one.name == "members" and not one.ok),

@@ -168,6 +168,8 @@ class Member(_Answer):
     is not the same as that of the answering node. ``clone_host`` is the host of a second process that connects to the
     answering node with a copy of the member's data directory, and is rejected.
 
+    ``cannot_connect`` names the members to which this one has no connection of its own, each with the reason.
+
     ``free_bytes`` is what the member can still write to its disk of ``total_bytes``. With ``full``, it accepts no new
     data. ``leaving`` is true while a member is drained: it gets no chunks, and may be removed when the others have all
     of them.
@@ -205,6 +207,7 @@ class Member(_Answer):
     erased_index: int | None = None
     erasing: str | None = None
     erasure_blocked: bool = False
+    cannot_connect: dict[str, str] | None = None
 
 
 class MemberPlacement(_Answer):

@@ -328,6 +328,8 @@ def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) 
             continue
         if not member.reachable:
             yield f"{member.id} is not reachable"
+        elif outages := [text for peer, text in describe_outages(status, member) if peer not in away]:
+            yield from outages
         elif member.rejoining:
             yield f"{member.id} is rejoining: {member.rejoining}"
         elif member.role == "learner":
@@ -336,6 +338,14 @@ def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) 
             yield f"{member.id} has applied {member.applied_index or 0} of {goal} entries"
         elif (member.complete_index or 0) < goal:
             yield _describe_incomplete(member, goal)
+
+
+def describe_outages(status: ClusterStatus, member: Member) -> Iterator[tuple[str, str]]:
+    """Iterate over the members that are up, but to which ``member`` cannot connect, each with a sentence about it."""
+    up = {other.id for other in status.members if other.reachable}
+    for peer, reason in (member.cannot_connect or {}).items():
+        if peer in up:
+            yield peer, f"{member.id} cannot connect to {peer}: {reason}"
 
 
 def _describe_incomplete(member: Member, goal: int) -> str:

@@ -10,10 +10,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
 from statistics import median
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+from urllib.parse import urlsplit
 
 from raftfs import limits
 from raftfs.client.request import Request
@@ -21,6 +23,7 @@ from raftfs.errors import RaftfsError
 from raftfs.markers import FollowStatus
 from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport
 from raftfs.net.addresses import split_address
+from raftfs.net.resolver import RESOLVER
 
 if TYPE_CHECKING:
     from raftfs.client.asyncclient import AsyncClient
@@ -255,8 +258,8 @@ async def look(client: AsyncClient, members: Iterable[Member]) -> list[View]:
 async def _test_port(address: str) -> str:
     """Return why a port takes no connection, or an empty text if it does."""
     try:
-        async with asyncio.timeout(limits.DOCTOR_ASK_S_MAX):
-            _, writer = await asyncio.open_connection(*split_address(address))
+        host, port = split_address(address)
+        _, writer = await RESOLVER.connect(host, lambda ip: asyncio.open_connection(ip, port), limits.DOCTOR_ASK_S_MAX)
     except TimeoutError:
         return f"no answer within {limits.DOCTOR_ASK_S_MAX:g} s"
     except (OSError, ValueError) as error:
@@ -269,6 +272,8 @@ async def _ask(client: AsyncClient, name: str, url: str) -> View:
     """Ask one server, and only this one, for the status of the cluster."""
     seconds = min(limits.DOCTOR_ASK_S_MAX, client.options.deadline_s)
     options = replace(client.options, endpoints=(url,), deadline_s=seconds, attempt_s=seconds)
+    with suppress(OSError, ValueError):  # the request fails with the same error
+        await RESOLVER.resolve(urlsplit(url).hostname or "")  # a slow name server is not a silent member
     asked_ms = time.time() * 1000
     try:
         async with type(client).from_options(options) as own:
@@ -398,6 +403,12 @@ def _unreached_by(views: list[View]) -> dict[str, list[str]]:
     return found
 
 
+def _outages(views: list[View], target: str) -> list[str]:
+    """Return why the members that answer cannot connect to ``target``, as each of them reports it."""
+    own = (member for view in views if view.status for member in view.status.members if member.id == view.id)
+    return [f"{one.id}: {reason}" for one in own if (reason := (one.cannot_connect or {}).get(target))]
+
+
 def _check_members(best: ClusterStatus, views: list[View], goal: int | None) -> Iterator[Finding]:
     """Report what the best answer says about single members."""
     answering, unheard = {view.id for view in views if view.status is not None}, _unreached_by(views)
@@ -405,7 +416,7 @@ def _check_members(best: ClusterStatus, views: list[View], goal: int | None) -> 
         if member.id in answering and member.id in unheard and not member.refused:
             do = f"see whether {member.peer} can be reached from the other members (address, firewall, certificates)"
             what = f"answers on its client port, but not {', '.join(unheard[member.id])} on its peer port"
-            yield Finding("warning", "peer", member.id, what, do)
+            yield Finding("warning", "peer", member.id, "; ".join([what, *_outages(views, member.id)]), do)
         if member.role == "learner":
             yield _LEARNER.at(member.id, "does not vote yet: it is still getting log and chunks")
         if member.refused:

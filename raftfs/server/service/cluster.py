@@ -54,13 +54,14 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     damaged_contents: int | None = None  # small contents that it could not repair so far
     erasure: ErasureReport | None = None  # None under a format that does not erase
     reserve_critical: bool = False  # see Space.is_reserve_critical
+    cannot_connect: dict[str, str] | None = None  # member → why it has no connection to that one
 
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(NodeStatus)
 _SHARED_FIELDS: Final = (
     "applied_index", "missing_chunks", "missing_bytes", "lost_chunks", "complete_index", "rejoining", "free_bytes",
-    "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents",
+    "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents", "cannot_connect",
 )  # fmt: skip
 """Fields of ``NodeStatus`` that clients see under the same names, in ``models.Member``."""
 
@@ -204,6 +205,7 @@ class Cluster:
             hashes=self._hashes() if self._consensus.rejoining is None else (), peer=self._config.me.peer,
             clock_ahead_ms=self._consensus.clocks.ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
             placement=self._backfill.placement, complete=self._backfill.is_complete,
+            cannot_connect={name: peer.outage for name, peer in self._consensus.status().peers.items() if peer.outage},
             damaged_contents=self.count_damaged_contents(),
             held_revisions=self._holds.revisions(),
             erasure=self.erasure.report(applied, self._reader.erasure_indexes()),

@@ -92,6 +92,8 @@ class SnapshotSource:
         self._copy_lock = asyncio.Lock()  # held while a copy is made
         self._copy: _Copy | None = None
         self._recipients: set[str] = set()  # members that fetch the present copy
+        self._unfinished: dict[str, float] = {}  # those that will ask for another piece → when they last asked
+        self._transport = context.transport
         self._openings: dict[str, asyncio.Task[_Copy]] = {}  # member → the preparation of the copy that it asked for
         self._used_s = 0.0  # monotonic time at which a member last asked for the copy
         context.transport.handle("snapshot.open", self._on_open)
@@ -136,7 +138,7 @@ class SnapshotSource:
             finally:
                 if self._copy is None:  # making it failed, for want of room for example
                     self._consensus.retain_log(None)
-            self._recipients = {peer}
+            self._recipients, self._unfinished = {peer}, {}
             self._used_s = self._clock.monotonic()
             self._background.spawn(self._delete_unused(number), "snapshot copy")
             return self._copy
@@ -177,12 +179,18 @@ class SnapshotSource:
         if self._copy is None or self._copy.number != piece.number or self._consensus.rejoining is not None:
             raise NotFound("this copy of the database is gone; ask for a new one")
         self._used_s = self._clock.monotonic()
+        self._unfinished.pop(peer, None)
+        if piece.offset + limits.SNAPSHOT_PIECE_BYTES < self._copy.size:
+            self._unfinished[peer] = self._used_s
         return await self._workers.run(_read, self._folder / f"{piece.number}.db", piece.offset)
 
     async def _delete_unused(self, number: int) -> None:
         """Delete the copy when no member has asked for it for SNAPSHOT_IDLE_S_MAX."""
         while self._copy is not None and self._copy.number == number:
             idle_s = self._clock.monotonic() - self._used_s
+            for peer, asked_s in self._unfinished.items():  # over a slow link, one piece may take longer than that
+                if self._clock.monotonic() - asked_s < limits.SNAPSHOT_COPY_S_MAX:
+                    idle_s = min(idle_s, asyncio.get_running_loop().time() - self._transport.link(peer).moved_s)
             if idle_s >= limits.SNAPSHOT_IDLE_S_MAX:
                 self._copy = None
                 self._consensus.retain_log(None)
