@@ -324,6 +324,16 @@ class FakeConsensus:
     def discard_log(self, path: Path) -> None:
         raise NotImplementedError("there is no file")
 
+    @property
+    def log_start(self) -> int:
+        return self.applied_index
+
+    def end_segment(self, index: int) -> int | None:
+        raise NotImplementedError("there is no file")
+
+    def expire_log(self, below: int) -> None:
+        raise NotImplementedError("there is no file")
+
     def withdraw(self, reason: str) -> None:
         self.rejoining = reason
 

@@ -76,6 +76,16 @@ class ConsensusPort(Protocol):
     def discard_log(self, path: Path) -> None:
         """Delete a damaged file of the log as soon as the durable state holds all of its entries."""
 
+    @property
+    def log_start(self) -> int:
+        """The disk has no entry of the log before this index."""
+
+    def end_segment(self, index: int) -> int | None:
+        """See Journal.end_segment_of."""
+
+    def expire_log(self, below: int) -> None:
+        """See Journal.expire."""
+
     def withdraw(self, reason: str) -> None: ...
     def fail(self, error: BaseException) -> None:
         """Stop this node because of an error."""

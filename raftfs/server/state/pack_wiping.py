@@ -12,6 +12,7 @@ import os
 import sqlite3
 from array import array
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -76,7 +77,7 @@ class PackWiper:
 
     def wipe(self) -> Iterator[None]:
         """Overwrite what ``scan`` found. Since its end, the write-ahead log must have been emptied, so that neither a
-        reader nor the state after a power cut refers to those bytes. Raises CorruptData, OSError."""
+        reader nor the state after a power cut refers to those bytes. Raises OSError."""
         while self._found:
             number, ranges = self._found.popitem()
             gaps = ranges.gaps()
@@ -93,14 +94,12 @@ def _wipe_some(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
     except FileNotFoundError:
         return False
     try:
-        budget, has_written = limits.WIPED_BYTES_MAX, False
+        size, budget, has_written = os.fstat(file).st_size, limits.WIPED_BYTES_MAX, False
         for start, stop in gaps:
-            with fsync.reading(path, start):
-                found = os.pread(file, stop - start, start)
-            if found.count(0) < len(found):
+            if length := _dirty_bytes(file, start, min(stop, size)):
                 has_written = True
                 with fsync.writing(path):
-                    fsync.write_all(file, bytes(len(found)), start)
+                    fsync.write_all(file, bytes(length), start)
             budget -= max(stop - start, limits.WIPED_BYTES_MAX // limits.WIPED_PAGES_MAX)
             if budget <= 0:
                 break
@@ -109,3 +108,12 @@ def _wipe_some(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
         return budget <= 0
     finally:
         os.close(file)
+
+
+def _dirty_bytes(file: int, start: int, stop: int) -> int:
+    """Return the length of a range, or 0 if it has only zeros. One that cannot be read is overwritten, too."""
+    length = max(stop - start, 0)
+    with suppress(OSError):
+        if os.pread(file, length, start).count(0) == length:
+            return 0
+    return length
