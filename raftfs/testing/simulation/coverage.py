@@ -54,6 +54,8 @@ KINDS: Final = {
     "members: emptied": "a member loses its disk and returns under its old name",
     "members: replace": "the replacement of such a member is requested",
     "members: refused": "such a member, or a removed one, is refused",
+    "rolled back": "a follower's disk is replaced by an older image of it",
+    "rolled back: leader": "the same happens to a leader",
     "history pruned": "old versions are pruned",
     "snapshot installed": "a member gets a state snapshot, as the log is too short",
     "composed": "a file is composed from another one, which changes meanwhile",

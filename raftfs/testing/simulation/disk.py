@@ -141,6 +141,23 @@ class Disk:
         self._log_synced_bytes = 0
         self.clean()
 
+    def take_image(self) -> Path:
+        """Copy the present files, except chunks, as a volume snapshot does. The copy replaces an earlier one."""
+        image = self._home.parent / "image"
+        shutil.rmtree(image, ignore_errors=True)
+        shutil.copytree(self.root, image, ignore=shutil.ignore_patterns("*-shm", _COPIES))
+        return image
+
+    def restore(self, image: Path) -> None:
+        """Replace the files by those of an image. All of them are durable."""
+        self._life += 1
+        self.root = image.rename(self._home / str(self._life))
+        self._names.wipe(self.root, self._life)
+        self._names.make_durable()
+        log = self.root / f"{_DATABASE}-wal"
+        self._log_synced_bytes = log.stat().st_size if log.exists() else 0
+        self.clean()
+
     def clean(self) -> None:
         """Remove the directories of earlier starts."""
         for folder in self._home.iterdir():

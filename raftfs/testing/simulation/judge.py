@@ -119,7 +119,8 @@ class Judge:
 
     def look(self, node: Node) -> None:
         """Check a node after one of its steps."""
-        if node.consensus.rejoining is not None or node.service.divergence.doubt:
+        self._check_rejoin(node)
+        if node.consensus._raft.rejoin.withdrawn is not None or node.service.divergence.doubt:
             self.fail(Violation("one state", f"{node.label} finds that its state differs from the others'"))
         raft, journal = node.consensus._raft, node.consensus._journal
         last = self._last.get(node.label)
@@ -149,6 +150,16 @@ class Judge:
         except Violation as violation:
             self.fail(violation)
 
+    def _check_rejoin(self, node: Node) -> None:
+        """Check that a node rejoins only once after each rollback, and never without one."""
+        if node.consensus._raft.rejoin.stage is None:
+            if node.rolled_back == "rejoining":
+                node.rolled_back = None
+        elif node.rolled_back is None:
+            self.fail(Violation("no false alarm", f"{node.label} rejoins although it was not rolled back"))
+        else:
+            node.rolled_back = "rejoining"
+
     def _check_commit(self, label: str, raft: Raft) -> None:
         """Check that an entry which a leader considers committed is durable on a majority (the Raft paper, section
         5.3). Nodes that are down, or have lost their data since, count as having it."""
@@ -165,7 +176,7 @@ class Judge:
 
     def _lacks(self, name: str, raft: Raft, index: int, term: int) -> bool:
         node, record = self.nodes.get(name), raft.configuration.get(name)
-        if node is None or record is None or not node.up or record.uuid not in ("", node.uuid):
+        if node is None or record is None or not node.up or node.rolled_back or record.uuid not in ("", node.uuid):
             return False
         journal = node.consensus._journal
         if index < journal.first_index:

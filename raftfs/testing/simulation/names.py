@@ -132,6 +132,10 @@ class Names:
         }
         self._bytes |= renamed
         self._restore_directory(self._root, rng, tear, {})
+        self.make_durable()
+
+    def make_durable(self) -> None:
+        """Record all present files and names as durable."""
         self._bytes, self._synced = {}, {}
         for directory in self._directories():
             self._synced[self._id(directory)] = self._list_names(directory)

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, Literal
 
 from msgspec.structs import replace
 
@@ -28,8 +28,10 @@ from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, CollectReport
 from raftfs.server.chunks.store import Data
 from raftfs.server.chunks.trimmed import TrimmedCopies
-from raftfs.server.consensus import Configuration, Consensus, Roster, decode_configuration
+from raftfs.server.consensus import Configuration, Consensus, RejoinFile, Roster, decode_configuration
+from raftfs.server.consensus.messages import Position
 from raftfs.server.consensus.parts import Components, Environment, LogSizes
+from raftfs.server.consensus.positions import KnownPositions
 from raftfs.server.datadir import check_identity
 from raftfs.server.node import StateApplier
 from raftfs.server.service.members import bootstrap
@@ -187,6 +189,9 @@ class Node:
         self.pack_sizes = _PACKS
         self._state: WatchedMachine
         self.uuid = ""
+        self.positions = KnownPositions(config.id)
+        """What the node knows about the members' logs. It survives every crash, the strictest test for false alarms."""
+        self.rolled_back: Literal["undetected", "rejoining"] | None = None
         self.name, self.machine, self.judge = config.id, machine, judge
         self._config, self._network, self._parts, self._trace = config, network, parts, trace
         self.process: Process | None = None
@@ -213,7 +218,14 @@ class Node:
         self.judge.chunks.take(self, self.machine.disk.chunks.digests())
         self.machine.disk.wipe()
         self._emptied += 1
-        self.uuid = ""
+        self.uuid, self.positions, self.rolled_back = "", KnownPositions(self.name), None
+
+    def roll_back(self, image: Path, positions: list[Position]) -> None:
+        """Replace the disk by an image of it, at which time the node knew ``positions``."""
+        self.crash(power=True)
+        self.machine.disk.restore(image)
+        self.positions, self.rolled_back = KnownPositions(self.positions.own, positions), "undetected"
+        self.judge.checker.terms.pop(self.label, None)
 
     def configure(self, members: list[MemberConfig]) -> None:
         """Use another list of members in the configuration file from the next start on."""
@@ -268,6 +280,7 @@ class Node:
         self._close.callback(state.close)
         self.judge.restarted(self.label, state)
         roster = self._read_roster(config, state)
+        roster.positions = self.positions = KnownPositions(roster.positions.own, self.positions.all())
         self.transport = transport = SimulatedTransport(self._network, roster, process)
         space = Space(root, self.machine.disk.reserve_bytes * SCALE or None, SimulatedVolume(self.machine.disk))
         self.consensus = Consensus(
@@ -281,6 +294,7 @@ class Node:
             ),
             parts=self._parts,
             sizes=self._sizes,
+            mark=RejoinFile(root),
             find_room=space.release,
             on_behind=lambda leader: self.service.snapshots.behind(leader),
         )

@@ -24,6 +24,7 @@ from raftfs.server.consensus.progress import Progress
 from raftfs.server.consensus.proposals import Proposals
 from raftfs.server.consensus.raft import Raft
 from raftfs.server.consensus.readindex import ReadIndex
+from raftfs.server.consensus.rollback import RollbackDetector
 from raftfs.server.consensus.roster import Roster
 from raftfs.server.service.service import Service
 from raftfs.server.state import Code, Forget, Result, StateMachine, Transaction
@@ -39,6 +40,13 @@ class AcksBeforeDurable(Raft):
 
     def _cap_at_durable(self, index: int) -> int:
         return index
+
+
+class IgnoresRollbacks(RollbackDetector):
+    """A member on an older copy of its data directory votes as if it had lost nothing."""
+
+    def check(self, position: m.Position) -> bool:
+        return False
 
 
 class SendsAgain(Raft):
@@ -390,6 +398,9 @@ PLANTS: Final[dict[str, Planted]] = {
     "names are not synced": Planted(Plant(forgets_names=_in_data_directory), 50),
     "members: names are trusted": Planted(
         Plant(roster=TrustsNames, changes=("empty",), harm=("come_as_a_stranger", "isolate", "depose")), 50
+    ),
+    "members: an older copy is trusted": Planted(
+        Plant(Components(raft=partial(Raft, rollback=IgnoresRollbacks)), rollbacks=True, harm=("starve",), nodes=3), 100
     ),
     "members: listeners count": Planted(_changing(ListenersCount), 100),
     "members: two changes at once": Planted(_changing(ChangesAtOnce), 100),

@@ -47,6 +47,7 @@ from raftfs.testing.simulation.node import Flows, Machine, NoChunks, Node
 from raftfs.testing.simulation.operator import Operator, member
 from raftfs.testing.simulation.placer import Placer
 from raftfs.testing.simulation.rest import Rest
+from raftfs.testing.simulation.restorer import Restorer
 from raftfs.testing.simulation.thief import Thief
 from raftfs.testing.simulation.trimscripts import TrimScripts
 from raftfs.testing.simulation.uploader import APPENDED_BYTES_MAX, UploadingClient
@@ -65,6 +66,7 @@ _LOCKS: Final = 0.25  # share of the seeds in which mounts take turns at a lock
 _FORGETS: Final = 0.25  # share of the other seeds in which versions are deleted from history
 _UPLOADS: Final = 0.2  # share of the seeds with large files
 _PLACES: Final = 0.5  # share of those in which large files are on some of the members
+_ROLLBACKS: Final = 0.25  # share of the seeds with fixed members and full replicas in which disks are rolled back
 _CHUNKS_LOOK_S: Final = 0.03  # how often the judge looks at all chunks
 _GRACE_S: Final = (0.5, 1.5)  # for chunks that nothing refers to; short, as a seed takes some seconds
 _EXPIRY_S: Final = 3.0  # of uploads that no client continues
@@ -123,7 +125,7 @@ class Plant:
     at the end (a method of ``Rest``); ``slow``, factors for slow disks; ``append_bytes``, the limit for entries in one
     message; ``changes``, the kinds of changes of the members (methods of ``Operator``); the number of ``nodes``;
     ``composes``, whether files are composed; ``forgets_versions``, whether versions are deleted from history;
-    ``locks``, whether mounts take turns at a lock;
+    ``locks``, whether mounts take turns at a lock; ``rollbacks``, whether disks are replaced by older images;
     ``uploads``, whether there are large files, whose unneeded chunks have a grace period of ``grace_s``;
     ``places``, whether these chunks are on some of the members, ``loses_chunks``, whether single ones disappear;
     ``script``, a schedule at the end (a method of ``TrimScripts``); and ``fills_disks``, whether ``FullDisks`` runs.
@@ -144,6 +146,7 @@ class Plant:
     composes: bool = False
     forgets_versions: bool = False
     locks: bool = False
+    rollbacks: bool = False
     store: type[SimulatedChunks] = SimulatedChunks
     service: Callable[[Service], None] = lambda _service: None
     uploads: bool = False
@@ -189,6 +192,8 @@ class Simulation:
         self._locks = self._plant.locks or (plant is None and random.Random(f"raftfs locks {seed}").random() < _LOCKS)
         fills = plant is None and random.Random(f"raftfs full disks {seed}").random() < _FILLS
         self._fills_disks = self._plant.fills_disks or (fills and not self._uploads)
+        rollbacks = plant is None and random.Random(f"raftfs rollbacks {seed}").random() < _ROLLBACKS
+        self._rollbacks = self._plant.rollbacks or (rollbacks and not self._changes and not self._places)
         self._out = trace
         self._hash = hashlib.blake2b(digest_size=16)
         self._loop: VirtualLoop
@@ -277,7 +282,7 @@ class Simulation:
         self._safety_s = rng.uniform(*_SAFETY_S)
         if self._plant.script is not None:
             self._safety_s = 0.0
-        elif self._changes or self._uploads:
+        elif self._changes or self._uploads or self._plant.rollbacks:
             self._safety_s *= _LONGER
         if self._changes:
             own = self._rng_of_changes
@@ -346,6 +351,9 @@ class Simulation:
             rng = random.Random(f"raftfs placer {self.seed}")
             self._placer = Placer(self._loop, self._nodes, rng, self._trace, removes=self._changes)
             doing.append(self._placer.run)
+        if self._rollbacks:
+            rng = random.Random(f"raftfs restorer {self.seed}")
+            doing.append(Restorer(self._loop, self._nodes, self._judge, rng, self._trace).run)
         if self._loses_chunks:
             thief = Thief(self._loop, self._nodes, self._judge, random.Random(f"raftfs thief {self.seed}"), self._trace)
             doing.append(thief.run)
@@ -422,7 +430,7 @@ class Simulation:
         while self._loop.now_s < min(ends_s, last_s):
             await asyncio.sleep(0.2)
             reached = [node.consensus.applied_index if node.up else -1 for node in nodes]
-            if min(reached) == max(reached) >= 0:
+            if min(reached) == max(reached) >= 0 and not any(node.consensus.rejoining for node in nodes):
                 return
             if min(reached) > lowest:
                 lowest, ends_s = min(reached), self._loop.now_s + _LIVE_S_MAX
