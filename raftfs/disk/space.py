@@ -180,7 +180,7 @@ class Space:
     def __repr__(self) -> str:
         return f"Space({str(self._folder)!r}, free_bytes={self.free_bytes}, full={self.full})"
 
-    def _measure(self) -> None:
+    def _measure(self, enough_bytes: int = limits.ROOM_BYTES_MIN) -> None:
         free_bytes, self.total_bytes = self._volume.measure(self._folder)
         self._reserved_bytes = self._volume.reserved(self._file)
         self.free_bytes = free_bytes + self._reserved_bytes
@@ -189,7 +189,7 @@ class Space:
         self._files = self._volume.files(self._folder)
         if left < limits.CHUNK_BYTES or self._lacks_files or self._refused is not None:
             self.full = True
-        elif left >= limits.ROOM_BYTES_MIN:  # not earlier, or the value would change with each chunk
+        elif left >= enough_bytes:  # not earlier, or the value would change with each chunk
             self.full = False
         if self.free_bytes >= limits.RESERVE_PIECE_BYTES and (self._files is None or self._files[0]):
             self.exhausted = False
@@ -228,6 +228,12 @@ class Space:
                 _create_spare_files(self._folder / _FILES_NAME)
         while self._grow_reserve():
             pass
+
+    def note_freed(self) -> None:
+        """Note that space was freed for chunks that wait for it. They are accepted as soon as one fits, as a small disk
+        may never reach ROOM_BYTES_MIN."""
+        with self._lock:
+            self._measure(limits.CHUNK_BYTES)
 
     def refuse(self, folder: Path) -> None:
         """Note that a write in ``folder`` failed for lack of space. The disk counts as full until a new file can be

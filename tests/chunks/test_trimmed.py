@@ -166,3 +166,16 @@ def test_the_oldest_copies_go_when_new_chunks_need_the_room(tmp_path: Path) -> N
     assert store.trimmed.lacks_room
     assert store.trimmed.expire() == 2
     assert [copy.exists() for copy in copies] == [False, False, True]
+
+
+def test_a_full_disk_takes_chunks_again_as_soon_as_deleted_copies_leave_space_for_one(tmp_path: Path) -> None:
+    volume = SmallVolume()
+    space = Space(tmp_path, 0, volume)
+    store = ChunkStore(tmp_path / "chunks", space=space)
+    give_up(store, b"surplus")
+    for free in (0, 2 * limits.CHUNK_BYTES // UNIT_BYTES):
+        volume.free = free
+        space.measure()
+        assert store.full
+    assert store.trimmed.expire() == 1
+    assert store.put(DIGEST, DATA)

@@ -74,4 +74,6 @@ class TrimmedCopies:
             if now_s - found.st_mtime >= limits.TRIMMED_S or lacked_bytes > 0:
                 file.unlink(missing_ok=True)
                 deleted, lacked_bytes = deleted + 1, lacked_bytes - found.st_size
+        if deleted and self._space is not None:
+            self._space.note_freed()
         return deleted
