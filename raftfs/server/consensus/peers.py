@@ -450,7 +450,8 @@ class PeerTransport:
             return disagreed
         refused = self._roster.admit(hello.sender, hello.uuid, hello.fresh)
         if refused and self._roster.note_newer_member(hello.sender, hello.configuration_index, hello.receiver_uuid):
-            if hello.sender in self._configured and hello.sender not in self._greetings:
+            trusted = hello.sender in self._configured and not self._roster.hears_leader()
+            if trusted and hello.sender not in self._greetings:
                 self._spawn(hello.sender, self._fetch_configuration(hello.sender))
             return self._roster.outdated
         if refused is None and any(peer.guard.makes_yield for peer in self._peers.values()):

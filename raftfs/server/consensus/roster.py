@@ -40,6 +40,7 @@ class Roster:
         self.is_founder, self._keep_founder, self._has_copies = is_founder, keep_founder, has_copies
         self.positions = positions or KnownPositions(uuid or me)
         self.on_change: Callable[[], None] = lambda: None
+        self.hears_leader: Callable[[], bool] = lambda: False
         self.configuration, self.index = configuration, index
         self._learned: tuple[int, Configuration] = (0, configuration)
         """(index, configuration) from another member's greeting; counts while its index is higher than ``index``"""
