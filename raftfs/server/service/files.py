@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from raftfs.errors import DeadlineExceeded, NotFound
+from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound
 from raftfs.paths import normalize
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.access import refuse_past, require_present, tops_below
@@ -27,6 +27,7 @@ from raftfs.server.state.commands import FileVersion, Remove, Result, Stat
 
 T = TypeVar("T")
 _DIGESTS_CACHED: Final = 16_384
+_READ_ATTEMPTS_MIN: Final = 3  # requests, about a second apart, that fail before an export lists bytes as unreadable
 
 
 class Files:
@@ -45,6 +46,7 @@ class Files:
         self._read_memory, self._workers = ReadMemory(), context.workers
         self.holds, self.archive_slots = context.holds, DownloadSlots()
         self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``Exported``) → its digest
+        self._failed_reads: dict[bytes, int] = {}  # recipe → how often its bytes were unavailable
 
     async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
         """Return what is at the path. A directory above the paths that the caller may read is shown without its
@@ -124,14 +126,23 @@ class Files:
 
         query = partial(self.query, path, read, get, cursor=cursor)
         page, info = await self._repair.retrying(query, f"a file in {path}", lost)
+        waiting = list[ChunkUnavailable]()
         entries = [
-            await self._with_digests(entry, page.revision, info) if entry.recipes else entry for entry in page.entries
+            await self._with_digests(entry, page.revision, info, waiting) if entry.recipes else entry
+            for entry in page.entries
         ]
+        if waiting:
+            raise waiting[0]
         return msgspec.structs.replace(page, entries=entries), info
 
-    async def _with_digests(self, entry: Exported, revision: int, info: ReadInfo) -> Exported:
+    async def _with_digests(
+        self, entry: Exported, revision: int, info: ReadInfo, waiting: list[ChunkUnavailable]
+    ) -> Exported:
         """Compute the digests that an entry lacks: where a file has only the beginning of a chunk, or patches over it,
-        no digest of these bytes is stored."""
+        no digest of these bytes is stored.
+
+        Bytes that stay unreadable get a digest that no bytes have, so that only the transfer of their file fails. Until
+        then their errors are added to ``waiting``, as their holders may return."""
         version = self._reader.open(entry.stat.path, revision)
         if version is None:
             raise NotFound(f"nothing is at {entry.stat.path}")
@@ -140,10 +151,15 @@ class Files:
         for chunk in entry.chunks:
             if not chunk.digest:
                 recipe = next(recipes)
-                if (digest := self._digests.get(recipe)) is None:
-                    data = b"".join([piece async for piece in opened.read(at, at + chunk.length)])
-                    digest = await self._workers.run(hash_chunk, data)
-                remember(self._digests, recipe, digest, _DIGESTS_CACHED)
+                try:
+                    if (digest := self._digests.get(recipe)) is None:
+                        data = b"".join([piece async for piece in opened.read(at, at + chunk.length)])
+                        digest = await self._workers.run(hash_chunk, data)
+                    remember(self._digests, recipe, digest, _DIGESTS_CACHED)
+                except ChunkUnavailable as error:
+                    failures, digest = self._failed_reads.get(recipe, 0) + 1, hash_chunk(b"unreadable" + recipe)
+                    remember(self._failed_reads, recipe, failures, _DIGESTS_CACHED)
+                    waiting += [error] * (failures < _READ_ATTEMPTS_MIN)
                 chunk = ChunkRef(digest, chunk.length)
             chunks.append(chunk)
             at += chunk.length
