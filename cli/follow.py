@@ -18,7 +18,7 @@ from raftfs_cli import amounts, connection, exitcodes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.follow import FollowStatus, Lag, Marker, Rate
+    from raftfs.follow import FailedPath, FollowStatus, Lag, Marker, Rate
 
 _FOLLOWING: Final = {"--from", "--to", "PATH", "--rate", "--with", "--once"}
 _GOES_WITH: Final = {
@@ -160,10 +160,20 @@ class _Sites:
             return await self._promote(how["jobs"])
         if mode == "--detach":
             marker = await following.detach(self.target, self.source if self.has_source else None)
-            return _show(marker, *[] if self.has_source else ["if the source still runs, repeat this with --from"])
+            lines = [] if self.has_source else ["if the source still runs, repeat this with --from"]
+            return _show(marker, await self._failures(), *lines)
         if mode == "--back":
             paths = await following.go_back(self.source, self.target, force=force)
-        return _show(await following.follow(self.source, self.target, paths, **how))
+        marker = await following.follow(self.source, self.target, paths, **how)
+        _show(marker, failures := await self._failures())
+        if failures and how["once"]:
+            raise typer.Exit(exitcodes.FAILURE)
+        return None
+
+    async def _failures(self) -> list[FailedPath]:
+        from raftfs.follow import read_status
+
+        return (await read_status(self.target)).failures or []
 
     async def _show_status(self) -> None:
         from raftfs.follow import measure_lag, read_status
@@ -174,23 +184,25 @@ class _Sites:
         lag, age_s = _last_report(status)
         if self.has_source and not marker.is_promoted and not marker.is_returning:
             lag = await measure_lag(self.source, marker, self.target)
+            lag.failed_files = sum(one.files for one in status.failures or ())
             lines = [f"it lacks {_describe_lag(lag)}"]
         else:
             lines = [] if lag is None else [f"{age_s:.0f} s ago, {_describe_report(lag)}"]
         if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
             lines.append(f"NO replicator has reached both sites for {age_s:.0f} s")
-        _show(marker, *lines, lag=lag, report_age_s=age_s)
+        _show(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
 
     async def _promote(self, jobs: int) -> None:
         from raftfs.follow import change_sites, promote, read_status
 
         if self.has_source:
             marker = await change_sites(self.source, self.target, jobs=jobs)
-            return _show(marker, f"the cluster {marker.source} is read-only now; --back lets it follow")
+            line = f"the cluster {marker.source} is read-only now; --back lets it follow"
+            return _show(marker, await self._failures(), line)
         lag, age_s = _last_report(await read_status(self.target))
         when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
         lines = [] if lag is None else [f"at the last report, {when}, {_describe_report(lag)}"]
-        return _show(await promote(self.target), *lines, lag=lag, report_age_s=age_s)
+        return _show(await promote(self.target), await self._failures(), *lines, lag=lag, report_age_s=age_s)
 
 
 async def _use_bucket(
@@ -207,9 +219,11 @@ async def _use_bucket(
         else:
             record = await (promote_bucket if mode == "--promote" else read_record)(bucket)
     lag = await measure_lag(source, record.marker) if mode == "--status" and has_source else None
-    lines = [] if lag is None else [f"it lacks {_describe_lag(lag)}"]
-    lines += [f"it does NOT have {path}: {why}" for path, why in record.left_out.items()]
-    _show(record.marker, *lines, lag=lag, left_out=record.left_out)
+    failures, lines = record.failures().entries, []
+    if lag is not None:
+        lag.failed_files = sum(one.files for one in failures)
+        lines = [f"it lacks {_describe_lag(lag)}"]
+    _show(record.marker, failures, *lines, lag=lag)
     if mode is None and record.left_out:
         raise typer.Exit(exitcodes.FAILURE)
 
@@ -249,14 +263,21 @@ def _describe_report(lag: Lag) -> str:
 
 
 def _describe_lag(lag: Lag) -> str:
+    failed = f"{lag.failed_files} skipped file{'s' * (lag.failed_files != 1)}" if lag.failed_files else ""
     if not lag.revisions:
-        return "nothing"
+        return failed or "nothing"
     revisions = f"{lag.revisions} revision{'s' * (lag.revisions != 1)}"
-    return f"{revisions} with {output.human_bytes(lag.bytes)}, the oldest for {lag.seconds:.0f} s"
+    behind = f"{revisions} with {output.human_bytes(lag.bytes)}, the oldest for {lag.seconds:.0f} s"
+    return f"{behind}, and {failed}" if failed else behind
 
 
-def _show(marker: Marker, *more: str, **fields: object) -> None:
-    """Print a marker. ``more``: further lines; ``fields``: the same for --json."""
+def _describe_failure(failure: FailedPath) -> str:
+    what = failure.path if failure.files == 1 else f"{failure.files} files in {failure.path}"
+    return f"it does NOT have {what}: {failure.reason}"
+
+
+def _show(marker: Marker, failures: list[FailedPath], *more: str, **fields: object) -> None:
+    """Print a marker, and the files that were skipped. ``more``: further lines; ``fields``: the same for --json."""
     what = f"{', '.join(marker.paths)} of the cluster {marker.source}"
     role = f"is a store of its own; it has followed {what}" if marker.is_promoted else f"follows {what}"
     if marker.is_returning:
@@ -264,8 +285,11 @@ def _show(marker: Marker, *more: str, **fields: object) -> None:
     elif marker.revision is not None:
         state = f"it has all changes up to revision {marker.revision}"
         state += f", of {output.local_time(marker.time_ms)}" if marker.time_ms else ""
+        state += ", EXCEPT for the files listed below" if failures else ""
     elif marker.turn:
         state = "the first copy is NOT complete: files are missing"
     else:
         state = "it has the files that it had before, and NO changes of the other site"
-    output.result(marker.model_dump() | fields, f"the target {role}", state, *more)
+    fields |= {"left_out": {one.path: one.reason for one in failures}}
+    fields |= {"failed_files": sum(one.files for one in failures)}
+    output.result(marker.model_dump() | fields, f"the target {role}", state, *more, *map(_describe_failure, failures))

@@ -8,9 +8,10 @@ from raftfs.follow.lag import measure_lag
 from raftfs.follow.rate import Rate
 from raftfs.follow.sites import change_sites, detach, follow, forget_target, go_back, promote
 from raftfs.follow.target import read_status
-from raftfs.markers import FollowStatus, Lag, Marker
+from raftfs.markers import FailedPath, FollowStatus, Lag, Marker
 
 __all__ = [
+    "FailedPath",
     "FollowStatus",
     "Lag",
     "Marker",

@@ -10,7 +10,7 @@ from typing import NamedTuple, Self
 from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, Diverged, StorageFull, Unavailable
-from raftfs.markers import FollowStatus, Marker
+from raftfs.markers import FailedPath, FollowStatus, Marker
 
 
 def _address(site: AsyncClient | str) -> str:
@@ -142,6 +142,14 @@ def promoted(request: Request) -> Conflict:
     return Conflict(
         f"the target was promoted, and no longer replicates. {back * (not request.is_to_bucket)}To follow again, "
         f"{request.reseed()}"
+    )
+
+
+def files_skipped(request: Request, failures: Sequence[FailedPath]) -> Conflict:
+    return Conflict(
+        f"the target would lack files that replication has skipped, first at {failures[0].path}: {failures[0].reason}. "
+        f"{request.command('--status')} lists them. Fix them at the source and repeat this command, or stop the "
+        f"source's clients and promote the target without them: {request.promote()}"
     )
 
 

@@ -4,7 +4,8 @@ that the other cluster has in an older version, only the missing chunks travel."
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 import msgspec
@@ -14,18 +15,27 @@ from raftfs import limits
 from raftfs.client import AsyncClient, Held, Slice
 from raftfs.client.body import SeekableBody
 from raftfs.client.chunks import Chunk, locate_chunks
-from raftfs.client.staging import ContentStager
+from raftfs.client.staging import ContentStager, drop_upload
 from raftfs.client.transfer import each
 from raftfs.client.tree import TreeEntry
-from raftfs.errors import Conflict, CorruptData, Unavailable
+from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.follow.comparing import Difference, Side
 from raftfs.follow.rate import Pace
+from raftfs.follow.unreadable_chunks import DIGESTS_MAX, unreadable_chunks
 
 _RUN_CHUNKS_MIN: Final = 16  # that one upload has, so that several travel at the same time
 _RUNS_MAX: Final = 2000  # of one file, so that a transaction can name them
+_PROBE_S: Final = 1.0
+
+UNREADABLE: Final = (ChunkUnavailable, CorruptData)
+"""The errors of a source that serves, but cannot deliver one file."""
 
 Content = bytes | list[Slice | Held]
 """The bytes of a small file, or the parts of another one."""
+
+
+def describe_unreadable(error: RaftfsError) -> str:
+    return f"the source cannot read it ({error.detail}): bring back the member that has it, or overwrite or delete it"
 
 
 class Link(NamedTuple):
@@ -36,13 +46,40 @@ class Link(NamedTuple):
     jobs: int
 
     async def read(self, path: str, revision: int, chunk: Chunk) -> bytes:
-        """Return a chunk of a file. Raises CorruptData if it arrives with another digest."""
-        await self.pace.wait(chunk.length)
-        data = await self.source.read(path, start=chunk.start, stop=chunk.start + chunk.length, revision=revision)
+        """Return a chunk of a file. Raises ChunkUnavailable, and CorruptData if it arrives with another digest."""
+        unreadable = unreadable_chunks(self.source)
+        try:
+            if unreadable:
+                await self._probe(path, revision, chunk)
+            await self.pace.wait(chunk.length)
+            data = await self.source.read(path, start=chunk.start, stop=chunk.start + chunk.length, revision=revision)
+        except ChunkUnavailable:
+            if len(unreadable) < DIGESTS_MAX:
+                unreadable.add(chunk.digest)
+            raise
+        unreadable.discard(chunk.digest)
         digest = blake3(data) if len(data) <= limits.INLINE_BYTES_MAX else await asyncio.to_thread(blake3, data)
         if digest.hexdigest() != chunk.digest:
             raise CorruptData(f"{chunk.length} bytes of {path} from byte {chunk.start} on arrived with another digest")
         return data
+
+    async def require_readable(self, path: str, revision: int, chunks: Iterable[Chunk]) -> None:
+        """Raise ChunkUnavailable if one of these chunks is still unreadable, before the others are sent in vain."""
+        known = unreadable_chunks(self.source)
+        for chunk in chunks:
+            if chunk.digest in known:
+                await self._probe(path, revision, chunk)
+
+    async def _probe(self, path: str, revision: int, chunk: Chunk) -> None:
+        """Raise ChunkUnavailable if the source promptly says so. Other errors are left to the real read."""
+        try:
+            with suppress(DeadlineExceeded):
+                await self.source.read(
+                    path, start=chunk.start, stop=chunk.start + 1, revision=revision, timeout=_PROBE_S
+                )
+        except Unavailable as error:
+            if isinstance(error, ChunkUnavailable):
+                raise
 
     async def read_whole(self, new: TreeEntry, revision: int) -> bytes:
         """Return the bytes of a small file."""
@@ -57,12 +94,15 @@ class _Run(SeekableBody):
 
     def __init__(self, link: Link, path: str, revision: int, chunks: Sequence[Chunk]) -> None:
         self._link, self.path, self._revision, self._chunks = link, path, revision, chunks
-        self.size = sum(chunk.length for chunk in chunks)
+        self.version, self.size = (path, revision), sum(chunk.length for chunk in chunks)
 
     @property
     def name(self) -> str:
         """The name of its upload, which is the same for the next replicator: that one goes on with it."""
         return blake3(msgspec.msgpack.encode((self.path, self._revision, self._chunks))).hexdigest(16)
+
+    async def require_readable(self) -> None:
+        await self._link.require_readable(self.path, self._revision, self._chunks)
 
     async def since(self, start: int) -> AsyncIterator[bytes]:
         start += self._chunks[0].start
@@ -71,8 +111,21 @@ class _Run(SeekableBody):
                 yield (await self._link.read(self.path, self._revision, chunk))[max(0, start - chunk.start) :]
 
 
-async def fetch(link: Link, target: Side, files: Sequence[Difference]) -> list[Content]:
-    """Return the contents of these files, whose missing chunks are uploaded to the target."""
+async def fetch(
+    link: Link, target: Side, files: Sequence[Difference], failed: dict[tuple[str, int], str] | None = None
+) -> list[Content]:
+    """Return the contents of these files, whose missing chunks are uploaded to the target. ``failed`` collects (path,
+    revision) → reason for those that the source cannot read, whose contents are unusable; without it, they raise."""
+
+    @contextmanager
+    def isolated(version: tuple[str, int]) -> Iterator[None]:
+        try:
+            yield
+        except UNREADABLE as error:
+            if failed is None:
+                raise
+            failed[version] = describe_unreadable(error)
+
     contents: list[Content] = []
     small: list[int] = []
     runs: list[tuple[list[Slice | Held], int, _Run]] = []
@@ -93,20 +146,30 @@ async def fetch(link: Link, target: Side, files: Sequence[Difference]) -> list[C
     async def read(number: int) -> None:
         new, _, revision = files[number]
         assert new is not None
-        contents[number] = await link.read_whole(new, revision)
+        with isolated((new.path, revision)):
+            contents[number] = await link.read_whole(new, revision)
+
+    async def check(body: _Run) -> None:
+        with isolated(body.version):
+            await body.require_readable()
 
     await each(small, read, link.jobs)
+    await each((body for _, _, body in runs), check, link.jobs)
     async with ContentStager(target.client._transport) as stager:
 
         async def send(run: tuple[list[Slice | Held], int, _Run]) -> None:
             parts, number, body = run
             try:
-                parts[number] = Held(await stager.send(body.path, body, body.name))
+                if body.version not in (failed or ()):
+                    with isolated(body.version):
+                        parts[number] = Held(await stager.send(body.path, body, body.name))
             except Conflict as error:
                 raise Unavailable(f"another replicator sends {body.path}, too: {error.detail}") from None
 
         await each(runs, send, link.jobs)
         await stager.finish()
+    unused = (body.name for _, _, body in runs if body.version in (failed or ()))
+    await each(unused, lambda name: drop_upload(target.client._transport, name), link.jobs)
     return contents
 
 

@@ -10,6 +10,7 @@ from raftfs.client import Transaction
 from raftfs.client.request import Request
 from raftfs.client.staging import drop_upload
 from raftfs.follow.comparing import Side, differences
+from raftfs.follow.failures import too_long
 from raftfs.follow.source_check import versions_at
 from raftfs.follow.target import Target
 from raftfs.markers import Marker
@@ -26,7 +27,7 @@ async def remove_absent(wanted: Side, target: Target, marker: Marker) -> None:
         for top in marker.paths:
             async with aclosing(differences(wanted, before, top)) as found:
                 async for new, old, _ in found:
-                    if new is None and old is not None:
+                    if new is None and old is not None and not too_long(old.path):
                         asked.remove(old.path, recursive=True)
                     if len(asked.operations) >= _REMOVALS_MAX:
                         await target.commit(marker, asked)

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
 from typing import NamedTuple
 
@@ -18,9 +18,10 @@ from raftfs.errors import Diverged, IsADirectory, NotADirectory, NotFound, Prune
 from raftfs.follow import advice
 from raftfs.follow.batch import followed_changes
 from raftfs.follow.enrollment import evidence_of
+from raftfs.follow.failures import count_files
 from raftfs.follow.source_check import verify_source
 from raftfs.follow.target import Target, read_status
-from raftfs.markers import Lag, LagRequest, Marker
+from raftfs.markers import FailedPath, Lag, LagRequest, Marker
 
 log = logging.getLogger(__name__)
 
@@ -127,8 +128,9 @@ async def report_lag(site: AsyncClient, source: str, target: str, lag: Lag | Non
 
 @asynccontextmanager
 async def reporting(
-    source: AsyncClient, target: AsyncClient | None, name: str, marker: Callable[[], Marker]
-) -> AsyncIterator[None]:
+    source: AsyncClient, target: AsyncClient | None, name: str, marker: Callable[[], Marker],
+    failures: Callable[[], Iterable[FailedPath] | None],
+) -> AsyncIterator[None]:  # fmt: skip
     """Report the lag to both sites while the ``with`` block lasts, and at its end. ``target``: None if it is a bucket;
     ``name``: its cluster id or URL."""
 
@@ -137,6 +139,7 @@ async def reporting(
     async def report() -> None:
         try:
             lag = await meter.measure(marker(), target)
+            lag.failed_files = count_files(failures())
             for site in filter(None, (target, source)):
                 await report_lag(site, marker().source, name, lag)
         except RaftfsError as error:

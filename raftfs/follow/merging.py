@@ -17,9 +17,18 @@ from raftfs.client.chunks import locate_chunks
 from raftfs.client.transfer import each
 from raftfs.client.tree import TreeEntry
 from raftfs.disk.fileattributes import exact_changes
-from raftfs.errors import AlreadyExists, DirectoryNotEmpty, IsADirectory, NotADirectory, NotFound, PreconditionFailed
+from raftfs.errors import (
+    AlreadyExists,
+    DirectoryNotEmpty,
+    InvalidPath,
+    IsADirectory,
+    NotADirectory,
+    NotFound,
+    PreconditionFailed,
+)
 from raftfs.follow.comparing import Difference, Side, differences, is_same
-from raftfs.follow.contents import Link, fetch
+from raftfs.follow.contents import UNREADABLE, Link, fetch
+from raftfs.follow.failures import too_long
 
 log = logging.getLogger(__name__)
 
@@ -45,7 +54,11 @@ class Merge:
             files: list[Difference] = []
             async with aclosing(differences(self._old, base, top)) as found:
                 async for new, old, revision in found:
-                    if new is None:
+                    either = new or old
+                    assert either is not None
+                    if reason := too_long(either.path):
+                        self._skip(either.path, reason)
+                    elif new is None:
                         assert old is not None
                         await self._remove(old.path)
                     elif new.type == "directory":
@@ -57,6 +70,10 @@ class Merge:
                         files.clear()
             await each(files, self._merge_file, self._link.jobs)
 
+    def _skip(self, path: str, reason: str) -> None:
+        kept = f"returned-at-r{self._old.revision}"
+        log.error("%s is NOT merged, so only the snapshot %s of %s keeps it: %s", path, kept, self._name, reason)
+
     async def _now(self) -> Side:
         return Side(self._site, await self._site.revision())
 
@@ -67,6 +84,8 @@ class Merge:
         directories, removed = [], 0
         async with aclosing(self._common.entries(path)) as entries:
             async for entry in entries:
+                if too_long(entry.path):  # it stays, like a file that the site has changed
+                    continue
                 if entry.type == "directory":
                     directories.append(entry.path)
                     continue
@@ -96,11 +115,14 @@ class Merge:
     async def _merge_file(self, difference: Difference) -> None:
         new, old, _ = difference
         assert new is not None
-        if old is not None and self._common is not None and await self._is_alike(new, self._common, old):
-            return
-        while True:
-            with suppress(*_CHANGED_MEANWHILE):
-                return await self._place(new, old)
+        try:
+            if old is not None and self._common is not None and await self._is_alike(new, self._common, old):
+                return
+            while True:
+                with suppress(*_CHANGED_MEANWHILE):
+                    return await self._place(new, old)
+        except (*UNREADABLE, InvalidPath) as error:  # the name for a second version can be too long
+            self._skip(new.path, error.detail)
 
     async def _place(self, new: TreeEntry, old: TreeEntry | None) -> None:
         """Write a file at its path if the site has not changed that, else beside it."""

@@ -19,9 +19,10 @@ from raftfs.errors import AlreadyExists, InvalidRequest, IsADirectory, NotADirec
 from raftfs.follow import feed
 from raftfs.follow.batch import Batch, Dirty, changed_paths, followed_changes, is_followed, is_worth_moving, outermost
 from raftfs.follow.comparing import Difference, Side, is_same
-from raftfs.follow.contents import Link
+from raftfs.follow.contents import UNREADABLE, Link
 from raftfs.follow.step import Step
 from raftfs.follow.target import Target
+from raftfs.markers import Marker
 from raftfs.models import Bookmark, Change
 
 REFUSED: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
@@ -33,7 +34,8 @@ _TREES_MAX: Final = 5000  # with more changed paths, a comparison of all is quic
 async def make_batch(link: Link, target: Target, batch: Batch) -> None:
     """Raises Pruned if the source has dropped a version that the batch needs."""
     assert batch.last is not None
-    if batch.is_tangled:
+    # Repeating a change would spread what the target has in the place of a skipped file.
+    if batch.is_tangled or any(map(target.failures().is_affected_by, batch.changes)):
         return await skip_to(link, target, batch.last.revision)
     step = Step(link, target, batch.last.revision)
     await _add_items(link, target, step, batch.items)
@@ -52,10 +54,25 @@ async def skip_to(link: Link, target: Target, goal: int) -> None:
                 if is_worth_moving(change):
                     await _try_move(target, change, goal)
             time_ms, timeline = event.time_ms, event.timeline
+    trees = outermost(named if len(named) <= _TREES_MAX else marker.paths)
+    await _compare_trees(link, target, trees, target.reached(goal, time_ms, timeline))
+
+
+async def retry_failures(link: Link, target: Target) -> None:
+    """Compare the paths at which files were skipped. Raises Pruned."""
+    async with pinned_revision(link.source, target.marker.revision):
+        await _compare_trees(link, target, [one.path for one in target.failures().entries], target.marked(goal=None))
+
+
+async def _compare_trees(link: Link, target: Target, trees: Sequence[str], marker: Marker) -> None:
+    """Make these subtrees as the source has them at the revision of ``marker``, and end with that marker."""
+    goal = marker.revision
+    assert goal is not None
     async with pinned_revision(target.client, target.status.newest):
-        step, trees = Step(link, target, goal), outermost(named if len(named) <= _TREES_MAX else marker.paths)
+        step = Step(link, target, goal)
+        step.failures.clear(set(trees))
         await _add_items(link, target, step, [Dirty("tree", goal, Change(change="reset", path=one)) for one in trees])
-        await step.finish(target.reached(goal, time_ms, timeline))
+        await step.finish(marker)
 
 
 async def _try_move(target: Target, change: Change, goal: int) -> None:
@@ -75,6 +92,7 @@ async def compare(link: Link, target: Target, goal: int | None, *, accepts_loss:
         if target.marker.revision is None:  # a partial copy depends on this history, too
             await target.commit(target.marked(goal=goal, timeline=timeline))
         marker, step = target.marker, Step(link, target, goal)
+        step.failures.clear([paths.ROOT])
         for top in marker.paths:
             await step.add_tree(Side(link.source, goal, marker.revision or 0), top)
         time_ms = await feed.time_of(link.source, goal)
@@ -88,7 +106,9 @@ async def compare(link: Link, target: Target, goal: int | None, *, accepts_loss:
 async def _add_items(link: Link, target: Target, step: Step, items: Sequence[Change | Dirty]) -> None:
     """Add moves and dirty paths. What both sites have at the dirty ones is asked for first, many at a time."""
     dirty, tops = {at: item for at, item in enumerate(items) if isinstance(item, Dirty)}, target.marker.paths
-    written = await _read_written(link, target, [item for item in dirty.values() if item.is_small_write])
+    written: dict[tuple[str, int | None], TreeEntry] = {}
+    with suppress(*UNREADABLE):  # then each file is read alone
+        written = await _read_written(link, target, [item for item in dirty.values() if item.is_small_write])
     found: dict[int, Difference | None] = {}
 
     async def look(at: int) -> None:

@@ -18,6 +18,7 @@ from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
 from raftfs.follow.enrollment import Enrollment
 from raftfs.follow.extras import Extras
+from raftfs.follow.failures import RetrySchedule
 from raftfs.follow.lag import reporting
 from raftfs.follow.merging import Merge
 from raftfs.follow.source_check import names
@@ -41,6 +42,7 @@ class Replicator:
         self.accepts_loss = self._must_compare = accepts_loss
         self._snapshots, self._extras = snapshots.Snapshots(link, target), Extras(link.source, target)
         self.enrollment = Enrollment(link.source, target, tops)
+        self._retries = RetrySchedule(link.source)
         self._is_full = False  # the last attempt failed for lack of space
         self._freed_at: int | None = None  # the revision of the source for which ``_free_space`` last ran
 
@@ -93,7 +95,8 @@ class Replicator:
         copied = target.status.copied
         if self._wanted_extras is not None and (extras := sorted(self._wanted_extras)) != copied.extras:
             await target.commit(target.marker, copied=copied.model_copy(update={"extras": extras}))
-        async with reporting(link.source, target.client, target.status.cluster_id, lambda: target.marker):
+        name = target.status.cluster_id
+        async with reporting(link.source, target.client, name, lambda: target.marker, lambda: target.status.failures):
             await self._extras.follow()
             if self._is_full and not self.accepts_loss:
                 await self._free_space()
@@ -177,6 +180,7 @@ class Replicator:
             goal = self._first_ahead(wanted)
             await replay.compare(link, target, goal, accepts_loss=self.accepts_loss)
             self.accepts_loss = self._must_compare = False
+            self._retries.postpone()
             await self._snapshots.follow(wanted, target.marker.revision or 0)
             if goal is None:
                 log.info("the target has revision %d of the source", target.marker.revision)
@@ -221,6 +225,9 @@ class Replicator:
                     if reached in stops:
                         await self._snapshots.follow(wanted, reached)
                 is_done = until is not None and reached >= until
+                if (until is None or is_done) and self._retries.is_due(target.status.failures or ()):
+                    with self._retries.retrying():
+                        await replay.retry_failures(link, target)
                 if is_due or is_done:
                     await self._extras.follow()
                 if is_done:

@@ -24,6 +24,7 @@ from raftfs.follow.batch import choose_tops
 from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
 from raftfs.follow.extras import EXTRAS
+from raftfs.follow.failures import count_files
 from raftfs.follow.feed import has_reached_marker
 from raftfs.follow.free_space import remove_absent
 from raftfs.follow.lag import has_reached, report_divergence, report_lag
@@ -173,6 +174,8 @@ async def promote(target: AsyncClient) -> Marker:
         with suppress(PreconditionFailed):  # a replicator was quicker
             await _promote(site)
         await site.reload()
+    if failures := site.status.failures:
+        log.warning("replication had skipped %d files, which are missing or outdated here", count_files(failures))
     return site.marker
 
 
@@ -258,7 +261,8 @@ async def _is_old_source(new: Target, old: Target) -> bool:
 
 async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = _JOBS) -> Marker:
     """Promote a target without any loss: the source becomes read-only, the target gets the rest, and is promoted. Then
-    ``follow`` goes the other way. Returns the target's marker. A change that was cut off can be repeated."""
+    ``follow`` goes the other way. Returns the target's marker. A change that was cut off can be repeated.
+    Raises Conflict, with the source still writable, if replication has skipped files."""
     old, site = await Target.load(source), await Target.load(target)
     if site.marker.is_promoted:
         await promote(target)
@@ -270,6 +274,8 @@ async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = 
     await follow(source, target, tops, jobs=jobs, once=True)  # while the source still takes writes
     await old.reload()
     await site.reload()
+    if site.status.failures and not old.status.is_read_only:
+        raise advice.files_skipped(advice.Request.of(source, target, tops), site.status.failures)
     await _turn(site, old, force=True)  # the replicator has just verified the source
     replicator = Replicator(Link(source, Pace(()), jobs), site, tops, None, accepts_loss=False)
 

@@ -98,3 +98,5 @@ class Snapshots:
             for top in target.marker.paths:
                 await step.add_tree(Side(source, revision), top)
             await step.save()
+            if step.skipped:
+                log.warning("the target's snapshot of revision %d lacks %d files", revision, step.skipped)

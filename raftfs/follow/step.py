@@ -11,8 +11,10 @@ import msgspec
 from raftfs import limits
 from raftfs.client import Held, Slice, Transaction
 from raftfs.client.tree import TreeEntry
+from raftfs.errors import ChunkUnavailable, InvalidPath, RaftfsError
 from raftfs.follow.comparing import Difference, Side, differences
 from raftfs.follow.contents import Content, Link, fetch
+from raftfs.follow.failures import too_long
 from raftfs.follow.rate import Pace
 from raftfs.follow.target import Target
 from raftfs.markers import Marker
@@ -28,12 +30,14 @@ _ROOM_BYTES: Final = limits.TRANSACTION_BODY_BYTES_MAX * 3 // 4
 
 class Step:
     """Collects changes for the target. ``goal``: the revision of the source at which a replicator that finds the step
-    unfinished ends it. ``newest_ms``: the latest date of all that it has written."""
+    unfinished ends it. ``newest_ms``: the latest date of all that it has written. ``failures``: the target's list
+    of skipped files as it is after the step, which has ``skipped`` so many."""
 
     def __init__(self, link: Link, target: Target, goal: int | None) -> None:
         self._link, self._target, self._goal = link, target, goal
         self.before = target.side
-        self.newest_ms = 0
+        self.newest_ms = self.skipped = 0
+        self.failures = target.failures()
         self._is_undo = link.source is target.client and target.status.identity is not None  # needs format 5
         self._waiting: list[Change | Difference] = []
         self._waiting_bytes, self._is_divided = 0, target.status.is_hidden or target.marker.revision is None
@@ -45,10 +49,24 @@ class Step:
 
     async def add(self, item: Change | Difference) -> None:
         """Add a rename, a copy or a removal, or a difference. They are made in this order."""
+        entry = item.new or item.old if isinstance(item, Difference) else None
+        if entry is not None and (reason := too_long(entry.path)):
+            return self._skip(entry.path, reason, InvalidPath)
         self._waiting.append(item)
         self._waiting_bytes += item.new.size if isinstance(item, Difference) and item.new is not None else 0
         if len(self._waiting) >= _GROUP or self._waiting_bytes >= _GROUP_BYTES:
             await self._add_waiting()
+        return None
+
+    def _skip(self, path: str, reason: str, kind: type[RaftfsError]) -> None:
+        """Raises ``kind`` if the target cannot record it. Undoing a step continues, as a promotion must not fail."""
+        if self._target.status.failures is None and self._link.source is not self._target.client:
+            raise kind(
+                f"cannot replicate {path}: {reason}. To skip such files, finish the upgrade of the target, which needs "
+                "data format 5 to record them"
+            )
+        self.skipped += 1
+        self.failures.add(path, reason)
 
     async def add_tree(self, source: Side, path: str) -> None:
         """Add all that differs at and below a path, which the step has not changed so far."""
@@ -64,7 +82,10 @@ class Step:
     async def finish(self, marker: Marker) -> None:
         """Make the last transaction, with this marker."""
         await self._add_waiting()
-        await self._target.commit(marker, self._asked, is_hidden=False, dates=self._dates)
+        failures = None if self._target.status.failures in (None, entries := self.failures.entries) else entries
+        if failures:
+            await self._make_room(0, sum(len(one.model_dump_json().encode()) for one in failures))
+        await self._target.commit(marker, self._asked, is_hidden=False, dates=self._dates, failures=failures)
 
     async def _save(self) -> None:
         target, asked, dates = self._target, self._asked, self._dates
@@ -76,13 +97,17 @@ class Step:
     async def _add_waiting(self) -> None:
         waiting, self._waiting, self._waiting_bytes = self._waiting, [], 0
         files = [one for one in waiting if isinstance(one, Difference) and _has_new_bytes(one)]
-        contents = iter(await fetch(self._link, self.before, files))
+        failed: dict[tuple[str, int], str] = {}
+        contents = iter(await fetch(self._link, self.before, files, failed))
         for item in waiting:
             if isinstance(item, Change):
                 await self._add_move(item)
             elif item.new is None:
                 assert item.old is not None
                 await self._add_move(Change(change="removed", path=item.old.path))
+            elif _has_new_bytes(item) and (reason := failed.get((item.new.path, item.revision))):
+                next(contents)
+                self._skip(item.new.path, reason, ChunkUnavailable)
             else:
                 if _has_new_bytes(item):
                     await self._add_file(item.new, next(contents))
@@ -95,6 +120,7 @@ class Step:
 
     async def _add_move(self, change: Change) -> None:
         await self._make_room(1, len(msgspec.json.encode((change.path, change.source))))
+        self.failures.apply(change)
         if change.source is None:
             self._asked.remove(change.path, recursive=True)
         else:

@@ -10,7 +10,8 @@ from raftfs.client import AsyncClient, Transaction
 from raftfs.client.request import Request
 from raftfs.errors import NoSuchRoute, NotFound, PreconditionFailed, UpgradeUnfinished
 from raftfs.follow.comparing import Side
-from raftfs.markers import Copied, FollowStatus, Marker, MarkerChange
+from raftfs.follow.failures import FailureList
+from raftfs.markers import Copied, FailedPath, FollowStatus, Marker, MarkerChange
 
 
 async def read_status(client: AsyncClient) -> FollowStatus:
@@ -53,6 +54,10 @@ class Target:
         """The tree with all hidden changes."""
         return Side(self.client, self.status.newest)
 
+    def failures(self) -> FailureList:
+        """Return a copy of the list of skipped files."""
+        return FailureList(self.marker.paths, self.status.failures or ())
+
     def marked(self, **changes: object) -> Marker:
         """Return the marker with other values."""
         return self.marker.model_copy(update=changes)
@@ -64,17 +69,20 @@ class Target:
     async def commit(
         self, marker: Marker, asked: Transaction | None = None, *, is_hidden: bool | None = None,
         copied: Copied | None = None, dates: Sequence[tuple[int, int, int]] = (),
+        failures: list[FailedPath] | None = None,
     ) -> None:  # fmt: skip
-        """Replace the marker, together with these changes. ``is_hidden``, ``copied``: None leaves it as it is. Raises
-        PreconditionFailed if another replicator has changed the marker."""
+        """Replace the marker, together with these changes. ``is_hidden``, ``copied``, ``failures``: None leaves it as
+        it is. Raises PreconditionFailed if another replicator has changed the marker."""
         before, asked = self.status, asked or Transaction()
         is_hidden = before.is_hidden if is_hidden is None else is_hidden
         asked.marker = MarkerChange(
-            if_match=before.version, marker=marker, is_hidden=is_hidden, copied=copied, dates=[*dates]
-        )
+            if_match=before.version, marker=marker, is_hidden=is_hidden, copied=copied, dates=[*dates],
+            failures=failures,
+        )  # fmt: skip
         newest = (await self.client.commit(asked)).revision
         self.status = before.model_copy(update={
             "marker": marker, "version": before.version + 1, "is_hidden": is_hidden, "newest": newest,
             "shown": before.shown if is_hidden else newest, "copied": copied or before.copied,
             "is_read_only": is_hidden or not marker.is_promoted,
+            "failures": before.failures if failures is None else failures,
         })  # fmt: skip

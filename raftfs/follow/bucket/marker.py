@@ -3,25 +3,48 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import time
 from contextlib import suppress
 from typing import Final
 
 from pydantic import BaseModel, Field, ValidationError
 
+from raftfs import limits
 from raftfs.errors import BadAnswer, NotFound, PreconditionFailed
-from raftfs.follow.bucket.requests import Bucket
-from raftfs.markers import Marker
+from raftfs.follow.bucket.requests import Bucket, ProviderError
+from raftfs.follow.failures import FailureList
+from raftfs.markers import FailedPath, Marker
 
 NAME: Final = ".raftfs-follow.json"
+_LEGACY_LEFT_OUT_MAX: Final = 100  # earlier releases did not record further files
 
 
 class Record(BaseModel):
-    """The content of the marker's object. ``left_out``: paths of files that S3 cannot hold → why; the first of them.
+    """The content of the marker's object. ``left_out``: path at which files were skipped → why.
+    ``left_out_files``: those of these paths that stand for several files → how many; None in records of earlier
+    releases. ``must_verify``: a comparison has skipped files, so their retries check the bytes of existing objects.
     ``uploads``: name of a version of a large file → the key and the id of its unfinished upload."""
 
     marker: Marker
     left_out: dict[str, str] = Field(default_factory=dict)
+    left_out_files: dict[str, int] | None = None
+    must_verify: bool = False
     uploads: dict[str, tuple[str, str]] = Field(default_factory=dict)
+
+    def failures(self) -> FailureList:
+        counts, tops = self.left_out_files or {}, self.marker.paths
+        entries = [
+            FailedPath(path=path, reason=why[: limits.FAILURE_REASON_CHARACTERS_MAX], files=counts.get(path, 1))
+            for path, why in self.left_out.items()
+        ]
+        if self.left_out_files is None and len(entries) >= _LEGACY_LEFT_OUT_MAX:
+            entries += [FailedPath(path=top, reason="more files may have been skipped") for top in tops]
+        return FailureList(tops, entries)
+
+    def set_failures(self, failures: FailureList) -> None:
+        self.left_out = {entry.path: entry.reason for entry in failures.entries}
+        self.left_out_files = {entry.path: entry.files for entry in failures.entries if entry.files > 1}
 
 
 class StoredRecord:
@@ -29,18 +52,31 @@ class StoredRecord:
 
     def __init__(self, bucket: Bucket, record: Record, etag: str | None) -> None:
         self._bucket, self.record, self._etag = bucket, record, etag
-        self._saving = asyncio.Lock()
+        self._saving, self._checking, self._saved_s = asyncio.Lock(), asyncio.Lock(), -math.inf
 
     async def save(self, **changes: object) -> None:
         """Write the record, with these changes of its marker. Raises PreconditionFailed if another process has."""
         async with self._saving:
             record = self.record.model_copy(update={"marker": self.record.marker.model_copy(update=changes)})
             condition = {"IfNoneMatch": "*"} if self._etag is None else {"IfMatch": self._etag}
-            answer = await self._bucket.call(
-                "put_object", Key=self._bucket.prefix + NAME, Body=record.model_dump_json().encode() + b"\n",
-                ContentType="application/json", **condition,
-            )  # fmt: skip
-            self.record.marker, self._etag = record.marker, answer["ETag"]
+            body, begun_s = record.model_dump_json().encode() + b"\n", time.monotonic()
+            try:
+                if self._etag is not None:  # a provider that ignores the condition would undo a promotion
+                    await self.require_unchanged()
+                answer = await self._bucket.call(
+                    "put_object", Key=self._bucket.prefix + NAME, Body=body, ContentType="application/json", **condition
+                )
+            except ProviderError as error:
+                raise error.kind(error.detail) from None  # it concerns the whole bucket, not one file
+            self.record.marker, self._etag, self._saved_s = record.marker, answer["ETag"], begun_s
+
+    async def check_provider(self, age_s: float = 0.0) -> None:
+        """Raise the provider's error unless it accepts writes, or did ``age_s`` ago. This tells an outage, revoked
+        credentials or a missing bucket from the failure of one key."""
+        since_s = time.monotonic() - age_s
+        async with self._checking:
+            if self._saved_s < since_s:
+                await self.save()
 
     async def require_unchanged(self) -> None:
         """Raise PreconditionFailed if another process has changed the object, as a promotion does."""

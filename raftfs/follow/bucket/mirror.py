@@ -2,41 +2,48 @@
 
 A file is an object, and an empty directory one whose key ends with a slash. Objects that have to go are deleted last,
 as others may be copied from them; only those go first that are in the way, for providers that have real directories.
+A file that cannot be written or deleted is added to the record's failures.
 """
 
 from __future__ import annotations
 
 import logging
 import sqlite3
-from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import aclosing, closing
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing, closing, suppress
+from functools import partial
 from typing import Final
 
 from raftfs import paths
 from raftfs.client.transfer import each
 from raftfs.client.tree import TreeEntry
-from raftfs.errors import TooLarge
+from raftfs.errors import InvalidRequest, NotFound, PreconditionFailed, Unavailable, UploadNotFound
 from raftfs.follow.batch import OF_ONE_ENTRY, changed_paths, is_followed, outermost
-from raftfs.follow.bucket.marker import NAME, Record
-from raftfs.follow.bucket.objects import Objects, has_room, key_of
-from raftfs.follow.bucket.requests import Bucket
+from raftfs.follow.bucket.marker import NAME, StoredRecord
+from raftfs.follow.bucket.objects import Objects, key_fits, key_of, path_of
+from raftfs.follow.bucket.requests import Bucket, ProviderError
 from raftfs.follow.comparing import Side
+from raftfs.follow.contents import UNREADABLE, describe_unreadable
 from raftfs.models import Change
 
 log = logging.getLogger(__name__)
 
 _GROUP: Final = 1000  # files that are written at the same time, as far as the jobs allow
-_LEFT_OUT_MAX: Final = 100
+_CHECK_S: Final = 1.0  # while the provider rejects many files, its health is checked this often
 
 
 class Mirror:
-    """One pass for some ``changes``, which end at the revision of ``source``."""
+    """One pass for some ``changes``, which end at the revision of ``source``. ``verify``: check the bytes of
+    existing objects."""
 
     def __init__(
-        self, source: Side, bucket: Bucket, objects: Objects, record: Record, changes: Sequence[Change], jobs: int
-    ) -> None:
-        self._source, self._bucket, self._objects, self._record, self._jobs = source, bucket, objects, record, jobs
-        self._changes = changes
+        self, source: Side, bucket: Bucket, objects: Objects, stored: StoredRecord, changes: Sequence[Change],
+        jobs: int, *, verify: bool,
+    ) -> None:  # fmt: skip
+        self._source, self._bucket, self._objects, self._stored, self._jobs = source, bucket, objects, stored, jobs
+        self._changes, self._verify = changes, verify
+        # A copy, as the record may be saved before this pass has retried the entries that it removes.
+        self._failures = stored.record.failures()
         self._moves: dict[str, list[tuple[int, str]]] = {}  # path → when and from where something came there
         for number, change in enumerate(changes):
             if change.source is not None:
@@ -49,29 +56,76 @@ class Mirror:
         trees = outermost(path for one in self._changes if one.path not in single for path in changed_paths(one))
         tops = set(trees)
         single = {path for path in single if path not in tops and tops.isdisjoint(paths.above(path))}
-        left_out = self._record.left_out
-        for path in [path for path in left_out if path in single or is_followed(path, trees)]:
-            del left_out[path]
+        self._failures.clear(tops)
+        for path in single:
+            self._failures.discard(path)
         with closing(sqlite3.connect("")) as db:  # a temporary file: memory does not grow with the tree
             db.execute("CREATE TABLE key (key TEXT PRIMARY KEY, is_wanted INTEGER) WITHOUT ROWID")
-            await each(trees, lambda path: self._list(db, path), self._jobs)
+            await each(trees, lambda path: self._isolated(path, lambda _: self._list(db, path)), self._jobs)
             await each(trees, lambda path: self._mark_wanted(db, path), self._jobs)
             await each(_unwanted(db, -1), self._delete, 1)
             await each(sorted(single), self._write_single, self._jobs)
-            await each(trees, lambda path: self._write_tree(db, path), self._jobs)
+            for wave in self._waves(trees):
+                await each(wave, lambda path: self._write_tree(db, path), self._jobs)
             await each((key for key in _unwanted(db, 0) if not key.endswith("/")), self._delete, self._jobs)
             await each((key for key in _unwanted(db, 0) if key.endswith("/")), self._delete, 1)
         await each({paths.split(path)[0] for path in trees}, self._keep_directory, self._jobs)
+        self._stored.record.set_failures(self._failures)
+
+    async def _isolated(self, path: str, work: Callable[[ProviderError | None], Awaitable[object]]) -> None:
+        """Do the work for one path, or record its failure. Raises the errors that concern the whole provider.
+
+        After an error that may be transient, ``work`` is called once more, with that error."""
+        previous = None
+        while True:
+            try:
+                await work(previous)
+            except UNREADABLE as error:
+                self._failures.add(path, describe_unreadable(error))
+            except ProviderError as error:
+                is_transient = isinstance(error, Unavailable | PreconditionFailed | UploadNotFound)
+                if error.operation:
+                    await self._stored.check_provider(0.0 if is_transient else _CHECK_S)
+                if is_transient and previous is None:
+                    previous = error
+                    continue
+                self._failures.add(path, error.detail)
+            return
+
+    def _waves(self, trees: Sequence[str]) -> Iterator[list[str]]:
+        """Yield groups of trees that can be written at the same time. A tree is overwritten only after the trees that
+        are copied from it, as in a log rotation; in a cycle, a copy finds its origin changed and becomes an upload."""
+        tops, origins = set(trees), dict[str, set[str]]()
+
+        def top_of(path: str) -> str:
+            return next((one for one in (path, *paths.above(path)) if one in tops), path)
+
+        for path in self._moves:
+            origins.setdefault(top_of(path), set()).add(top_of(self._came_from(path)))
+        waiting = [*trees]
+        while waiting:
+            needed = {origin for tree in waiting for origin in origins.get(tree, ()) if origin != tree}
+            yield [tree for tree in waiting if tree not in needed] or waiting
+            waiting = [] if needed.issuperset(waiting) else [tree for tree in waiting if tree in needed]
 
     async def _list(self, db: sqlite3.Connection, path: str) -> None:
         """Note the keys at and below a path."""
         key = key_of(self._bucket, path)
-        if path != paths.ROOT and has_room(key) and await self._bucket.head(key) is not None:
-            db.execute("INSERT OR IGNORE INTO key VALUES (?, 0)", (key,))
-        if has_room(below := key if path == paths.ROOT else f"{key}/"):
+        reserved = (self._bucket.prefix + NAME, self._bucket.prefix)
+
+        def note(keys: Sequence[str]) -> None:
+            db.executemany("INSERT OR IGNORE INTO key VALUES (?, 0)", ((one,) for one in keys if one not in reserved))
+
+        if path != paths.ROOT and await self._objects.why_unusable(key):
+            return
+        if path != paths.ROOT:
+            try:
+                note([key] if await self._bucket.head(key) is not None else [])
+            except ProviderError:  # a key that the provider rejects can still be the prefix of a listing
+                note([one for one in await anext(self._bucket.keys(key)) if one == key])
+        if key_fits(below := key if path == paths.ROOT else f"{key}/"):
             async for found in self._bucket.keys(below):
-                db.executemany("INSERT OR IGNORE INTO key VALUES (?, 0)", zip(found))
-        db.execute("DELETE FROM key WHERE key IN (?, ?)", (self._bucket.prefix + NAME, self._bucket.prefix))
+                note(found)
 
     async def _mark_wanted(self, db: sqlite3.Connection, path: str) -> None:
         """Mark the keys that the source has with 1, and those in the way of others with -1."""
@@ -116,12 +170,9 @@ class Mirror:
             yield last
 
     async def _write(self, entry: TreeEntry, *, is_new: bool) -> None:
-        try:
-            await self._objects.write(entry, self._source.revision, self._came_from(entry.path), is_new=is_new)
-        except TooLarge as error:
-            log.error("%s is NOT in the bucket as it is now: %s", entry.path, error.detail)
-            if len(self._record.left_out) < _LEFT_OUT_MAX:
-                self._record.left_out[entry.path] = error.detail
+        revision, came_from = self._source.revision, self._came_from(entry.path)
+        write = partial(self._objects.write, entry, revision, came_from, is_new=is_new, verify=self._verify)
+        await self._isolated(entry.path, lambda error: write(after=error))
 
     def _came_from(self, path: str) -> str:
         """Return the path that a file had before the renames and copies."""
@@ -138,7 +189,7 @@ class Mirror:
     async def _keep_directory(self, path: str) -> None:
         """Give the directory of something that is gone an object, if it is empty now."""
         for above in (path, *paths.above(path)):
-            if not is_followed(above, self._record.marker.paths):
+            if not is_followed(above, self._stored.record.marker.paths):
                 return
             if (entry := await self._source.entry(above)) is not None:
                 source, revision = self._source.client, self._source.revision
@@ -150,11 +201,24 @@ class Mirror:
                 return
 
     async def _make_directory(self, path: str) -> None:
-        if path != paths.ROOT and has_room(key := f"{key_of(self._bucket, path)}/"):
-            await self._objects.change("put_object", Key=key, Body=b"")
+        async def put(_: ProviderError | None) -> None:
+            if path != paths.ROOT and not await self._objects.why_unusable(key := f"{key_of(self._bucket, path)}/"):
+                await self._objects.change("put_object", Key=key, Body=b"")
+
+        await self._isolated(path, put)
 
     async def _delete(self, key: str) -> None:
-        await self._objects.change("delete_object", Key=key)
+        async def delete(_: ProviderError | None) -> None:
+            try:
+                with suppress(NotFound):
+                    await self._objects.change("delete_object", Key=key)
+            except InvalidRequest as error:
+                if not key.endswith("/"):
+                    raise
+                # MinIO keeps these without versions, so object lock forbids deleting them. No file is affected.
+                log.warning("the empty directory %s remains in the bucket: %s", key, error.detail)
+
+        await self._isolated(path_of(self._bucket, key), delete)
 
 
 def _unwanted(db: sqlite3.Connection, mark: int) -> Iterator[str]:

@@ -1,84 +1,46 @@
-"""Writes files as objects. An object names the digest of its chunks, so a replicator can tell whether the bucket has
+"""Writes files as objects. An object stores the digest of its chunks, so a replicator can tell whether the bucket has
 the bytes, at this key or at the one from which the file was renamed or copied; the provider copies these."""
 
 from __future__ import annotations
 
 import asyncio
-import base64
-import hashlib
-import json
-import re
-from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
-
-import msgspec
-from blake3 import blake3
+from functools import partial
+from typing import Any, Final
 
 from raftfs import limits
-from raftfs.client.chunks import Chunk, locate_chunks
+from raftfs.client.chunks import locate_chunks
 from raftfs.client.leases import HeldLease
-from raftfs.client.transfer import each
 from raftfs.client.tree import TreeEntry
-from raftfs.disk.fileattributes import MTIME, time_text
-from raftfs.errors import NotFound, PreconditionFailed, Pruned, TooLarge
+from raftfs.errors import InvalidRequest, PreconditionFailed, Pruned, Unavailable
+from raftfs.follow.bucket import object_headers
 from raftfs.follow.bucket.marker import NAME, StoredRecord
-from raftfs.follow.bucket.requests import Bucket
+from raftfs.follow.bucket.multipart import PART_BYTES, PART_BYTES_MIN, MultipartUploads, Origin, Version
+from raftfs.follow.bucket.object_headers import Headers, digest, legacy_digest, matches, stored_digest
+from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
+from raftfs.follow.bucket.verification import has_bytes
 from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
 
-_DIGEST: Final = "raftfs-digest"
-_OTHERS: Final = "raftfs-metadata"  # JSON with the metadata that no header can carry
-_HEADER_NAME: Final = re.compile(r"(?!raftfs-)[a-z0-9][a-z0-9.-]*")
-_HEADER_VALUE: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
 _KEY_BYTES_MAX: Final = 1024
-_METADATA_BYTES_MAX: Final = 2048
-_PART_BYTES_MIN: Final = 2 * limits.CHUNK_BYTES  # S3 takes no part under 5 MiB
 _COPY_BYTES_MAX: Final = 1024**3  # in one request
+_PUT_BYTES_MAX: Final = 128 * 1024**2  # in memory, for a provider that rejects multipart uploads
 
-Headers = dict[str, Any]
+_Method = Callable[[Headers], Awaitable[object]]
 
 
 def key_of(bucket: Bucket, path: str) -> str:
     return bucket.prefix + path[1:]
 
 
-def has_room(key: str) -> bool:
-    """Return True if S3 takes a key of this length."""
+def path_of(bucket: Bucket, key: str) -> str:
+    return "/" + key.removeprefix(bucket.prefix).removesuffix("/")
+
+
+def key_fits(key: str) -> bool:
+    """Return True if S3 accepts a key of this length."""
     return len(key.encode()) <= _KEY_BYTES_MAX
-
-
-def _digest(entry: TreeEntry) -> str:
-    return blake3(msgspec.msgpack.encode(entry.chunks)).hexdigest(16)
-
-
-def _headers(entry: TreeEntry) -> Headers:
-    """Return the arguments for an object's content type and metadata. Raises TooLarge."""
-    given = {MTIME: time_text(entry.modified_ms * 10**6)} | entry.metadata
-    plain = {
-        name: text for name, text in given.items() if _HEADER_NAME.fullmatch(name) and _HEADER_VALUE.fullmatch(text)
-    }
-    others, kind = {name: text for name, text in given.items() if name not in plain}, entry.content_type or ""
-    if not _HEADER_VALUE.fullmatch(kind):
-        others["content-type"], kind = kind, "application/octet-stream"
-    if others:  # without two spaces in a row, which a provider may make one
-        plain[_OTHERS] = json.dumps(others, separators=(",", ":"), sort_keys=True).replace(" ", "\\u0020")
-    plain[_DIGEST] = _digest(entry)
-    if sum(len(name) + len(text) for name, text in plain.items()) > _METADATA_BYTES_MAX:
-        raise TooLarge(f"its metadata take more than the {_METADATA_BYTES_MAX} bytes that an object has for them")
-    return {"ContentType": kind, "Metadata": plain}
-
-
-def _metadata(head: Headers | None) -> dict[str, str]:
-    return {name.lower(): text for name, text in (head or {}).get("Metadata", {}).items()}
-
-
-class _Origin(NamedTuple):
-    """An object from which bytes can be copied. ``chunks``: of which it consists."""
-
-    copy: Headers
-    chunks: list[Chunk]
 
 
 class Objects:
@@ -86,121 +48,150 @@ class Objects:
 
     def __init__(self, link: Link, bucket: Bucket, stored: StoredRecord, lease: HeldLease) -> None:
         self._link, self._bucket, self._stored, self._lease = link, bucket, stored, lease
-        self._in_memory = asyncio.Semaphore(link.jobs)  # parts, of all files together
+        self._in_memory, self._large_put = asyncio.Semaphore(link.jobs), asyncio.Semaphore(1)
+        self.uploads = MultipartUploads(link, bucket, stored, lease, self._in_memory)
 
     async def change(self, operation: str, **arguments: Any) -> Any:
         """Make a request that changes what readers of the bucket see. Raises LeaseLost."""
         self._lease.check()
         return await self._bucket.call(operation, **arguments)
 
-    async def write(self, new: TreeEntry, revision: int, came_from: str, *, is_new: bool) -> None:
-        """Make the object of a file, unless it is there. ``came_from``: the path that the file had at the marker's
-        revision. ``is_new``: probably there is no object. Raises TooLarge if S3 cannot hold the file."""
-        key, headers = key_of(self._bucket, new.path), _headers(new)
-        if not has_room(key) or new.path == f"/{NAME}":
-            raise TooLarge(f"a key has at most {_KEY_BYTES_MAX} bytes, and cannot be that of the marker")
-        if is_new and came_from == new.path and new.size <= limits.INLINE_BYTES_MAX:
-            with suppress(PreconditionFailed):
-                return await self._put(new, revision, Key=key, IfNoneMatch="*", **headers)
-        head = await self._bucket.head(key)
-        if head is not None and (head.get("ContentType"), _metadata(head)) == tuple(headers.values()):
-            return None
-        place = {"Key": key, **({"IfNoneMatch": "*"} if head is None else {"IfMatch": head["ETag"]})}
-        origin = await self._find_origin(new, came_from, head) if new.size > limits.INLINE_BYTES_MAX else None
-        with suppress(NotFound, PreconditionFailed):  # another file has taken the origin's place meanwhile
-            if origin is not None:
-                return await self._write_from(new, revision, origin, place, headers)
-        return await self._write_from(new, revision, _Origin({}, []), place, headers)
+    async def why_unusable(self, key: str) -> str | None:
+        """Return the reason why the replicator must not use a key; None if it can."""
+        if key == self._bucket.prefix + NAME:
+            return "this name is reserved for the marker: rename the file"
+        if not key_fits(key):
+            return f"a key has at most {_KEY_BYTES_MAX} bytes, and this one has {len(key.encode())}: use a shorter path"
+        if await self._bucket.alters(key.removeprefix(self._bucket.prefix), NAME):
+            return "the provider treats a backslash as a slash, so it would overwrite another object: rename the file"
+        return None
 
-    async def _find_origin(self, new: TreeEntry, came_from: str, head: Headers | None) -> _Origin | None:
+    async def write(
+        self, new: TreeEntry, revision: int, came_from: str, *, is_new: bool, verify: bool, after: ProviderError | None
+    ) -> None:
+        """Write the object of a file, unless it is up to date. Raises ProviderError if no method works, or if the
+        object lacks the file's metadata.
+
+        ``came_from``: the path that the file had at the marker's revision. ``is_new``: probably there is no object.
+        ``verify``: check the bytes of an existing object. ``after``: the error of the previous attempt.
+        """
+        key, forms = key_of(self._bucket, new.path), object_headers.forms(new)
+        if unusable := await self.why_unusable(key):
+            raise provider_error(InvalidRequest, unusable)
+        if is_new and came_from == new.path and new.size <= limits.INLINE_BYTES_MAX and forms.complete and not after:
+            with suppress(ProviderError):
+                return await self._put(Version(new, revision, {"Key": key, "IfNoneMatch": "*"}), forms.complete[0])
+        head = await self._bucket.head(key)
+        condition = {"IfNoneMatch": "*"} if head is None else {"IfMatch": head["ETag"]}
+        # The marker was unchanged after that error, so no other replicator caused it.
+        version = Version(new, revision, {"Key": key} | ({} if isinstance(after, PreconditionFailed) else condition))
+        if head is not None and not await self._is_intact(version, head, verify=verify):
+            head = None
+        if head and any(matches(head, form) for form in (*forms.complete, object_headers.legacy_form(new))):
+            return None
+        origin = await self._find_origin(new, came_from, head) if new.size > limits.INLINE_BYTES_MAX else None
+        lacked = set(locate_chunks(new.chunks)).difference(origin.chunks if origin else ())
+        await self._link.require_readable(new.path, revision, lacked)
+        write = partial(self._write_somehow, version, origin, is_last_attempt=after is not None)
+        reason = object_headers.TOO_LARGE
+        for form in forms.complete:
+            try:
+                return await write(form)
+            except ProviderError as error:
+                if not error.may_concern_headers:
+                    raise
+                reason = error.detail
+        if head is None or not matches(head, forms.reduced):
+            await write(forms.reduced)
+        raise provider_error(InvalidRequest, f"the object has the file's bytes, but not its metadata: {reason}")
+
+    async def _is_intact(self, version: Version, head: Headers, *, verify: bool) -> bool:
+        """Return False if an object is known not to have the bytes that its digest promises. With ``verify``, only an
+        object with the file's present bytes counts as intact."""
+        new = version.entry
+        if stored_digest(head) not in (digest(new), legacy_digest(new)):
+            return not verify
+        if head.get("ContentLength", new.size) != new.size:
+            return False
+        if not verify:
+            return True
+        async with self._in_memory:
+            return await has_bytes(self._link, self._bucket, version, head["ETag"])
+
+    async def _find_origin(self, new: TreeEntry, came_from: str, head: Headers | None) -> Origin | None:
         """Return an object with the same bytes, or with the file's version at the marker's revision."""
         key, since = key_of(self._bucket, came_from), self._stored.record.marker.revision
         if came_from != new.path:
-            head = await self._bucket.head(key) if has_room(key) else None
+            head = None
+            with suppress(ProviderError):
+                head = await self._bucket.head(key) if key_fits(key) else None
         if head is None:
             return None
         same: TreeEntry | None = new
-        if _metadata(head).get(_DIGEST) != _digest(new) and since is not None:
+        if stored_digest(head) not in (digest(new), legacy_digest(new)) and since is not None:
             with suppress(Pruned):
                 same = await Side(self._link.source, since).entry(came_from)
-        if same is None or _metadata(head).get(_DIGEST) != _digest(same):
+        if same is None:
             return None
-        copy = {"CopySource": {"Bucket": self._bucket.name, "Key": key}, "CopySourceIfMatch": head["ETag"]}
-        return _Origin(copy, locate_chunks(same.chunks))
+        is_legacy = stored_digest(head) == legacy_digest(same)
+        is_usable = await self._bucket.guards_copies(NAME) if is_legacy else stored_digest(head) == digest(same)
+        return Origin(key, head, locate_chunks(same.chunks)) if is_usable else None
 
-    async def _write_from(
-        self, new: TreeEntry, revision: int, origin: _Origin, place: Headers, headers: Headers
+    async def _write_somehow(
+        self, version: Version, origin: Origin | None, headers: Headers, *, is_last_attempt: bool
     ) -> None:
-        if origin.copy and origin.chunks == locate_chunks(new.chunks) and new.size <= _COPY_BYTES_MAX:
-            await self.change("copy_object", Key=place["Key"], MetadataDirective="REPLACE", **origin.copy, **headers)
-        elif new.size <= _PART_BYTES_MIN:
-            await self._put(new, revision, **place, **headers)
-        else:
-            await self._put_in_parts(new, revision, origin, place, headers)
-
-    async def _put(self, new: TreeEntry, revision: int, **arguments: Any) -> None:
-        async with self._in_memory:
-            await self.change("put_object", **await _body(await self._link.read_whole(new, revision)), **arguments)
-
-    async def _put_in_parts(
-        self, new: TreeEntry, revision: int, origin: _Origin, place: Headers, headers: Headers
-    ) -> None:
-        """Parts that the origin has are copied, and those of an earlier attempt stay."""
-        chunks, held = locate_chunks(new.chunks), set(origin.chunks)
-        size = _PART_BYTES_MIN
-        while size * limits.S3_PARTS_MAX < new.size:  # doubled, so that it seldom changes while a file grows
-            size *= 2
-        name = blake3(msgspec.msgpack.encode((place["Key"], headers))).hexdigest(16)
-        upload, etags = await self._begin(name, place["Key"], headers)
-
-        async def send(number: int) -> None:
-            start, stop = (number - 1) * size, min(number * size, new.size)
-            inside = _overlapping(chunks, start, stop)
-            if held.issuperset(inside):
-                how = {"CopySourceRange": f"bytes={start}-{stop - 1}", **origin.copy}
-                answer = await self._bucket.call("upload_part_copy", PartNumber=number, **upload, **how)
-                etags[number] = answer["CopyPartResult"]["ETag"]
+        """Try the methods in turn, from the cheapest one."""
+        size = version.entry.size
+        for method in await self._copy_methods(version, origin):
+            if await _attempt(method, headers, is_last_attempt=is_last_attempt) is None:
                 return
-            async with self._in_memory:
-                data = b"".join([await self._link.read(new.path, revision, chunk) for chunk in inside])
-                body = await _body(data[start - inside[0].start : stop - inside[0].start])
-                etags[number] = (await self._bucket.call("upload_part", PartNumber=number, **upload, **body))["ETag"]
+        put, in_parts = partial(self._put, version), partial(self.uploads.write, version, None)
+        first = put if size <= PART_BYTES else partial(in_parts, PART_BYTES)
+        if (error := await _attempt(first, headers, is_last_attempt=is_last_attempt)) is None:
+            return
+        others: list[_Method] = [put] * (PART_BYTES < size <= _PUT_BYTES_MAX and not error.is_too_large)
+        is_request_too_large = error.is_too_large and error.operation != "complete_multipart_upload"
+        if (size and is_request_too_large) or PART_BYTES_MIN < size <= PART_BYTES:
+            others.append(partial(in_parts, PART_BYTES_MIN))
+        for method in others:
+            if await _attempt(method, headers, is_last_attempt=is_last_attempt) is None:
+                return
+        raise error
 
-        numbers = range(1, -(-new.size // size) + 1)
-        await each([number for number in numbers if number not in etags], send, self._link.jobs)
-        parts = [{"PartNumber": number, "ETag": etags[number]} for number in numbers]
-        await self.change("complete_multipart_upload", MultipartUpload={"Parts": parts}, **place | upload)
-        self._stored.record.uploads.pop(name, None)
+    async def _copy_methods(self, version: Version, origin: Origin | None) -> list[_Method]:
+        """A copy in one request is visible at once, so it is safe only if the provider enforces its condition. A
+        multipart copy is checked before it is completed."""
+        if origin is None:
+            return []
+        new, chunks = version.entry, locate_chunks(version.entry.chunks)
+        methods: list[_Method] = []
+        if origin.chunks == chunks and new.size <= _COPY_BYTES_MAX and await self._bucket.guards_copies(NAME):
+            copy = {"Key": version.place["Key"], "MetadataDirective": "REPLACE", **origin.arguments(self._bucket)}
 
-    async def _begin(self, name: str, key: str, headers: Headers) -> tuple[Headers, dict[int, str]]:
-        """Return the upload of a version, and the ETags of the parts that it has."""
-        uploads, etags = self._stored.record.uploads, dict[int, str]()
-        if name in uploads:
-            upload = {"Key": key, "UploadId": uploads[name][1]}
-            with suppress(NotFound):
-                while True:
-                    page = await self._bucket.call("list_parts", PartNumberMarker=max(etags, default=0), **upload)
-                    etags |= {part["PartNumber"]: part["ETag"] for part in page.get("Parts", ())}
-                    if not page.get("IsTruncated"):
-                        return upload, etags
-        uploads[name] = key, (await self._bucket.call("create_multipart_upload", Key=key, **headers))["UploadId"]
-        await self._stored.save()
-        return {"Key": key, "UploadId": uploads[name][1]}, {}
+            async def copy_whole(headers: Headers) -> None:
+                tags = {"TaggingDirective": "REPLACE"} if "Tagging" in headers else {}
+                await self.change("copy_object", **copy, **tags, **headers)
 
-    async def drop_uploads(self) -> None:
-        """Delete the unfinished uploads of versions that are not needed any more, as their parts cost money."""
-        for name, (key, upload) in [*self._stored.record.uploads.items()]:
-            with suppress(NotFound):
-                await self._bucket.call("abort_multipart_upload", Key=key, UploadId=upload)
-            del self._stored.record.uploads[name]
+            methods.append(copy_whole)
+        is_worthwhile = new.size > PART_BYTES or (origin.chunks == chunks and new.size > limits.CHUNK_BYTES)
+        if is_worthwhile and not set(origin.chunks).isdisjoint(chunks):
+            methods.append(partial(self.uploads.write, version, origin, PART_BYTES))
+        return methods
+
+    async def _put(self, version: Version, headers: Headers) -> None:
+        async with self._in_memory if version.entry.size <= PART_BYTES else self._large_put:
+            data = await self._link.read_whole(version.entry, version.revision)
+            await self.change("put_object", Body=data, **version.place, **headers)
 
 
-def _overlapping(chunks: Sequence[Chunk], start: int, stop: int) -> Sequence[Chunk]:
-    """Return the chunks that have bytes from ``start`` up to ``stop``."""
-    first = bisect_right(chunks, start, key=lambda chunk: chunk.start) - 1
-    return chunks[first : bisect_left(chunks, stop, key=lambda chunk: chunk.start)]
-
-
-async def _body(data: bytes) -> Headers:
-    digest = (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).digest()
-    return {"Body": data, "ContentMD5": base64.b64encode(digest).decode()}
+async def _attempt(method: _Method, headers: Headers, *, is_last_attempt: bool) -> ProviderError | None:
+    """Return the error after which another method is worth trying. An error that may be transient is raised instead
+    until the last attempt, as the other methods cost more."""
+    try:
+        await method(headers)
+    except ProviderError as error:
+        is_transient = isinstance(error, Unavailable) or (isinstance(error, PreconditionFailed) and not error.is_copy)
+        if is_transient and not is_last_attempt:
+            raise
+        return error
+    return None

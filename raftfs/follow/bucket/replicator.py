@@ -21,10 +21,11 @@ from raftfs.follow import feed
 from raftfs.follow.batch import OF_ONE_ENTRY, choose_tops, followed_changes, is_followed, is_worth_moving, make_batches
 from raftfs.follow.bucket.marker import NAME, Record, StoredRecord, load
 from raftfs.follow.bucket.mirror import Mirror
-from raftfs.follow.bucket.objects import Objects, key_of
+from raftfs.follow.bucket.objects import Objects, key_of, path_of
 from raftfs.follow.bucket.requests import Bucket
 from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
+from raftfs.follow.failures import RetrySchedule
 from raftfs.follow.lag import has_reached, report_lag, reporting
 from raftfs.follow.rate import Pace, Rate
 from raftfs.follow.running import LEASE, end_lease, keep_trying, run_with_lease
@@ -67,6 +68,7 @@ class _Replicator:
         self._link, self._bucket, self._tops, self.accepts_loss = link, bucket, tops, accepts_loss
         self._stored: StoredRecord
         self._objects: Objects
+        self._retries = RetrySchedule(link.source)
 
     @property
     def record(self) -> Record:
@@ -75,11 +77,12 @@ class _Replicator:
     async def run(self, lease: HeldLease, until: int | None) -> None:
         """Follow until the bucket is promoted, or has the source's revision ``until``."""
         source, url = self._link.source, self._bucket.url
+        await self._bucket.drain()
         self._stored = await self._check()
         self._objects = Objects(self._link, self._bucket, self._stored, lease)
         if self.record.marker.is_promoted:
             return await report_lag(source, self.record.marker.source, url, None)
-        async with reporting(source, None, url, lambda: self.record.marker):
+        async with reporting(source, None, url, lambda: self.record.marker, lambda: self.record.failures().entries):
             if self.accepts_loss or self.record.marker.revision is None or self.record.marker.goal is not None:
                 await self._skip()
             while True:
@@ -134,17 +137,39 @@ class _Replicator:
                         changes += found if len(changes) < _CHANGES_MAX else filter(is_worth_moving, found)
                     is_known = len(changes) < _CHANGES_MAX
             changes += [] if is_known else [Change(change="reset", path=top) for top in self._tops]
-            await self._mirror(changes, goal)
+            await self._mirror(changes, goal, verify=self.accepts_loss)
+            if not is_known:
+                self._retries.postpone()
             await self._save(goal, await feed.time_of(source, goal) or begun_ms)
         self.accepts_loss = False
         log.info("the bucket has revision %d of the source", goal)
 
-    async def _mirror(self, changes: Sequence[Change], revision: int) -> None:
-        source = Side(self._link.source, revision, self.record.marker.revision or 0)
-        await Mirror(source, self._bucket, self._objects, self.record, changes, self._link.jobs).run()
+    async def _mirror(self, changes: Sequence[Change], revision: int, *, verify: bool = False) -> None:
+        link, record = self._link, self.record
+        source = Side(link.source, revision, record.marker.revision or 0)
+        await Mirror(source, self._bucket, self._objects, self._stored, changes, link.jobs, verify=verify).run()
+        record.must_verify = (record.must_verify or verify) and bool(record.left_out)
+
+    async def _retry(self) -> None:
+        """Compare the paths at which files were skipped."""
+        record, before = self.record, self.record.model_copy()
+        if not self._retries.is_due(record.left_out):
+            return
+        with self._retries.retrying():
+            await self._stored.require_unchanged()
+            async with pinned_revision(self._link.source, record.marker.revision) as revision:
+                changes = [Change(change="reset", path=entry.path) for entry in record.failures().entries]
+                await self._mirror(changes, revision, verify=record.must_verify)
+            if record != before:
+                await self._abort_uploads()
+                await self._stored.save()
+
+    async def _abort_uploads(self) -> None:
+        failures = self.record.failures()
+        await self._objects.uploads.abort_unneeded(lambda key: bool(failures.covering(path_of(self._bucket, key))))
 
     async def _save(self, revision: int, time_ms: int) -> None:
-        await self._objects.drop_uploads()
+        await self._abort_uploads()
         await self._stored.save(revision=revision, time_ms=time_ms, goal=None)
 
     async def _watch(self, until: int | None) -> None:
@@ -158,6 +183,8 @@ class _Replicator:
                     if await self._follow_events(events) or time.monotonic() > saved_s + _IDLE_S:
                         await self._save(reached, events[-1].time_ms)
                         saved_s = looked_s = time.monotonic()
+                if until is None or reached >= until:
+                    await self._retry()
                 if until is not None and reached >= until:
                     return
                 if time.monotonic() > looked_s + _LOOK_S:

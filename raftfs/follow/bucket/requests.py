@@ -3,31 +3,76 @@
 from __future__ import annotations
 
 import asyncio
+import base64
+import hashlib
 import logging
-from collections.abc import AsyncIterator
-from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, Self
+import threading
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing, suppress
+from functools import partial
+from typing import Any, Final, Self, TypeVar
 
 from raftfs import errors, limits
 
 log = logging.getLogger(__name__)
+T = TypeVar("T")
 
 SCHEME: Final = "s3://"
 _CONDITIONS: Final = ("IfMatch", "IfNoneMatch", "CopySourceIfMatch")
 _THREADS: Final = limits.CLIENT_TRANSFERS_AT_ONCE_MAX
+_UNSUPPORTED: Final = ("NotImplemented", "NotSupported", "UnsupportedHeader", "InvalidArgument", "InvalidRequest")
+_TIMEOUT_S: Final = 60.0
+_TIMEOUT_S_MAX: Final = 900.0
+
+
+class ProviderError(errors.RaftfsError):
+    """Marks an error as the result of one request to the provider, so it may concern only one key. Each one is also an
+    instance of ``kind``, such as Forbidden."""
+
+    kind = errors.RaftfsError
+    operation = provider_code = ""
+
+    @property
+    def is_too_large(self) -> bool:
+        return self.provider_code in ("EntityTooLarge", "MaxMessageLengthExceeded")
+
+    @property
+    def is_copy(self) -> bool:
+        return self.operation in ("copy_object", "upload_part_copy")
+
+    @property
+    def may_concern_headers(self) -> bool:
+        is_rejected = self.kind is errors.InvalidRequest or self.provider_code == "SignatureDoesNotMatch"
+        return is_rejected and not self.is_too_large and self.operation in ("put_object", "create_multipart_upload")
+
+
+_MARKED: Final[dict[type[errors.RaftfsError], type[ProviderError]]] = {
+    kind: type(kind.__name__, (kind, ProviderError), {"kind": kind})
+    for kind in (
+        errors.Forbidden, errors.InvalidRequest, errors.NotFound, errors.PreconditionFailed, errors.Unavailable,
+        errors.UploadNotFound,
+    )
+}  # fmt: skip
+
+
+def provider_error(kind: type[errors.RaftfsError], text: str, operation: str = "", code: str = "") -> ProviderError:
+    error = _MARKED[kind](text)
+    error.operation, error.provider_code = operation, code
+    return error
 
 
 class Bucket:
     """A bucket, or the keys below a prefix in it: ``s3://NAME/PREFIX``. Use it in ``with``.
 
-    ``ca``: a PEM file with the authority of the provider's certificate. ``options``: arguments of boto3's ``client``,
-    such as ``endpoint_url``; all others are taken from where boto3 finds them. Raises ConfigError.
+    ``ca``: a PEM file with the authority of the provider's certificate. ``timeout_s``: how long a request may make
+    no progress at first; it doubles when a response takes longer. ``options``: arguments of boto3's ``client``, such as
+    ``endpoint_url``; all others are taken from where boto3 finds them. Raises ConfigError.
     """
 
-    def __init__(self, url: str, *, ca: str | None = None, **options: Any) -> None:
+    def __init__(self, url: str, *, ca: str | None = None, timeout_s: float = _TIMEOUT_S, **options: Any) -> None:
         try:
             import boto3
-            from botocore.config import Config
             from botocore.exceptions import BotoCoreError
         except ImportError:
             raise errors.ConfigError("a bucket as the target needs boto3: pip install 'raftfs[s3]'") from None
@@ -36,17 +81,28 @@ class Bucket:
             raise errors.ConfigError(f"{url} names no bucket: write s3://BUCKET or s3://BUCKET/PREFIX")
         self.prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
         self.url = f"{SCHEME}{self.name}/{self.prefix}".rstrip("/")
-        # Content-MD5 protects the bytes; many providers refuse the newer checksums.
-        config = Config(
-            max_pool_connections=_THREADS, retries={"mode": "standard"},
-            request_checksum_calculation="when_required", response_checksum_validation="when_required",
-        )  # fmt: skip
+        self._timeout_s, self._replacing = timeout_s, threading.Lock()
         try:
-            self._client = boto3.session.Session().client("s3", verify=ca, config=config, **options)
+            self._make_client = partial(boto3.session.Session().client, "s3", verify=ca, **options)
+            self._client = self._connect()
         except (BotoCoreError, ValueError) as error:
             raise errors.ConfigError(f"{self.url}: {error}") from None
         self._threads = ThreadPoolExecutor(_THREADS, "bucket")
-        self._knows_conditions = True
+        self._running: set[Future[Any]] = set()
+        self._unconditional: set[str] = set()  # operations whose conditions the provider rejects
+        self._guards_copies: bool | None = None
+        self._alters_backslashes: bool | None = None
+        self._probing = asyncio.Lock()
+
+    def _connect(self) -> Any:
+        from botocore.config import Config
+
+        # Content-MD5 protects the bytes; many providers reject the newer checksums.
+        config = Config(
+            max_pool_connections=_THREADS, retries={"mode": "standard"}, read_timeout=self._timeout_s,
+            request_checksum_calculation="when_required", response_checksum_validation="when_required",
+        )  # fmt: skip
+        return self._make_client(config=config)
 
     def __enter__(self) -> Self:
         return self
@@ -56,9 +112,9 @@ class Bucket:
         self._client.close()
 
     async def call(self, operation: str, **arguments: Any) -> Any:
-        """Return the answer to an operation of boto3, with the bytes of a ``Body``. Raises NotFound for a missing key,
-        PreconditionFailed, Forbidden, ConfigError, InvalidRequest, and Unavailable for all that may pass."""
-        return await asyncio.get_running_loop().run_in_executor(self._threads, self._call, operation, arguments)
+        """Return the response to an operation of boto3, with the bytes of a ``Body``. Raises ConfigError, or a
+        ProviderError: NotFound, PreconditionFailed, Forbidden, InvalidRequest, or Unavailable (transient)."""
+        return await self._run(operation, partial(self._call, operation, arguments))
 
     async def head(self, key: str) -> dict[str, Any] | None:
         """Return the attributes of an object; None if there is none."""
@@ -77,38 +133,134 @@ class Bucket:
                 return
             place = {"ContinuationToken": page["NextContinuationToken"]}
 
-    def _call(self, operation: str, arguments: dict[str, Any]) -> Any:
-        from botocore import exceptions
+    async def download(self, key: str, lengths: Iterable[int]) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes of an object in pieces of these lengths; shorter ones if it ends early."""
+        body = (await self._run("get_object", lambda: self._client.get_object(Bucket=self.name, Key=key)))["Body"]
 
-        plain = {name: value for name, value in arguments.items() if name not in _CONDITIONS}
+        def read(length: int) -> bytes:
+            data = b""
+            while len(data) < length and (more := body.read(length - len(data))):
+                data += more
+            return data
+
+        with closing(body):
+            for length in lengths:
+                yield await self._run("get_object", partial(read, length))
+
+    async def guards_copies(self, name: str) -> bool:
+        """Return True if the provider rejects a copy whose source has changed. ``name``: an object below the prefix.
+
+        Some providers silently ignore the condition, so this is tested once, in an upload that is never completed."""
+        async with self._probing:
+            if self._guards_copies is None:
+                self._guards_copies = await self._probe(self.prefix + name)
+                if not self._guards_copies:
+                    log.info("%s does not enforce conditional copies: small files are uploaded again instead", self.url)
+        return self._guards_copies and not self._unconditional
+
+    async def _probe(self, source: str) -> bool:
+        upload, is_enforced = {"Key": f"{source}.probe"}, False
+        copy = {"CopySource": {"Bucket": self.name, "Key": source}, "CopySourceIfMatch": f'"{"0" * 32}"'}
         try:
-            answer = getattr(self._client, operation)(
-                Bucket=self.name, **arguments if self._knows_conditions else plain
-            )
+            upload["UploadId"] = (await self.call("create_multipart_upload", **upload))["UploadId"]
+            await self.call("upload_part_copy", PartNumber=1, **upload, **copy)
+        except ProviderError as error:
+            is_enforced = isinstance(error, errors.PreconditionFailed)
+        if "UploadId" in upload:
+            with suppress(ProviderError):
+                await self.call("abort_multipart_upload", **upload)
+        return is_enforced
+
+    async def alters(self, key: str, name: str) -> bool:
+        """Return True if the provider would store this key as another one: some turn backslashes into slashes.
+        ``name``: an object below the prefix."""
+        if "\\" in key and self._alters_backslashes is None:
+            try:
+                self._alters_backslashes = await self.head(f"{self.prefix}\\{name}") is not None
+            except (errors.InvalidRequest, errors.Forbidden):
+                self._alters_backslashes = False
+        return "\\" in key and bool(self._alters_backslashes)
+
+    async def drain(self) -> None:
+        """Wait for the requests of cancelled tasks, which could otherwise overwrite what is written next."""
+        if running := [asyncio.wrap_future(one) for one in self._running.copy()]:
+            await asyncio.gather(*running, return_exceptions=True)
+
+    async def _run(self, operation: str, request: Callable[[], T]) -> T:
+        future = self._threads.submit(self._translating, operation, request)
+        self._running.add(future)
+        future.add_done_callback(self._running.discard)
+        return await asyncio.wrap_future(future)
+
+    def _call(self, operation: str, arguments: dict[str, Any]) -> Any:
+        from botocore.exceptions import ClientError
+
+        def send(given: dict[str, Any]) -> Any:
+            answer = getattr(self._client, operation)(Bucket=self.name, **given)
             return {**answer, "Body": answer["Body"].read()} if "Body" in answer else answer
+
+        if "Body" in arguments:  # a bucket with object lock requires it
+            md5 = hashlib.md5(arguments["Body"], usedforsecurity=False)
+            arguments = {**arguments, "ContentMD5": base64.b64encode(md5.digest()).decode()}
+        plain = {name: value for name, value in arguments.items() if name not in _CONDITIONS}
+        if len(plain) == len(arguments) or operation == "copy_object":  # nothing else protects such a copy
+            return send(arguments)
+        if operation in self._unconditional:
+            return send(plain)
+        try:
+            return send(arguments)
+        except ClientError as error:
+            status, code = _status(error)
+            if status != 501 and code not in _UNSUPPORTED:
+                raise
+        answer = send(plain)
+        if not self._unconditional:
+            log.warning("%s does not support conditional writes: only the lease keeps two replicators apart", self.url)
+        self._unconditional.add(operation)
+        return answer
+
+    def _translating(self, operation: str, request: Callable[[], T]) -> T:
+        from botocore import exceptions
+        from botocore.parsers import ResponseParserError
+
+        timeout_s = self._timeout_s
+        try:
+            return request()
         except exceptions.ClientError as error:
-            status = error.response["ResponseMetadata"]["HTTPStatusCode"]
-            if status == 501 and plain != arguments:
-                log.warning("%s knows no conditional writes: only the lease keeps two replicators apart", self.url)
-                self._knows_conditions = False
-                return self._call(operation, plain)
-            raise _translate(status, error.response["Error"].get("Code", ""), f"{self.url}: {error}") from None
+            raise _translate(*_status(error), f"{self.url}: {error}", operation) from None
         except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError) as error:
             advice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
             raise errors.ConfigError(f"{self.url}: {error}; {advice}") from None
         except exceptions.ParamValidationError as error:
             raise errors.ConfigError(f"{self.url}: {error}") from None
-        except exceptions.BotoCoreError as error:
-            raise errors.Unavailable(f"{self.url}: {error}") from None
+        except (exceptions.BotoCoreError, ResponseParserError) as error:
+            if isinstance(error, exceptions.ReadTimeoutError):
+                self._extend_timeout(timeout_s)
+            raise provider_error(errors.Unavailable, f"{self.url}: {error}", operation) from None
+
+    def _extend_timeout(self, expired_s: float) -> None:
+        """The timeout applies to each read and write of a socket, so it follows progress. But no progress shows while
+        buffers drain into a slow link, or while the provider copies: these need a longer one."""
+        with self._replacing:
+            if self._timeout_s == expired_s < _TIMEOUT_S_MAX:
+                self._timeout_s *= 2
+                self._client = self._connect()
 
 
-def _translate(status: int, code: str, text: str) -> errors.RaftfsError:
+def _status(error: Any) -> tuple[int, str]:
+    return error.response["ResponseMetadata"]["HTTPStatusCode"], error.response["Error"].get("Code", "")
+
+
+def _translate(status: int, code: str, text: str, operation: str) -> errors.RaftfsError:
     if code == "NoSuchBucket":
         return errors.ConfigError(f"{text}; create the bucket first")
+    kind: type[errors.RaftfsError]
     if code == "NoSuchUpload":
-        return errors.UploadNotFound(text)
-    if status == 412 or code == "ConditionalRequestConflict":
-        return errors.PreconditionFailed(text)
-    if (status >= 500 and status != 501) or status in (408, 429) or code in ("RequestTimeout", "BadDigest"):
-        return errors.Unavailable(text)
-    return {401: errors.Forbidden, 403: errors.Forbidden, 404: errors.NotFound}.get(status, errors.InvalidRequest)(text)
+        kind = errors.UploadNotFound
+    elif status == 412 or code == "ConditionalRequestConflict":
+        kind = errors.PreconditionFailed
+    elif (status >= 500 and status != 501) or status in (200, 408, 429) or code in ("RequestTimeout", "BadDigest"):
+        kind = errors.Unavailable  # a copy that fails after its response has begun has the status 200
+    else:
+        kind = {401: errors.Forbidden, 403: errors.Forbidden, 404: errors.NotFound}.get(status, errors.InvalidRequest)
+    return provider_error(kind, text, operation, "EntityTooLarge" if status == 413 else code)

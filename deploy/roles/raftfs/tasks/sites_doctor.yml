@@ -20,6 +20,8 @@
       {{ [raftfs_pair.says] if raftfs_pair.target == ''
       else ['the lag cannot be measured: ' ~ raftfs_measured.stderr] if raftfs_measured.rc != 0
       else ['the first copy is not complete: the target lacks files'] if raftfs_target.revision is none
+      else [raftfs_target.failed_files ~ ' files are not replicated: `raftfs follow --status` lists them']
+      if raftfs_target.failed_files | default(0) > 0
       else ['the lag is not known: `journalctl -u raftfs-replicator` says what the replicators do'] if raftfs_target.lag is none
       else ['the target is ' ~ raftfs_target.lag.seconds | round | int ~ ' s behind']
       if raftfs_target.lag.seconds > raftfs_follow_lag_s_max | int else [] }}

@@ -1,0 +1,150 @@
+"""Multipart uploads. The marker's record lists the unfinished ones, so the next replicator resumes them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+import msgspec
+from blake3 import blake3
+
+from raftfs import limits
+from raftfs.client.chunks import Chunk, locate_chunks
+from raftfs.client.leases import HeldLease
+from raftfs.client.transfer import each
+from raftfs.client.tree import TreeEntry
+from raftfs.errors import InvalidRequest, NotFound
+from raftfs.follow.bucket.marker import StoredRecord
+from raftfs.follow.bucket.object_headers import Headers, stored_digest
+from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
+from raftfs.follow.contents import Link
+
+log = logging.getLogger(__name__)
+
+PART_BYTES: Final = 2 * limits.CHUNK_BYTES
+PART_BYTES_MIN: Final = 5 * 1024**2  # S3 accepts no smaller part
+
+
+class Origin(NamedTuple):
+    """An object from which the provider can copy bytes, as it was when it was found."""
+
+    key: str
+    head: Headers
+    chunks: list[Chunk]
+
+    def arguments(self, bucket: Bucket) -> Headers:
+        return {"CopySource": {"Bucket": bucket.name, "Key": self.key}, "CopySourceIfMatch": self.head["ETag"]}
+
+
+class Version(NamedTuple):
+    """A file at a revision of the source. ``place``: the key of its object, and the conditions for writing it."""
+
+    entry: TreeEntry
+    revision: int
+    place: Headers
+
+
+def part_bytes(size: int, least: int = PART_BYTES) -> int:
+    while least * limits.S3_PARTS_MAX < size:  # doubled, so that it seldom changes while a file grows
+        least *= 2
+    return least
+
+
+async def read_range(link: Link, version: Version, chunks: Sequence[Chunk], start: int, stop: int) -> bytes:
+    inside = _overlapping(chunks, start, stop)
+    data = b"".join([await link.read(version.entry.path, version.revision, chunk) for chunk in inside])
+    return data[start - inside[0].start : stop - inside[0].start]
+
+
+def _overlapping(chunks: Sequence[Chunk], start: int, stop: int) -> Sequence[Chunk]:
+    """Return the chunks that have bytes from ``start`` up to ``stop``."""
+    first = bisect_right(chunks, start, key=lambda chunk: chunk.start) - 1
+    return chunks[first : bisect_left(chunks, stop, key=lambda chunk: chunk.start)]
+
+
+class MultipartUploads:
+    """``in_memory`` limits the parts in memory, of all files together."""
+
+    def __init__(
+        self, link: Link, bucket: Bucket, stored: StoredRecord, lease: HeldLease, in_memory: asyncio.Semaphore
+    ) -> None:
+        self._link, self._bucket, self._stored, self._lease, self._in_memory = link, bucket, stored, lease, in_memory
+
+    async def write(self, version: Version, origin: Origin | None, least_bytes: int, headers: Headers) -> None:
+        """Write an object in parts of ``least_bytes`` or more. The provider copies those that ``origin`` has."""
+        new, key, bucket = version.entry, version.place["Key"], self._bucket
+        chunks, held = locate_chunks(new.chunks), set(origin.chunks if origin else ())
+        size = part_bytes(new.size, least_bytes)
+        identity = (key, headers, new.chunks, size, origin and (origin.key, origin.chunks))
+        name = blake3(msgspec.msgpack.encode(identity)).hexdigest(16)
+        upload, etags = await self._begin(name, key, headers)
+
+        async def send(number: int) -> None:
+            start, stop = (number - 1) * size, min(number * size, new.size)
+            # Also if an earlier attempt has copied the part: it may have ended before it checked the origin.
+            if origin is not None and held.issuperset(_overlapping(chunks, start, stop)):
+                how = {"CopySourceRange": f"bytes={start}-{stop - 1}", **origin.arguments(bucket)}
+                answer = await bucket.call("upload_part_copy", PartNumber=number, **upload, **how)
+                etags[number] = answer["CopyPartResult"]["ETag"]
+            elif number not in etags:
+                async with self._in_memory:
+                    data = await read_range(self._link, version, chunks, start, stop)
+                    etags[number] = (await bucket.call("upload_part", PartNumber=number, Body=data, **upload))["ETag"]
+
+        numbers = range(1, -(-new.size // size) + 1)
+        await each(numbers, send, self._link.jobs)
+        if origin is not None:
+            await self._require_unchanged(origin)
+        parts = [{"PartNumber": number, "ETag": etags[number]} for number in numbers]
+        self._lease.check()
+        try:
+            await bucket.call("complete_multipart_upload", MultipartUpload={"Parts": parts}, **version.place | upload)
+        except ProviderError as error:
+            if isinstance(error, InvalidRequest) and not error.is_too_large:  # resuming it would fail again
+                await self._abort(name)
+            raise
+        self._stored.record.uploads.pop(name, None)
+
+    async def _require_unchanged(self, origin: Origin) -> None:
+        """Some providers ignore the condition of a copy. Its parts are invisible so far, so it can still be dropped."""
+        head = await self._bucket.head(origin.key)
+        if head is None or (head["ETag"], stored_digest(head)) != (origin.head["ETag"], stored_digest(origin.head)):
+            raise provider_error(NotFound, f"{origin.key} was replaced while it was copied", "upload_part_copy")
+
+    async def _begin(self, name: str, key: str, headers: Headers) -> tuple[Headers, dict[int, str]]:
+        """Return the upload of a version, and the ETags of the parts that it has."""
+        uploads, etags = self._stored.record.uploads, dict[int, str]()
+        if name in uploads:
+            upload = {"Key": key, "UploadId": uploads[name][1]}
+            with suppress(ProviderError):
+                while True:
+                    page = await self._bucket.call("list_parts", PartNumberMarker=max(etags, default=0), **upload)
+                    etags |= {part["PartNumber"]: part["ETag"] for part in page.get("Parts", ())}
+                    if not page.get("IsTruncated"):
+                        return upload, etags
+            await self._stored.check_provider()  # an outage must not discard the parts
+            await self._abort(name)
+        uploads[name] = key, (await self._bucket.call("create_multipart_upload", Key=key, **headers))["UploadId"]
+        await self._stored.save()
+        return {"Key": key, "UploadId": uploads[name][1]}, {}
+
+    async def abort_unneeded(self, will_retry: Callable[[str], bool]) -> None:
+        """Delete unfinished uploads, as their parts cost money. The newest one of a key that will be retried stays."""
+        uploads = self._stored.record.uploads
+        newest = {key: name for name, (key, _) in uploads.items() if will_retry(key)}
+        for name in uploads.keys() - [*newest.values()][: limits.FAILED_PATHS_MAX]:
+            await self._abort(name)
+
+    async def _abort(self, name: str) -> None:
+        key, upload = self._stored.record.uploads[name]
+        try:
+            with suppress(NotFound):
+                await self._bucket.call("abort_multipart_upload", Key=key, UploadId=upload)
+        except ProviderError as error:
+            await self._stored.check_provider()
+            log.warning("an unfinished upload of %s remains until a lifecycle rule deletes it: %s", key, error)
+        del self._stored.record.uploads[name]

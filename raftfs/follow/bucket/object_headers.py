@@ -1,0 +1,108 @@
+"""The content type and metadata of a file as the headers of an object, in several forms: providers differ in how many
+bytes and which characters they accept."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from blake3 import blake3
+
+from raftfs.client.tree import TreeEntry
+from raftfs.disk.fileattributes import MTIME, OWNERSHIP, S3_SUMS, time_text
+
+_DIGEST: Final = "raftfs-digest"
+_OTHERS: Final = "raftfs-metadata"  # JSON with the metadata that no header can carry
+_HEADER_NAME: Final = re.compile(r"(?!raftfs-)[a-z0-9][a-z0-9.-]*")
+_HEADER_VALUE: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
+_METADATA_BYTES_MAX: Final = 2048
+_ANY_TYPE: Final = "application/octet-stream"
+_NATIVE: Final = {
+    "s3:cache-control": "CacheControl", "s3:content-disposition": "ContentDisposition",
+    "s3:content-encoding": "ContentEncoding", "s3:content-language": "ContentLanguage", "s3:tags": "Tagging",
+    "s3:x-amz-website-redirect-location": "WebsiteRedirectLocation",
+}  # fmt: skip
+"""Metadata key of the S3 gateway → the argument that carries its value without counting as metadata."""
+
+TOO_LARGE: Final = f"they exceed the {_METADATA_BYTES_MAX} bytes that S3 allows"
+
+Headers = dict[str, Any]
+
+
+class Forms(NamedTuple):
+    """``complete``: the forms that lose nothing, the preferred one first. ``reduced``: only the date and ownership."""
+
+    complete: list[Headers]
+    reduced: Headers
+
+
+def digest(entry: TreeEntry) -> str:
+    return blake3(b"2" + msgspec.msgpack.encode(entry.chunks)).hexdigest(16)
+
+
+def legacy_digest(entry: TreeEntry) -> str:
+    """Return the digest that earlier releases stored. At a provider that does not enforce the conditions of copies,
+    an object with it may have the bytes of another file."""
+    return blake3(msgspec.msgpack.encode(entry.chunks)).hexdigest(16)
+
+
+def stored_digest(head: Headers) -> str | None:
+    return _metadata(head).get(_DIGEST)
+
+
+def forms(entry: TreeEntry) -> Forms:
+    # The gateway's checksums describe the parts of an upload to the source, which the object does not have.
+    own = {name: text for name, text in entry.metadata.items() if name not in S3_SUMS}
+    dated, kind, checksum = _date(entry) | own, entry.content_type or "", digest(entry)
+    native = {name: text for name, text in own.items() if name in _NATIVE and _HEADER_VALUE.fullmatch(text)}
+    compact = _encode({name: text for name, text in own.items() if name not in native}, kind, None, is_compact=True)
+    candidates = [
+        _encode(dated, kind, checksum),
+        _encode(dated, kind, checksum, is_type_hidden=True),
+        compact | {_NATIVE[name]: text for name, text in native.items()},
+    ]
+    complete = [one for at, one in enumerate(candidates) if one not in candidates[:at] and _fits(one)]
+    essential = {name: text for name, text in dated.items() if name in (MTIME, *OWNERSHIP) and len(text) < 64}
+    return Forms(complete, _encode(essential, kind, checksum))
+
+
+def legacy_form(entry: TreeEntry) -> Headers:
+    return _encode(_date(entry) | entry.metadata, entry.content_type or "", legacy_digest(entry))
+
+
+def matches(head: Headers, form: Headers) -> bool:
+    """Return True if an object has these headers, and they identify its bytes."""
+    is_equal = (head.get("ContentType"), _metadata(head)) == (form["ContentType"], form["Metadata"])
+    return is_equal and stored_digest(head) is not None
+
+
+def _date(entry: TreeEntry) -> dict[str, str]:
+    return {MTIME: time_text(entry.modified_ms * 10**6)}
+
+
+def _encode(
+    given: Mapping[str, str], kind: str, checksum: str | None, *, is_type_hidden: bool = False, is_compact: bool = False
+) -> Headers:
+    """``is_compact``: names with underscores become headers too, although some proxies drop those."""
+    plain = {
+        name: text
+        for name, text in given.items()
+        if _HEADER_NAME.fullmatch(name.replace("_", ".") if is_compact else name) and _HEADER_VALUE.fullmatch(text)
+    }
+    others = {name: text for name, text in given.items() if name not in plain}
+    if is_type_hidden or not _HEADER_VALUE.fullmatch(kind):
+        others["content-type"], kind = kind, _ANY_TYPE
+    if others:  # without two spaces in a row, which a provider may collapse
+        plain[_OTHERS] = json.dumps(others, separators=(",", ":"), sort_keys=True).replace(" ", "\\u0020")
+    return {"ContentType": kind, "Metadata": plain | ({} if checksum is None else {_DIGEST: checksum})}
+
+
+def _fits(form: Headers) -> bool:
+    return sum(len(name) + len(text) for name, text in form["Metadata"].items()) <= _METADATA_BYTES_MAX
+
+
+def _metadata(head: Headers) -> dict[str, str]:
+    return {name.lower(): text for name, text in head.get("Metadata", {}).items()}

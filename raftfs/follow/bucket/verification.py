@@ -1,0 +1,61 @@
+"""Checks the bytes of an object against its file, without trusting the object's metadata."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from contextlib import aclosing
+from typing import Final
+
+from blake3 import blake3
+
+from raftfs.client.chunks import locate_chunks
+from raftfs.errors import Unavailable
+from raftfs.follow.bucket.multipart import Version, part_bytes, read_range
+from raftfs.follow.bucket.requests import Bucket, ProviderError
+from raftfs.follow.contents import UNREADABLE, Link
+
+_DOWNLOADED_BYTES_MAX: Final = 1024**2  # a larger object is downloaded only if its ETag proves nothing
+
+
+async def has_bytes(link: Link, bucket: Bucket, version: Version, etag: str) -> bool:
+    """Return True if the object, which has the file's size, also has its bytes."""
+    is_small = version.entry.size <= _DOWNLOADED_BYTES_MAX
+    if not is_small and await _has_etag(link, version, etag):
+        return True
+    try:
+        return await _has_chunks(link, bucket, version)
+    except ProviderError as error:  # such as an object in an archive tier
+        if isinstance(error, Unavailable):
+            raise
+        return is_small and await _has_etag(link, version, etag)
+
+
+async def _has_chunks(link: Link, bucket: Bucket, version: Version) -> bool:
+    chunks = version.entry.chunks
+    expected = iter(chunks)
+    async with aclosing(bucket.download(version.place["Key"], [length for _, length in chunks])) as pieces:
+        async for data in pieces:
+            await link.pace.wait(len(data))
+            if (await asyncio.to_thread(blake3, data)).hexdigest() != next(expected)[0]:
+                return False
+    return True
+
+
+async def _has_etag(link: Link, version: Version, etag: str) -> bool:
+    """Return True if the ETag is the MD5 of the file, or of the MD5s of its parts. With some kinds of encryption, and
+    at some providers, it is neither."""
+    new, chunks, etag = version.entry, locate_chunks(version.entry.chunks), etag.strip('"')
+    size, is_multipart = part_bytes(new.size), "-" in etag
+    starts, total = range(0, new.size, size), hashlib.md5(usedforsecurity=False)
+    if is_multipart and not etag.endswith(f"-{len(starts)}"):
+        return False
+    try:
+        for start in starts:
+            data = await read_range(link, version, chunks, start, min(start + size, new.size))
+            if is_multipart:
+                data = (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).digest()
+            await asyncio.to_thread(total.update, data)
+    except UNREADABLE:  # the object may be the last good copy
+        return False
+    return total.hexdigest() == etag.partition("-")[0]

@@ -1,0 +1,147 @@
+"""The files that a replicator has skipped, and when it retries them.
+
+An entry means that the target may differ from the source at and below its path, so a retry compares that subtree. This
+bounds the list without forgetting a file: when it is full, entries are merged into their common directory."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
+
+from raftfs import limits, paths
+from raftfs.client import AsyncClient
+from raftfs.errors import InvalidPath
+from raftfs.follow.batch import OF_ONE_ENTRY, changed_paths, is_followed
+from raftfs.follow.unreadable_chunks import unreadable_chunks
+from raftfs.markers import FailedPath
+from raftfs.models import Change
+
+log = logging.getLogger(__name__)
+
+_PATH_BYTES_MAX: Final = 32 * 1024  # of all entries together, as the list is part of a transaction
+_PAUSE_TIMES: Final = 20  # the least pause after a retry, in durations of that retry
+
+
+def too_long(path: str) -> str | None:
+    """Return the reason why no request can name this path; None if one can."""
+    if (size := len(path.encode())) <= limits.PATH_BYTES_MAX:
+        return None
+    return (
+        f"a path of {size} bytes exceeds the limit of {limits.PATH_BYTES_MAX}: at the source, move a directory above "
+        "it to a shorter path"
+    )
+
+
+def _addressable(path: str) -> str:
+    """Return the path, or the nearest directory above it that a request can name."""
+    while True:
+        try:
+            return paths.normalize(path)
+        except InvalidPath:
+            path = paths.split(path)[0]
+
+
+class FailureList:
+    """The skipped files below the replicated paths ``tops``. No entry is inside another one."""
+
+    def __init__(self, tops: Sequence[str], entries: Iterable[FailedPath] = ()) -> None:
+        self._tops = tops
+        self._entries: dict[str, FailedPath] = {}
+        for entry in entries:
+            self._insert(entry.path, entry.reason, entry.files)
+
+    @property
+    def entries(self) -> list[FailedPath]:
+        return [entry for _, entry in sorted(self._entries.items())]
+
+    def add(self, path: str, reason: str) -> None:
+        log.error("%s is NOT replicated: %s", path, reason)
+        self._insert(path, reason, 1)
+
+    def discard(self, path: str) -> None:
+        """Remove the entry of a file that is about to be replicated again."""
+        self._entries.pop(path, None)
+
+    def clear(self, trees: Collection[str]) -> None:
+        """Remove the entries in subtrees that are about to be compared."""
+        for path in [path for path in self._entries if any(one in trees for one in (path, *paths.above(path)))]:
+            del self._entries[path]
+
+    def covering(self, path: str) -> FailedPath | None:
+        """Return the entry at or above a path."""
+        return next((self._entries[one] for one in (path, *paths.above(path)) if one in self._entries), None)
+
+    def is_affected_by(self, change: Change) -> bool:
+        """Return True if a change builds on something that the target may lack."""
+        named = [path for path in (change.path, change.source) if path is not None] if self._entries else []
+        if any(map(self.covering, named)):
+            return True
+        return change.change not in OF_ONE_ENTRY and any(is_followed(path, named) for path in self._entries)
+
+    def apply(self, change: Change) -> None:
+        """Update the entries for a rename, copy or removal that the target repeats."""
+        moved = []
+        if (source := change.source) is not None:
+            above = self.covering(source)
+            moved = [
+                (change.path + path[len(source) :], entry)
+                for path, entry in self._entries.items()
+                if entry is above or paths.is_inside(path, source)
+            ]
+        self.clear(changed_paths(change))
+        for path, entry in moved:
+            self._insert(path, entry.reason, entry.files)
+
+    def _insert(self, path: str, reason: str, files: int) -> None:
+        if not is_followed(path := _addressable(path), self._tops):
+            return
+        self._merge(above.path if (above := self.covering(path)) else path, reason, files)
+        while (
+            len(self._entries) > limits.FAILED_PATHS_MAX
+            or sum(len(path.encode()) for path in self._entries) > _PATH_BYTES_MAX
+        ):
+            counts = Counter(directory for path in self._entries for directory in paths.above(path))
+            shared = [path for path, count in counts.items() if count > 1 and is_followed(path, self._tops)]
+            if not shared:
+                return
+            self._merge(max(shared, key=lambda path: (len(paths.components(path)), counts[path])), reason, 0)
+
+    def _merge(self, path: str, reason: str, files: int) -> None:
+        """Replace the entries at and below a path by one, which keeps the first reason."""
+        merged = [self._entries.pop(one) for one in [*self._entries] if paths.is_inside(one, path)]
+        reason = merged[0].reason if merged else reason[: limits.FAILURE_REASON_CHARACTERS_MAX]
+        self._entries[path] = FailedPath(path=path, reason=reason, files=files + sum(one.files for one in merged))
+
+
+def count_files(entries: Iterable[FailedPath] | None) -> int:
+    return sum(entry.files for entry in entries or ())
+
+
+class RetrySchedule:
+    """Exponential backoff for the whole list. The failures of an earlier replicator are due at once."""
+
+    def __init__(self, source: AsyncClient) -> None:
+        self._source = source
+        self._due_s, self._pause_s = 0.0, limits.FAILURE_RETRY_S_MIN
+
+    def is_due(self, failed: Collection[object]) -> bool:
+        if not failed:
+            unreadable_chunks(self._source).clear()
+            self._pause_s = limits.FAILURE_RETRY_S_MIN
+            self.postpone()
+        return time.monotonic() >= self._due_s
+
+    def postpone(self) -> None:
+        """Note that all files have just been tried."""
+        self._due_s = time.monotonic() + self._pause_s
+
+    @contextmanager
+    def retrying(self) -> Iterator[None]:
+        begun_s = time.monotonic()
+        yield
+        self._pause_s, ended_s = min(2 * self._pause_s, limits.FAILURE_RETRY_S_MAX), time.monotonic()
+        self._due_s = ended_s + max(self._pause_s, _PAUSE_TIMES * (ended_s - begun_s))
