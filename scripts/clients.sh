@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Install the S3 clients of tests/clients that come from npm and conda-forge into .venv/clients. If npm or micromamba is
-# missing, the test of its client is skipped with a message, or fails with RAFTFS_TEST_ALL=1.
+# Install the S3 clients and servers of tests/clients that come from npm and conda-forge into .venv/clients; with --deep,
+# also SeaweedFS. If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
+# RAFTFS_TEST_ALL=1.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 folder="${RAFTFS_VENV:-.venv}/clients"
@@ -12,7 +13,7 @@ install() {
     shift
     [ "$(cat "$stamp" 2>/dev/null)" != "$*" ] || return 0
     if ! command -v "$1" >/dev/null; then
-        echo "raftfs: $1 was not found, so the S3 client $name is not installed" >&2
+        echo "raftfs: $1 was not found, so $name is not installed" >&2
         return 0
     fi
     rm -rf "${folder:?}/$name"
@@ -24,3 +25,7 @@ mkdir -p "$folder"
 install javascript npm install --loglevel error --no-save --ignore-scripts --no-audit --no-fund --no-update-notifier \
     --prefix "$folder/javascript" @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@3
 install mc micromamba create --yes --quiet --prefix "$folder/mc" --override-channels --channel conda-forge minio-client
+install minio micromamba create --yes --quiet --prefix "$folder/minio" --override-channels --channel conda-forge minio-server
+if [ "${1:-}" = --deep ]; then
+    install seaweedfs micromamba create --yes --quiet --prefix "$folder/seaweedfs" --override-channels --channel conda-forge seaweedfs
+fi
