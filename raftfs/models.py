@@ -585,13 +585,14 @@ class MemberAddress(_Answer):
 
 
 class LeaderStatus(_Answer):
-    """The leader as ``node`` sees it; null if it knows of none."""
+    """The leader as ``node`` sees it; null if it knows of none. ``identity``: as in ``ClusterStatus``."""
 
     cluster_id: str
     leader: LeaderRef | None
     term: int
     node: str
     members: list[MemberAddress]
+    identity: str | None = None
 
 
 class NewLeader(_Answer):

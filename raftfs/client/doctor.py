@@ -345,6 +345,8 @@ def _check_reachable(first: ClusterStatus, views: list[View]) -> Iterator[Findin
         elif view.report is not None and (view.report.id, view.status.cluster_id) != (view.id, first.cluster_id):
             who = f"{view.report.id} of cluster {view.status.cluster_id}"
             yield _WRONG_NODE.at(view.id, f"at {view.url} answers {who} instead")
+        elif len({view.status.identity, first.identity} - {None}) > 1:
+            yield _WRONG_NODE.at(view.id, f"{view.url} belongs to another cluster of the same name")
     if len(up) < majority:
         yield _QUORUM.at(
             "cluster",

@@ -62,7 +62,7 @@ async def copy(
             raise Conflict(f"{source} and {target} are one directory, or one is inside of the other")
         return await _Copying(client, source, client, target, options).run()
     async with exactly(type(client), to.options) as other:
-        if overlap and await find_cluster_id(client) == await find_cluster_id(other):
+        if overlap and await _is_one_cluster(client, other):
             raise Conflict(f"both URLs lead to one store, where {source} and {target} overlap")
         return await _Copying(client, source, other, target, options).run()
 
@@ -85,8 +85,17 @@ async def compare(client: AsyncClient, path: str, revision: int) -> SyncSummary:
 
 async def find_cluster_id(client: AsyncClient) -> str:
     """Return the id of the cluster to which a client is connected."""
-    transport = client._transport
-    return parse(LeaderStatus, await transport.send(QUESTION, read_answer), client.options.endpoints[0]).cluster_id
+    return (await _identify(client)).cluster_id
+
+
+async def _is_one_cluster(client: AsyncClient, other: AsyncClient) -> bool:
+    """Return True unless the names or the identities of their clusters differ."""
+    one, two = await _identify(client), await _identify(other)
+    return one.cluster_id == two.cluster_id and len({one.identity, two.identity} - {None}) < 2
+
+
+async def _identify(client: AsyncClient) -> LeaderStatus:
+    return parse(LeaderStatus, await client._transport.send(QUESTION, read_answer), client.options.endpoints[0])
 
 
 def _labels(entry: TreeEntry) -> dict[str, str]:

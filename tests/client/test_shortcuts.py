@@ -24,6 +24,7 @@ class Site:
         self.frontend, self.leader, self.follower = frontend, leader, follower
         self.told = {
             "cluster_id": "c1",
+            "identity": "1" * 32,
             "leader": {"id": "n1", "url": leader.url},
             "term": 3,
             "members": [{"id": "n2", "url": follower.url}],
@@ -106,7 +107,7 @@ async def test_what_others_have_to_answer_stays(site: Site, fs: AsyncClient) -> 
     assert not site.follower.seen
 
 
-@pytest.mark.parametrize("said", [{"cluster_id": "another"}, {"node": "n9"}, {"leader": None}])
+@pytest.mark.parametrize("said", [{"cluster_id": "another"}, {"identity": "2" * 32}, {"node": "n9"}, {"leader": None}])
 async def test_an_address_that_leads_to_somebody_else_is_left_alone(site: Site, said: dict[str, object]) -> None:
     site.leader.leads = {**site.told, "node": "n1", **said}
     async with AsyncClient(site.frontend.url, token=f"raftfs_{'a' * 43}") as fs:

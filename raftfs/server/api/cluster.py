@@ -36,7 +36,6 @@ class ClusterRoutes(Routes):
     )  # fmt: skip
     async def status(self, request: Request) -> Response:
         status = await self.service.cluster.status()
-        status.identity = self.service.reader.identity()
         return json_response(status, headers={names.REVISION: str(status.revision)})
 
     @operation(
@@ -47,6 +46,7 @@ class ClusterRoutes(Routes):
         cluster = self.service.cluster
         answer = {
             "cluster_id": cluster.cluster_id,
+            "identity": cluster.identity,
             "leader": cluster.leader,
             "term": self.service.context.consensus.term,
             "node": cluster.node_id,

@@ -77,6 +77,7 @@ class Cluster:
         self._reader, self._clock, self._space = context.reader, context.clock, context.space
         self._backfill, self._certificates, self._hashes = backfill, certificates, hashes
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
+        self._identity: str | None = None
         self.traffic, self._holds, self.erasure = Traffic(), context.holds, ErasureStatus()
         self.count_damaged_contents: Callable[[], int] = lambda: 0
         context.transport.handle("status", self._on_status)
@@ -110,6 +111,7 @@ class Cluster:
         free = {name: answer.free_bytes for name, answer in there.items() if answer.free_bytes is not None}
         return models.ClusterStatus(
             cluster_id=self._config.cluster_id,
+            identity=self.identity,
             revision=applied.revision,
             term=status.term,
             leader=self.leader,
@@ -125,6 +127,12 @@ class Cluster:
             node=self.report(),
             forgotten_in_snapshots=self.erasure.in_snapshots,
         )
+
+    @property
+    def identity(self) -> str | None:
+        """The generated identity of the cluster, which never changes; None before data format 5."""
+        self._identity = self._identity or self._reader.identity()
+        return self._identity
 
     @property
     def time_ahead_ms(self) -> int:

@@ -1,0 +1,135 @@
+"""A standby follows only the cluster and the history that its marker names, in both data formats."""
+
+from __future__ import annotations
+
+import asyncio
+
+import aiohttp
+import pytest
+
+from raftfs import errors
+from raftfs.client.doctor import diagnose
+from raftfs.follow import Rate, change_sites, detach, follow, go_back, measure_lag, promote, read_status
+from tests.follow.clusters import files
+from tests.follow.sites import catch_up, tree, wait_for_status
+
+FORMATS = pytest.mark.parametrize("formats", [(5, 5), (4, 5), (5, 4), (4, 4)])
+
+
+@FORMATS
+async def test_another_cluster_of_the_same_name_changes_nothing(clusters, formats):
+    older = await clusters.new("files", "/invoice", "/s1", "/s2", version=formats[0])
+    source = await clusters.new("files", "/invoice", "/letter", version=formats[0])
+    target = await clusters.new("standby", version=formats[1])
+    await catch_up((source, target))
+    empty = await clusters.new("files", version=formats[0])
+    newer = await clusters.new("files", "/invoice", "/s1", "/s2", version=formats[0])
+    before = await read_status(target)
+    for other in (older, empty, newer):
+        for options in ({}, {"compare": True}, {"delete_before": True}):
+            with pytest.raises(errors.Conflict, match="another cluster of the same name"):
+                await catch_up((other, target), **options)
+        with pytest.raises(errors.Conflict, match="another cluster of the same name"):
+            await change_sites(other, target)
+        with pytest.raises(errors.Conflict, match="another cluster of the same name"):
+            await measure_lag(other, before.marker, target)
+    after = await read_status(target)
+    assert (after.version, after.newest) == (before.version, before.newest)
+    await promote(target)
+    with pytest.raises(errors.Conflict, match="neither that cluster nor a restored copy"):
+        await go_back(target, older)
+    with pytest.raises(errors.Conflict, match="neither that cluster nor a restored copy"):
+        await change_sites(newer, target)
+    await catch_up((target, source), await go_back(target, source))
+
+
+async def test_a_source_without_files_is_told_from_its_namesake(clusters):
+    source, other, target = [await clusters.new(name) for name in ("files", "files", "standby")]
+    for site in (source, other):
+        await site.cluster_configure({"history_versions": 5})  # the first entry, as the switch is on a real cluster
+    await catch_up((source, target))
+    for work in (catch_up((other, target)), detach(target, other)):
+        with pytest.raises(errors.Conflict, match="another cluster of the same name"):
+            await work
+
+
+async def test_a_marker_of_format_4_is_completed_after_the_upgrade(clusters):
+    source, target = await clusters.new("files", "/f", version=4), await clusters.new("standby", version=4)
+    await catch_up((source, target))
+    for site in (source, target):
+        assert (await read_status(target)).marker.source_identity is None
+        await clusters.upgrade(site)
+        await catch_up((source, target))
+    marker = (await read_status(target)).marker
+    assert marker.source_identity == (await source.cluster_status()).identity is not None
+    assert marker.bookmark == await source.bookmark()
+
+
+@FORMATS
+async def test_a_source_that_has_lost_changes_is_followed_only_on_request(clusters, formats):
+    original = await clusters.new("files", "/kept", version=formats[0])
+    target, saved = await clusters.new("standby", version=formats[1]), clusters.log_length(original)
+    await original.write("/lost", b"only at the target")
+    await catch_up((original, target))
+    source = await clusters.rolled_back(original, saved)
+    for path in ("/same revision", "/later revision", "/last"):
+        with pytest.raises(errors.Diverged, match="has lost changes that the target has"):
+            await catch_up((source, target))
+        with pytest.raises(errors.Diverged, match="has lost changes that the target has"):
+            await measure_lag(source, (await read_status(target)).marker, target)
+        await source.write(path, b"")
+    assert await tree(target) == await tree(original)
+    await catch_up((source, target), compare=True)
+    assert await tree(target) == await tree(source)
+
+
+async def test_lost_changes_show_in_reports_metrics_and_doctor_until_they_are_resolved(clusters):
+    original, target = await clusters.new("a", "/kept"), await clusters.new("b")
+    saved = clusters.log_length(original)
+    await original.write("/lost", b"")
+    await catch_up((original, target))
+    source = await clusters.rolled_back(original, saved)
+
+    async def shown(site) -> tuple[bool, bool, bool]:
+        async with aiohttp.ClientSession() as session, session.get(f"{site.options.endpoints[0]}/metrics") as response:
+            has_metric = 'raftfs_follow_diverged{source="a",target="b"} 1.0' in await response.text()
+        has_finding = any(one.about == "replication" for one in (await diagnose(site)).findings)
+        return (await read_status(site)).lags[0].lag.is_diverged, has_metric, has_finding
+
+    with pytest.raises(errors.Diverged):
+        await follow(source, target)
+    assert await asyncio.gather(shown(source), shown(target)) == [(True, True, True)] * 2
+    await catch_up((source, target), compare=True)
+    assert await asyncio.gather(shown(source), shown(target)) == [(False, False, False)] * 2
+
+
+async def test_a_rollback_of_changes_that_were_not_replicated_is_followed(clusters):
+    original, target = await clusters.new("a", "/kept"), await clusters.new("b")
+    await catch_up((original, target))
+    saved = clusters.log_length(original)
+    await original.write("/lost", b"")
+    source = await clusters.rolled_back(original, saved)
+    await source.write("/new", b"new")
+    await catch_up((source, target))
+    assert await files(target) == {"/kept": b"/kept", "/new": b"new"}
+
+
+async def test_an_incomplete_first_copy_notices_a_rollback(clusters):
+    original, target = await clusters.new("a", "/kept"), await clusters.new("b")
+    saved = clusters.log_length(original)
+    await original.write("/lost", bytes(9_000_000))
+    running = asyncio.create_task(follow(original, target, rates=[Rate(10)]))
+    await wait_for_status(target, lambda status: status.marker and status.marker.goal)
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    source = await clusters.rolled_back(original, saved)
+    with pytest.raises(errors.Diverged):
+        await catch_up((source, target))
+    await catch_up((source, target), compare=True)
+    assert await tree(target) == await tree(source)
+
+
+async def test_sync_copies_between_two_clusters_of_the_same_name(clusters):
+    production, staging = await clusters.new("files", "/d/f"), await clusters.new("files", "/other")
+    await production.sync_copy("/d", "/d", to=staging)
+    assert await staging.read("/d/f") == b"/d/f"
