@@ -34,6 +34,8 @@ sites() { # two sites under the nemesis, and replicators that are broken on purp
     "$bin/python" -m tests.follow.nemesis && "$bin/python" -m pytest -m deep tests/follow/test_nemesis.py
 }
 
+providers() { scripts/clients.sh --deep && "$bin/python" -m pytest -m deep tests/clients; } # replication to SeaweedFS
+
 mounts() {
     [ -c /dev/fuse ] || modprobe fuse
     "$bin/python" -m tests.mount.checker --minutes 20
@@ -65,7 +67,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches general nemesis planted sites power mounts syncs machines packages data versions pythons}"; do
+for part in "${@:-searches general nemesis planted sites providers power mounts syncs machines packages data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")
