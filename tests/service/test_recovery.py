@@ -13,7 +13,7 @@ import pytest
 from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError, Conflict, CorruptData, NotFound
-from raftfs.server.consensus import Configuration, Journal, MemberRecord, decode_configuration
+from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile, decode_configuration
 from raftfs.server.datadir import lock, read_identity
 from raftfs.server.offline.recovery import Recovery, finish, survivor
 from raftfs.server.state import Reader
@@ -253,6 +253,14 @@ def test_a_node_that_is_not_whole_again_is_refused(tmp_path: Path) -> None:
     (data_dir / "rejoin.json").write_text("{}")
     with pytest.raises(Conflict, match=r"rejoin\.json says that this node lost a part"), survivor(data_dir):
         pass
+
+
+def test_a_node_that_rejoins_after_a_rollback_can_be_the_survivor(tmp_path: Path) -> None:
+    data_dir = in_doubt(tmp_path / "n3")
+    RejoinFile(data_dir).note_rollback("it had reached a later index")
+    recover(data_dir)
+    check_recovered(data_dir)
+    assert RejoinFile(data_dir).stage is None
 
 
 def test_a_cluster_of_one_needs_none(tmp_path: Path) -> None:
