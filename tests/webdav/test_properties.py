@@ -176,3 +176,4 @@ def test_room(drive: Drive, folder: str, cluster: Cluster) -> None:
     assert ask(drive, f"{folder}/d", names) == {DAV + "quota-available-bytes": "95", DAV + "quota-used-bytes": "5"}
     refused = drive("PUT", f"{folder}/d/g", "x" * 100)
     assert (refused.status, b"quota-not-exceeded" in refused.body) == (507, True)
+    assert folder.encode() in refused.body, "the explanation names the directory with the quota"
