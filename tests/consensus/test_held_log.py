@@ -34,6 +34,19 @@ async def test_a_log_that_is_held_is_not_made_durable_again_and_again(tmp_path: 
         assert state.checkpoints - before < 10
 
 
+async def test_a_short_log_is_cut_when_space_is_short(tmp_path: Path) -> None:
+    async with members(tmp_path, "a", LogSizes(segment_bytes=2**20)) as group:
+        node = group.nodes["a"]
+        await write(group, 20)
+        ((first, _),) = node.log_files
+        node.shorten_log(1000)
+        await write(group, 1)
+        node.shorten_log(1000)
+        await group.until(lambda: not first.exists())
+        await write(group, 2)
+        assert len(node.log_files) == 1
+
+
 async def test_a_log_that_finds_no_room_to_be_cut_gets_longer(tmp_path: Path) -> None:
     async with members(tmp_path, "a", SHORT) as group:
         node, state = group.nodes["a"], group.states["a"]
