@@ -43,7 +43,7 @@ class Eraser:
     async def round(self) -> None:
         """Handle the next batch if it is due, and give members the entry that they need to cut their logs. Raises the
         errors of proposals."""
-        if not self._consensus.is_leader or not self._reader.erasure_indexes().requested:
+        if not self._consensus.is_leader or not any(self._reader.erasure_indexes()):
             self._erasure.batch_problem = None
             return
         if self._clock.monotonic() >= self._next_batch_s and (batch := await self._find(remnants.find_deleted)):

@@ -41,7 +41,7 @@ class ErasureStatus:
         """Return this member's report; None under an older format. ``indexes`` must be read after ``applied``."""
         if applied.version < ERASURE_SINCE:
             return None
-        erased_index = self.erased_index if indexes.requested else applied.index
+        erased_index = self.erased_index if any(indexes) else applied.index
         problem = self.wipe_problem or self.batch_problem
         activity = problem or self.activity
         return ErasureReport(erased_index, max(indexes), activity, problem is not None, self.needs_entry)

@@ -71,7 +71,7 @@ class Wiper:
 
     async def round(self) -> None:
         """Do what can be done now, and update the status."""
-        if not self._reader.erasure_indexes().requested:
+        if not any(self._reader.erasure_indexes()):
             return
         if self._consensus.rejoining is not None:
             self._status.activity = "waiting for the end of its rejoin"
@@ -96,6 +96,10 @@ class Wiper:
         first_kept = None if consensus.log_start >= goal.index else consensus.end_segment(goal.index)
         self._status.needs_entry = first_kept is None and consensus.log_start < goal.index
         if first_kept is None or consensus.applied_index < first_kept:
+            return
+        if consensus.retained_index is not None and consensus.retained_index < first_kept:
+            # A member fetches a snapshot. It needs time to install it, or it would have to fetch one after the other.
+            self._log_goal = _LogGoal(goal.index, self._clock.monotonic())
             return
         patience_s = max(self._grace_s / 2, limits.ERASURE_PATIENCE_S_MIN)
         if self._clock.monotonic() - goal.since_s < patience_s:
@@ -169,7 +173,7 @@ class Wiper:
         elif self._state_index < sealed:
             status.activity = "wiping its database and packs"
         elif self._consensus.log_start < sealed:
-            status.activity = "waiting to cut its log until the other members have the entries"
+            status.activity = "waiting to cut its log until the other members have the entries or a snapshot"
         elif self._chunks_index < sealed:
             status.activity = "waiting for the grace period of unreferenced chunks (chunk_grace_s)"
         elif folders := self._kept_folders():

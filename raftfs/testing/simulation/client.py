@@ -28,6 +28,7 @@ from raftfs.server.service.body import Body
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state import Code, CommitFile, Condition, Operation, Remove, Result, SetSettings, Stat, Transaction
+from raftfs.server.state.commands import Erase
 from raftfs.testing import history as h
 from raftfs.testing.simulation.judge import Judge, Seen, Written
 from raftfs.testing.simulation.loop import VirtualLoop
@@ -187,6 +188,18 @@ class Client:
             with suppress(RaftfsError):
                 await self._call(work, mutation=True, timeout_s=None)
                 return
+
+    async def seal_repeatedly(self) -> None:
+        """Have the members wipe what was pruned and cut their logs, as after forgotten versions, among the faults."""
+
+        async def work(service: Service) -> Result:
+            return await service.proposer.propose(Erase(seal=True), timeout_s=_ATTEMPT_S_MAX)
+
+        while not self.stopped:
+            await asyncio.sleep(self._rng.random())
+            with suppress(RaftfsError):
+                await self._call(work, mutation=True, timeout_s=None)
+                self._loop.seen["erasure: sealed"] += 1
 
     def _time_limit_s(self) -> float:
         """Return the time limit for a node to process an attempt."""

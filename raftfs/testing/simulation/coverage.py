@@ -69,6 +69,7 @@ KINDS: Final = {
     "lock: under a delegation": "a mount decides a lock by itself",
     "lock: given back with its delegation": "a delegation ends while a program has a lock",
     "forgotten": "a version is deleted from history",
+    "erasure: sealed": "the members are to wipe deleted data from their files",
     "client: answer lost": "an answer is lost, so that its client does not know the outcome",
     "at rest: break a link": "without other faults: the link of the leader and a follower is cut",
     "at rest: kill the leader": "without other faults: the leader is killed",

@@ -59,7 +59,9 @@ _LIVE_S_MAX: Final = 20.0
 _EARLY: Final = 0.25  # share of the seeds in which the faults begin before the cluster is formed
 _CHANGES: Final = 0.25  # share of the seeds in which the members change
 _PRUNES: Final = 0.2  # share of the seeds in which history is pruned all the time
+_ERASES: Final = 0.5  # share of these seeds in which the members also wipe what was deleted
 _PRUNING_S: Final = 0.3
+_WIPING_GRACE_S: Final = 2.0  # members wipe several times in a grace period
 _COLLECT_S: Final = 0.5  # for chunks; each collection looks into 256 folders
 _COMPOSES: Final = 0.25  # share of the seeds in which files are composed from others
 _LOCKS: Final = 0.25  # share of the seeds in which mounts take turns at a lock
@@ -185,6 +187,7 @@ class Simulation:
         self._placer: Placer | None = None
         prunes = plant is None and random.Random(f"raftfs pruning {seed}").random() < _PRUNES
         self._prunes = prunes or self._uploads
+        self._erases = prunes and random.Random(f"raftfs erasure {seed}").random() < _ERASES
         composes = plant is None and random.Random(f"raftfs composition {seed}").random() < _COMPOSES
         self._composes = composes or self._plant.composes
         forgets = plant is None and random.Random(f"raftfs forgetting {seed}").random() < _FORGETS
@@ -304,7 +307,7 @@ class Simulation:
             collect_period_s=_PRUNING_S if self._prunes else COLLECT_PERIOD_S_DEFAULT,
         )
         if not self._uploads:
-            return settings
+            return msgspec.structs.replace(settings, chunk_grace_s=_WIPING_GRACE_S) if self._erases else settings
         grace_s = self._plant.grace_s or random.Random(f"raftfs grace {self.seed}").choice(_GRACE_S)
         collect_s = min(_COLLECT_S, grace_s / 2)
         return msgspec.structs.replace(
@@ -336,6 +339,8 @@ class Simulation:
         running = [asyncio.ensure_future(client.run()) for client in self._clients]
         if self._prunes:
             running.append(asyncio.ensure_future(self._clients[0].forget_history()))
+        if self._erases:
+            running.append(asyncio.ensure_future(self._clients[0].seal_repeatedly()))
         if self._uploads:
             self._watch_chunks()
         if self._early:
