@@ -47,7 +47,8 @@ class AsyncClient(
     - ``endpoints``: one URL, several, or None for those in the variable RAFTFS_ENDPOINTS (separated by commas), else
       ``http://127.0.0.1:7400``.
     - ``deadline_s``: the seconds after which a call fails, all its retries included, unless the call has its own
-      ``timeout``. The transfer of a large or streamed file fails when no byte has moved for so long.
+      ``timeout``. The transfer of a large or streamed file fails when no byte has moved for so long. Chunks that
+      move between the members count, too, while the call waits for them.
     - ``attempt_s``: the seconds after which the client gives up an attempt in which no byte moves, and tries again.
       A read waits for up to two thirds of its remaining time while its server responds to health probes.
     - ``connect_s``: the seconds that opening a connection may take.

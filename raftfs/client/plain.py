@@ -69,10 +69,10 @@ def _get(
     if len(servers) < len(parts) or exposed or any(map(os.environ.get, _OF_TLS)):
         return None
     address, host, port = servers[0].groups()
-    ends_s = time.monotonic() + limits.CLIENT_PLAIN_S_MAX
     try:
         head = _request(to_target(path) + query, address, read_token(token) if token else None)
         with socket.create_connection((host, int(port)), limits.CLIENT_PLAIN_S_MAX) as connection:
+            ends_s = time.monotonic() + limits.CLIENT_PLAIN_S_MAX  # not before: the name server may have been slow
             connection.sendall(head)
             return _body(connection, needed, ends_s)
     except (OSError, OverflowError, ValueError):  # ValueError: a wrong path, port or token

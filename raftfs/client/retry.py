@@ -31,6 +31,10 @@ class Budget:
         if not self.fixed:
             self.end_s = max(self.end_s, now_s + self._idle_s)
 
+    def server_transfers(self, now_s: float) -> None:
+        """The server is moving chunks between the members: the call has its whole time again, even if it is short."""
+        self.end_s = max(self.end_s, now_s + self._idle_s)
+
     def waits_until_s(self, moved_s: float) -> float:
         """Return how long to wait for a connection while others use them all, whose bytes last moved at ``moved_s``. A
         transfer waits as long as they move."""

@@ -37,15 +37,10 @@ class Watchdog:
         await self._timeout.__aexit__(*exc)  # type: ignore[arg-type]
 
     def moved(self) -> None:
-        self.moved_s, self._is_producing = self._loop.time(), False
-        self.server_transfers()
-
-    def server_transfers(self) -> None:
-        """The server is passing bytes on to other members, which is progress, too."""
-        now_s = self._slots.moved_s = self._loop.time()
+        now_s = self.moved_s = self._slots.moved_s = self._loop.time()
+        self._is_producing = False
         self._budget.moved(now_s)
-        if not self._is_producing:
-            self._set(min(now_s + self._idle_s, self._budget.end_s))
+        self._set(min(now_s + self._idle_s, self._budget.end_s))
 
     def extend(self, until_s: float) -> None:
         """The server is alive: wait for its response until then, but not beyond the end of the call."""

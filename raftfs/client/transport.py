@@ -250,13 +250,20 @@ class Transport:
         if request.may_write_chunks:
             return Heartbeat(
                 self._liveness, endpoint, idle_s, Health.TRANSFERRING, budget.end_s, extend,
-                on_transfer=None if watchdog is None else watchdog.server_transfers,
+                on_transfer=partial(self._note_transfer, request, budget),
                 moved_s=lambda: 0.0 if watchdog is None else watchdog.moved_s,
             )  # fmt: skip
         if request.mutation or request is QUESTION or request.method == "HEAD":
             return contextlib.nullcontext()
         needed = Health.RUNNING if request.query.get("consistency") in ("stale", "bounded") else Health.READY
-        return Heartbeat(self._liveness, endpoint, idle_s, needed, budget.end_s, extend)
+        on_transfer = partial(self._note_transfer, request, budget) if request.target.startswith("/v1/files/") else None
+        return Heartbeat(self._liveness, endpoint, idle_s, needed, budget.end_s, extend, on_transfer=on_transfer)
+
+    def _note_transfer(self, request: Request, budget: Budget) -> None:
+        """Count a transfer between the members as progress of a call, and of those that wait for its connection."""
+        now_s = self._turns[True].moved_s = asyncio.get_running_loop().time()
+        if request.timeout_s is None:
+            budget.server_transfers(now_s)
 
     async def _probe(self, endpoint: str) -> Answer:
         """Send a liveness probe. It takes no connection slot, as waiting reads may hold all of them."""

@@ -21,7 +21,7 @@ from typing import Final, TypeVar
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
-_FRESH_S: Final = 1.0  # a result is used for this long without another lookup
+_FRESH_S: Final = 1.0
 _QUICK_S: Final = 0.1  # with known addresses, a caller waits this long for newer ones, unless the last lookup was slow
 _NAMES_MAX: Final = 256
 _LISTEN_RETRY_S: Final = 1.0
@@ -47,10 +47,10 @@ class _Name:
 
 class Resolver:
     """A cache of addresses, for any number of threads and event loops. ``lookup`` returns the IP addresses of a name,
-    and may block."""
+    and may block. ``fresh_s``: a result is used for this long without another lookup."""
 
-    def __init__(self, lookup: Callable[[str], list[str]] = _ask_system) -> None:
-        self._lookup = lookup
+    def __init__(self, lookup: Callable[[str], list[str]] = _ask_system, fresh_s: float = _FRESH_S) -> None:
+        self._lookup, self._fresh_s = lookup, fresh_s
         self.reset()
 
     def __repr__(self) -> str:
@@ -96,7 +96,7 @@ class Resolver:
         name = self._names[host] = self._names.pop(host, None) or _Name()
         if len(self._names) > _NAMES_MAX:
             del self._names[next(iter(self._names))]
-        if not name.is_running and time.monotonic() - name.resolved_s >= _FRESH_S:
+        if not name.is_running and time.monotonic() - name.resolved_s >= self._fresh_s:
             threading.Thread(target=self._run, args=(host, name), name="resolver", daemon=True).start()
             name.is_running = True
         return name

@@ -88,6 +88,8 @@ class ScriptedServer:
             return web.json_response(self.leads) if self.leads else web.Response(status=404)
         if request.path == "/v1/frames":  # older nodes know none
             return web.Response(status=404)
+        if request.path == "/readyz" and any(one.method != "GET" for one in self.seen[-1:]):
+            return web.Response(text="ok\n")  # a probe during a write is not a step of the script
         self.seen.append(seen)
         SEEN.set(seen)
         step = self.steps.pop(0) if len(self.steps) > 1 else self.steps[0]

@@ -88,6 +88,8 @@ class ScriptedNode:
                     await exchange.answer(200, json.dumps(said).encode())
                 elif exchange.target == "/v1/frames":  # as an older node
                     await exchange.answer(404)
+                elif exchange.target == "/readyz" and any(one.method != "GET" for one in self.seen[-1:]):
+                    await exchange.answer(200, b"ok\n")  # a probe during a write, which only a slow machine sends
                 elif exchange.target.startswith("/v1/uploads/"):
                     await self._upload(exchange)
                 else:

@@ -236,7 +236,7 @@ class Write:
 
         return Heartbeat(
             self._upstream.liveness, leader, _PROBED_S, Health.TRANSFERRING, request.deadline, lambda _: None,
-            on_transfer=on_transfer, moved_s=lambda: self._moved_s,
+            on_transfer=on_transfer, moved_s=lambda: self._moved_s + limits.SLOW_S,  # it is noted that often
         )  # fmt: skip
 
     def _lost(self) -> Attempt:

@@ -74,7 +74,9 @@ class LinkWatch:
     def outpaced(self) -> set[str]:
         """Return the members with a slow link, if that of another member is known to be much faster."""
         rates = {peer: rate for peer in self._peers() if (rate := self._transport.link(peer).bytes_per_s) is not None}
-        least = min(max(rates.values(), default=0.0) / _OUTPACED_TIMES, _SLOW_BYTES_PER_S)
+        best = max(rates.values(), default=0.0)
+        # Slow links often share one bottleneck, which they divide unevenly for a while.
+        least = min(best / _OUTPACED_TIMES / (2 if best < _SLOW_BYTES_PER_S else 1), _SLOW_BYTES_PER_S)
         return {peer for peer, rate in rates.items() if rate < least}
 
     def is_moving(self, member: str) -> bool:
