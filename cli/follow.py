@@ -6,6 +6,7 @@ import datetime
 import logging
 import re
 import time
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -209,22 +210,29 @@ async def _use_bucket(
     source: AsyncClient, url: str, ca: str | None, mode: str | None, paths: list[str], how: dict[str, Any], *,
     has_source: bool,
 ) -> None:  # fmt: skip
-    from raftfs.follow import measure_lag
-    from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
+    from raftfs.follow import forget_target, measure_lag
+    from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record, verify_bucket
 
-    del how["extras"], how["delete_before"], how["change_paths"], how["reseed"]
+    del how["extras"], how["delete_before"]
+    lag = None
     with Bucket(url, ca=ca) as bucket:
-        if mode is None:
+        if mode in ("--promote", "--detach"):
+            record = await promote_bucket(bucket)
+            if has_source:
+                with suppress(NotFound):
+                    await forget_target(source, bucket.url)
+        elif mode != "--status":
             record = await follow_to_bucket(source, bucket, paths, **how)
         else:
-            record = await (promote_bucket if mode == "--promote" else read_record)(bucket)
-    lag = await measure_lag(source, record.marker) if mode == "--status" and has_source else None
+            record = await read_record(bucket)
+            if has_source:
+                lag = await measure_lag(source, await verify_bucket(source, bucket, record.marker))
     failures, lines = record.failures().entries, []
     if lag is not None:
         lag.failed_files = sum(one.files for one in failures)
         lines = [f"it lacks {_describe_lag(lag)}"]
     _show(record.marker, failures, *lines, lag=lag)
-    if mode is None and record.left_out:
+    if mode not in ("--status", "--promote", "--detach") and record.left_out:
         raise typer.Exit(exitcodes.FAILURE)
 
 

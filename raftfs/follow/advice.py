@@ -98,6 +98,21 @@ def target_not_empty(request: Request, path: str, *, was_source: bool = False) -
     )
 
 
+def bucket_not_empty(request: Request, key: str) -> Conflict:
+    has_prefix = "/" in request.target[len("s3://") :]
+    elsewhere = request._replace(target=request.target + ("-2" if has_prefix else "/copy"))
+    return Conflict(
+        f"the bucket has {key}, which would be lost: move it away with an S3 client, or use another prefix, as in "
+        f"{elsewhere.once()}"
+    )
+
+
+def bucket_inside_source(path: str) -> Conflict:
+    return Conflict(
+        f"the source has {path}, so the bucket is a part of what it would follow: use a bucket of another cluster"
+    )
+
+
 def other_source(request: Request, marker: Marker, source: FollowStatus) -> Conflict:
     if marker.source != source.cluster_id:
         what = f"the target follows the cluster {marker.source}, not {source.cluster_id}"

@@ -12,6 +12,7 @@ from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.follow import advice
 from raftfs.follow.batch import is_followed
+from raftfs.follow.failures import FailureList
 from raftfs.follow.source_check import Evidence, names, shares_a_file, verify_source
 from raftfs.follow.step import undo_hidden
 from raftfs.follow.target import Target, read_status
@@ -87,7 +88,10 @@ class Enrollment:
             await undo_hidden(target, target.marker)
         goal = marker.goal if marker.revision is None else marker.revision if added else None
         incomplete = {"revision": None, "time_ms": None} if added else {}
-        await target.commit(marker.model_copy(update={"paths": self._tops, "goal": goal} | incomplete))
+        failures = FailureList(self._tops, target.status.failures).entries if target.status.failures else None
+        await target.commit(
+            marker.model_copy(update={"paths": self._tops, "goal": goal} | incomplete), failures=failures
+        )
         log.info("the target follows %s instead of %s", ", ".join(self._tops), ", ".join(marker.paths))
         await self._warn_of_typos()
 

@@ -19,7 +19,7 @@ from raftfs.follow.contents import Link
 from raftfs.follow.enrollment import Enrollment
 from raftfs.follow.extras import Extras
 from raftfs.follow.failures import RetrySchedule
-from raftfs.follow.lag import reporting
+from raftfs.follow.lag import report_lag, reporting
 from raftfs.follow.merging import Merge
 from raftfs.follow.source_check import names
 from raftfs.follow.step import undo_hidden
@@ -96,6 +96,9 @@ class Replicator:
         if self._wanted_extras is not None and (extras := sorted(self._wanted_extras)) != copied.extras:
             await target.commit(target.marker, copied=copied.model_copy(update={"extras": extras}))
         name = target.status.cluster_id
+        for report in target.status.lags:  # that of an earlier source would raise an alert for ever
+            if report.target == name and report.source != target.marker.source:
+                await report_lag(target.client, report.source, name, None)
         async with reporting(link.source, target.client, name, lambda: target.marker, lambda: target.status.failures):
             await self._extras.follow()
             if self._is_full and not self.accepts_loss:

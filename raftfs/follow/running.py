@@ -63,6 +63,16 @@ async def run_with_lease(
     return is_done
 
 
+async def take_over(site: AsyncClient, name: str, work: Callable[[], Coroutine[None, None, None]]) -> None:
+    """Do some work under a lease, which is taken from another replicator if necessary."""
+
+    async def attempt() -> bool | None:
+        await end_lease(site, name)
+        return await run_with_lease(site, name, lambda _: work()) or None
+
+    await keep_trying(attempt)
+
+
 async def end_lease(site: AsyncClient, name: str) -> None:
     """Take the lease from the replicator that has it."""
     with suppress(NotFound, LeaseLost):

@@ -30,7 +30,7 @@ from raftfs.follow.free_space import remove_absent
 from raftfs.follow.lag import has_reached, report_divergence, report_lag
 from raftfs.follow.rate import Pace, Rate
 from raftfs.follow.replicator import Replicator
-from raftfs.follow.running import LEASE, end_lease, keep_trying, run_with_lease
+from raftfs.follow.running import LEASE, end_lease, keep_trying, run_with_lease, take_over
 from raftfs.follow.source_check import is_restored_copy, names
 from raftfs.follow.step import undo_hidden
 from raftfs.follow.target import Target, read_status
@@ -85,17 +85,13 @@ async def follow(
 
 
 async def _take_over(site: Target, work: Callable[[], Awaitable[None]]) -> None:
-    """Do some work under the lease, which is taken from another replicator if necessary."""
+    """Do some work under the lease, with the marker as the previous replicator has left it."""
 
     async def reload_and_work() -> None:
         await site.reload()
         await work()
 
-    async def attempt() -> bool | None:
-        await end_lease(site.client, LEASE)
-        return await run_with_lease(site.client, LEASE, lambda _: reload_and_work()) or None
-
-    await keep_trying(attempt)
+    await take_over(site.client, LEASE, reload_and_work)
 
 
 async def _keep_following(site: Target, replicator: Replicator) -> Marker:

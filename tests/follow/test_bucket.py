@@ -137,7 +137,9 @@ async def test_a_bucket_is_not_overwritten_by_mistake_or_after_its_promotion(sou
     revision = (await catch_up(source, target, ["/team"])).marker.revision
     await promote_bucket(target)
     await source.remove("/team", recursive=True)
-    assert await catch_up(source, target, ["/team"]) == await read_record(target)
+    assert await follow_to_bucket(source, target, ["/team"]) == await read_record(target)
+    with pytest.raises(errors.Conflict, match="was promoted"):
+        await catch_up(source, target, ["/team"])
     assert ((await read_record(target)).marker.revision, (await objects(target)).keys()) == (
         revision,
         {"/own", "/team/f"},

@@ -3,8 +3,9 @@
 A bucket has no transactions. So its marker is written after the objects, and says that the bucket has all changes up to
 its revision, and perhaps some later ones; every change is made in a way that can be repeated."""
 
+from raftfs.follow.bucket.enrollment import verify_bucket
 from raftfs.follow.bucket.marker import Record, promote_bucket, read_record
 from raftfs.follow.bucket.replicator import follow_to_bucket
 from raftfs.follow.bucket.requests import Bucket
 
-__all__ = ["Bucket", "Record", "follow_to_bucket", "promote_bucket", "read_record"]
+__all__ = ["Bucket", "Record", "follow_to_bucket", "promote_bucket", "read_record", "verify_bucket"]

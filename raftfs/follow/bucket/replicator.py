@@ -11,25 +11,24 @@ from typing import Final
 
 from blake3 import blake3
 
-from raftfs import limits, paths
+from raftfs import limits
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
 from raftfs.client.leases import HeldLease
-from raftfs.client.storesync import find_cluster_id
-from raftfs.errors import Conflict, Forbidden, InvalidRequest, Pruned
-from raftfs.follow import feed
-from raftfs.follow.batch import OF_ONE_ENTRY, choose_tops, followed_changes, is_followed, is_worth_moving, make_batches
-from raftfs.follow.bucket.marker import NAME, Record, StoredRecord, load
+from raftfs.errors import Diverged, InvalidRequest, Pruned, Unavailable
+from raftfs.follow import advice, feed
+from raftfs.follow.batch import OF_ONE_ENTRY, choose_tops, followed_changes, is_worth_moving, make_batches
+from raftfs.follow.bucket.enrollment import BucketEnrollment
+from raftfs.follow.bucket.marker import Record, StoredRecord, load, read_record
 from raftfs.follow.bucket.mirror import Mirror
-from raftfs.follow.bucket.objects import Objects, key_of, path_of
+from raftfs.follow.bucket.objects import Objects, path_of
 from raftfs.follow.bucket.requests import Bucket
 from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
 from raftfs.follow.failures import RetrySchedule
-from raftfs.follow.lag import has_reached, report_lag, reporting
+from raftfs.follow.lag import has_reached, report_divergence, report_lag, reporting
 from raftfs.follow.rate import Pace, Rate
-from raftfs.follow.running import LEASE, end_lease, keep_trying, run_with_lease
-from raftfs.markers import Marker
+from raftfs.follow.running import LEASE, end_lease, keep_trying, run_with_lease, take_over
 from raftfs.models import Change, WatchEvent
 from raftfs.paths import StorePath
 
@@ -44,28 +43,46 @@ _LOOK_S: Final = 60.0  # a replicator with nothing to do looks so often whether 
 async def follow_to_bucket(
     source: AsyncClient, bucket: Bucket, tops: Iterable[StorePath] = ("/",), *, rates: Sequence[Rate] = (),
     jobs: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT, compare: bool = False, once: bool = False,
+    change_paths: bool = False, reseed: bool = False,
 ) -> Record:  # fmt: skip
     """Keep a bucket as the paths ``tops`` of ``source`` are, until it is promoted; then return its record. The other
-    arguments and the errors are those of ``follow``. The client needs ``reader:/`` and ``writer:/.raftfs-follow``."""
+    arguments and the errors are those of ``follow``, but only the bucket's versioning keeps what ``reseed`` replaces.
+    The client needs ``reader:/`` and ``writer:/.raftfs-follow``."""
+    if compare + change_paths + reseed > 1:
+        raise InvalidRequest("choose only one of compare, change_paths and reseed")
     replicator = _Replicator(Link(source, Pace(rates), jobs), bucket, choose_tops(tops), accepts_loss=compare)
-    name = f"{LEASE}/{blake3(bucket.url.encode()).hexdigest(16)}"
+    name, enrollment = f"{LEASE}/{blake3(bucket.url.encode()).hexdigest(16)}", replicator.enrollment
     until = await keep_trying(source.revision) if once else None
 
     async def attempt() -> Record | None:
-        if await run_with_lease(source, name, lambda lease: replicator.run(lease, until)):
-            return replicator.record
         if replicator.accepts_loss:
             await end_lease(source, name)
-        elif until is not None and (stored := await load(bucket)) is not None:
-            return stored.record if await has_reached(source, stored.record.marker, until) else None
+        if await run_with_lease(source, name, lambda lease: replicator.run(lease, until)):
+            record = replicator.record
+            if until is not None and record.marker.is_promoted and not await has_all(record, until):
+                raise advice.promoted(enrollment.request)
+            return record
+        if until is not None and not replicator.accepts_loss and (stored := await load(bucket)) is not None:
+            return stored.record if await has_all(stored.record, until) else None
         return None
 
-    return await keep_trying(attempt)
+    async def has_all(record: Record, revision: int) -> bool:
+        return await has_reached(source, await enrollment.verify(record.marker), revision)
+
+    try:
+        if change_paths or reseed:
+            await take_over(source, name, enrollment.reseed if reseed else enrollment.change_paths)
+        return await keep_trying(attempt)
+    except Diverged:
+        if not (marker := (await read_record(bucket)).marker).is_promoted:
+            await report_divergence(source, None, bucket.url, marker)
+        raise
 
 
 class _Replicator:
     def __init__(self, link: Link, bucket: Bucket, tops: list[str], *, accepts_loss: bool) -> None:
         self._link, self._bucket, self._tops, self.accepts_loss = link, bucket, tops, accepts_loss
+        self.enrollment = BucketEnrollment(link.source, bucket, tops)
         self._stored: StoredRecord
         self._objects: Objects
         self._retries = RetrySchedule(link.source)
@@ -78,10 +95,18 @@ class _Replicator:
         """Follow until the bucket is promoted, or has the source's revision ``until``."""
         source, url = self._link.source, self._bucket.url
         await self._bucket.drain()
-        self._stored = await self._check()
+        self._stored = await self.enrollment.check(accepts_loss=self.accepts_loss)
         self._objects = Objects(self._link, self._bucket, self._stored, lease)
         if self.record.marker.is_promoted:
             return await report_lag(source, self.record.marker.source, url, None)
+        try:
+            return await self._follow(until)
+        except Diverged:
+            await self.enrollment.verify(self.record.marker)
+            raise Unavailable("the source was rolled back, to a revision that the bucket has not passed") from None
+
+    async def _follow(self, until: int | None) -> None:
+        source, url = self._link.source, self._bucket.url
         async with reporting(source, None, url, lambda: self.record.marker, lambda: self.record.failures().entries):
             if self.accepts_loss or self.record.marker.revision is None or self.record.marker.goal is not None:
                 await self._skip()
@@ -92,46 +117,22 @@ class _Replicator:
                     log.info("going on at the present, as the source has dropped something on the way: %s", error)
                     await self._skip()
 
-    async def _check(self) -> StoredRecord:
-        """Return the record, which is made for a new target. Raises Conflict if the bucket must not be changed."""
-        bucket, source_id = self._bucket, await find_cluster_id(self._link.source)
-        if (stored := await load(bucket)) is None:
-            await self._require_empty()
-            stored = StoredRecord(bucket, Record(marker=Marker(source=source_id, paths=self._tops)), None)
-            await stored.save()
-            with suppress(Forbidden, InvalidRequest):
-                if (await bucket.call("get_bucket_versioning")).get("Status") != "Enabled":
-                    log.warning("%s keeps no versions, so a deletion that follows cannot be undone there", bucket.url)
-        marker, own = stored.record.marker, f"/{bucket.name}/{bucket.prefix}{NAME}"
-        if (marker.source, marker.paths) != (source_id, self._tops):
-            raise Conflict(
-                f"{bucket.url} follows {', '.join(marker.paths)} of the cluster {marker.source}, not "
-                f"{', '.join(self._tops)} of {source_id}: name these, or another prefix"
-            )
-        if marker.revision is None and is_followed(own, self._tops) and await self._link.source.isfile(own):
-            raise Conflict(f"the source has {own}, so the bucket is a part of what it would follow")
-        return stored
-
-    async def _require_empty(self) -> None:
-        for top in self._tops:
-            key = key_of(self._bucket, top)
-            found = [key] if top != paths.ROOT and await self._bucket.head(key) is not None else []
-            below = key if top == paths.ROOT else f"{key}/"
-            found += [one for one in await anext(self._bucket.keys(below)) if one != below]
-            if found:
-                raise Conflict(f"the bucket has {found[0]}, which would be lost: name a prefix, as in s3://BUCKET/copy")
-
     async def _skip(self) -> None:
         """Make the bucket as the source is now, without the versions between: at the paths that the events name, or
         else everywhere."""
         source, marker = self._link.source, self.record.marker
-        if not self.accepts_loss:
-            await feed.require_kept(source, marker.revision or 0, marker.time_ms)
+        if not self.accepts_loss and marker.revision is not None:
+            await feed.require_kept(source, marker.revision, marker.time_ms, marker.timeline)
         begun_ms, changes, is_known = time.time_ns() // 10**6, list[Change](), False
         async with pinned_revision(source) as goal:
-            await self._stored.save(goal=goal)
+            bookmark = await source._bookmark_at(goal, None if self.accepts_loss else marker.bookmark)
+            # A goal that the source lacks was rolled back, so no event names the objects that were written for it.
+            has_events = not self.accepts_loss and (marker.goal or 0) <= goal
+            await self._stored.save(
+                goal=goal, timeline=bookmark.timeline if marker.revision is None else marker.timeline
+            )
             with suppress(Pruned):
-                if not self.accepts_loss and marker.revision is not None and marker.revision < goal:
+                if has_events and marker.revision is not None and marker.revision < goal:
                     async for event in feed.events_until(source, marker, goal):
                         found = followed_changes(event, self._tops)
                         changes += found if len(changes) < _CHANGES_MAX else filter(is_worth_moving, found)
@@ -140,7 +141,8 @@ class _Replicator:
             await self._mirror(changes, goal, verify=self.accepts_loss)
             if not is_known:
                 self._retries.postpone()
-            await self._save(goal, await feed.time_of(source, goal) or begun_ms)
+            await source.bookmark(bookmark)  # so all was read from one history
+            await self._save(goal, await feed.time_of(source, goal) or begun_ms, bookmark.timeline)
         self.accepts_loss = False
         log.info("the bucket has revision %d of the source", goal)
 
@@ -168,20 +170,21 @@ class _Replicator:
         failures = self.record.failures()
         await self._objects.uploads.abort_unneeded(lambda key: bool(failures.covering(path_of(self._bucket, key))))
 
-    async def _save(self, revision: int, time_ms: int) -> None:
+    async def _save(self, revision: int, time_ms: int, timeline: str | None) -> None:
         await self._abort_uploads()
-        await self._stored.save(revision=revision, time_ms=time_ms, goal=None)
+        await self._stored.save(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
     async def _watch(self, until: int | None) -> None:
         """Make the changes after the marker's revision."""
         marker, saved_s, looked_s = self.record.marker, time.monotonic(), time.monotonic()
         reached = marker.revision or 0
-        async with aclosing(feed.read_ahead(feed.events_after(self._link.source, reached, marker.time_ms))) as told:
+        ahead = feed.events_after(self._link.source, reached, marker.time_ms, marker.timeline)
+        async with aclosing(feed.read_ahead(ahead)) as told:
             async for events in told:
                 if events:
                     reached = events[-1].revision
                     if await self._follow_events(events) or time.monotonic() > saved_s + _IDLE_S:
-                        await self._save(reached, events[-1].time_ms)
+                        await self._save(reached, events[-1].time_ms, events[-1].timeline)
                         saved_s = looked_s = time.monotonic()
                 if until is None or reached >= until:
                     await self._retry()
@@ -204,6 +207,6 @@ class _Replicator:
                 await self._mirror(batch.changes, batch.last.revision)
                 is_changed = True
                 if batch.last is not events[-1] and time.monotonic() > saved_s + _PAUSE_S:
-                    await self._save(batch.last.revision, batch.last.time_ms)
+                    await self._save(batch.last.revision, batch.last.time_ms, batch.last.timeline)
                     saved_s = time.monotonic()
         return is_changed

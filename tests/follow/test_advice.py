@@ -1,0 +1,373 @@
+"""Every error of ``raftfs follow`` that reports a state leads out of it: each scenario provokes one, runs the commands
+from its message, and checks the result. A function in ``advice`` without a scenario fails the last test."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import logging
+import re
+import shlex
+from collections import defaultdict
+from pathlib import Path
+
+import pytest
+
+from raftfs.follow import advice, follow, go_back, promote, read_status
+from raftfs.follow.target import Target
+from raftfs.markers import Marker
+from raftfs_cli.main import run
+from tests.follow.clusters import files, interrupt_large_change
+from tests.follow.provider import MARKER, running_provider
+from tests.follow.sites import catch_up
+from tests.follow.test_skipped_files import write_long_path
+
+BUCKET = "s3://copy"
+SCENARIOS = defaultdict(list)
+
+
+def follows(function, *ways: tuple[int, ...]):
+    """Declare the scenario of an advice. Each way lists the commands that it runs, by their position in the message."""
+
+    def decorate(test):
+        SCENARIOS[function].append(test)
+        return pytest.mark.parametrize("operator", [(way, ways) for way in ways], indirect=True, ids=str)(test)
+
+    return decorate
+
+
+class Operator:
+    def __init__(self, capfd, way: tuple[int, ...], ways) -> None:
+        self._capfd, self.way, self._count = capfd, way, len({number for one in ways for number in one})
+
+    async def run(self, *words: str) -> tuple[int, str]:
+        self._capfd.readouterr()
+        code = await asyncio.to_thread(run, list(words))
+        return code, self._capfd.readouterr().err
+
+    async def fails(self, source, target, *words: str, saying: str) -> None:
+        """Run ``raftfs follow``, which has to fail, and then the commands that it suggests."""
+        sites = ["--from", source.options.endpoints[0]] if source else []
+        to = target if isinstance(target, str) else target.options.endpoints[0]
+        code, message = await self.run("follow", *sites, "--to", to, *words)
+        assert (code != 0, saying in message) == (True, True), message
+        await self.obeys(message)
+
+    async def obeys(self, message: str) -> None:
+        commands = re.findall(r"`raftfs ([^`]+)`", message)
+        assert len(commands) == self._count, f"the scenario does not run every command: {message}"
+        for number in self.way:
+            code, said = await self.run(*shlex.split(commands[number]))
+            assert code == 0, f"{commands[number]}: {said}"
+
+
+@pytest.fixture
+def operator(request, capfd, caplog):
+    caplog.set_level(logging.WARNING, "raftfs.follow")  # the command changes the level, and this restores it
+    return Operator(capfd, *request.param)
+
+
+@pytest.fixture
+async def pair(clusters):
+    """A source with the file /d/common, and its standby."""
+    a, b = await clusters.new("a", "/d/common"), await clusters.new("b")
+    await catch_up((a, b), ["/d"])
+    return a, b
+
+
+async def assert_follows(source, target, *paths: str) -> None:
+    """The target is a working standby of the source, and has these files."""
+    marker = (await read_status(target)).marker
+    assert not marker.is_promoted
+    assert marker.source == (await source.cluster_status()).cluster_id
+    assert sorted(await files(target)) == sorted(paths)
+    await source.write(f"{marker.paths[0].rstrip('/')}/next", b"next", parents=True)
+    await catch_up((source, target), marker.paths)
+    assert b"next" in (await files(target)).values()
+
+
+async def warning_of(caplog, text: str, source, target) -> str:
+    """Run a replicator until it logs this text, and return that message."""
+    running = asyncio.create_task(follow(source, target, ["/d"]))
+    while not (found := [line for line in caplog.messages if text in line]):
+        assert not (await asyncio.wait([running], timeout=0.01))[0]
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    return found[0]
+
+
+@follows(advice.same_cluster_id, ())
+async def test_same_cluster_id(operator, pair):
+    await operator.fails(pair[0], pair[0], "--once", saying="one cluster id")
+
+
+@follows(advice.wrong_direction, (0,))
+async def test_wrong_direction(operator, pair):
+    a, b = pair
+    await a.write("/d/new", b"")
+    await operator.fails(b, a, "--once", saying="exchange --from and --to")
+    await assert_follows(a, b, "/d/common", "/d/new")
+
+
+@follows(advice.both_follow, (0, 1))
+async def test_both_follow(operator, clusters, pair):
+    a, b = pair
+    saved = clusters.log_length(b)
+    await promote(b)
+    await catch_up((b, a), await go_back(b, a))
+    rolled_back = await clusters.rolled_back(b, saved)
+    await operator.fails(rolled_back, a, "--once", "/d", saying="each cluster is the standby of the other")
+    await assert_follows(a, rolled_back, "/d/common")
+
+
+@follows(advice.switchover_unfinished, (0,))
+async def test_switchover_unfinished(operator, pair, caplog):
+    a, b = pair
+    await (await Target.load(a)).commit(Marker(source="b", paths=["/d"], turn=2, is_returning=True))
+    await operator.obeys(await warning_of(caplog, "is not promoted yet", b, a))
+    await catch_up((b, a), ["/d"])
+    await assert_follows(b, a, "/d/common")
+
+
+@follows(advice.target_not_empty, (0,))
+async def test_target_not_empty(operator, clusters):
+    a, b = await clusters.new("a", "/new"), await clusters.new("b", "/own")
+    await operator.fails(a, b, "--once", saying="/own, which would be lost")
+    await assert_follows(a, b, "/new")
+
+
+@follows(advice.target_not_empty, (0,), (1,))
+async def test_target_was_the_source(operator, pair):
+    a, b = pair
+    await promote(b)
+    await a.write("/d/late", b"")
+    await operator.fails(b, a, "--once", "/d", saying="use --back")
+    await assert_follows(b, a, "/d/common", *["/d/late"] * (operator.way == (0,)))
+
+
+@follows(advice.other_source, (0, 1), (2,))
+async def test_other_source(operator, clusters, pair):
+    a, b = pair
+    restored = await clusters.restored(a, "c")
+    await a.write("/d/late", b"")
+    await catch_up(pair, ["/d"])
+    await operator.fails(restored, b, "--once", "/d", saying="follows the cluster a, not c")
+    if operator.way == (2,):
+        await assert_follows(restored, b, "/d/common")
+    else:
+        await assert_follows(b, restored, "/d/common", "/d/late")
+
+
+@follows(advice.other_paths, (0,), (1,))
+async def test_other_paths(operator, pair):
+    a, b = pair
+    await a.write("/it's new/f", b"", parents=True)
+    await operator.fails(a, b, "--once", "/d", "/it's new", saying="follows /d, not")
+    await assert_follows(a, b, "/d/common", *["/it's new/f"] * (operator.way == (1,)))
+
+
+@pytest.mark.parametrize("words", [("--once", "/d"), ("--status",)])
+@follows(advice.lost_changes, (0, 1), (2,))
+async def test_lost_changes(operator, clusters, pair, words):
+    original, b = pair
+    saved = clusters.log_length(original)
+    await original.write("/d/lost", b"")
+    await catch_up(pair, ["/d"])
+    a = await clusters.rolled_back(original, saved)
+    await a.write("/d/new", b"")
+    await operator.fails(a, b, *words, saying="has lost changes")
+    if operator.way == (2,):
+        await assert_follows(a, b, "/d/common", "/d/new")
+    else:
+        await assert_follows(b, a, "/d/common", "/d/lost", "/d/new")
+
+
+@follows(advice.promoted, (0,), (1,))
+async def test_promoted(operator, pair):
+    a, b = pair
+    await promote(b)
+    await a.write("/d/at a", b"")
+    await b.write("/d/at b", b"")
+    await operator.fails(a, b, "--once", "/d", saying="was promoted")
+    if operator.way == (1,):
+        await assert_follows(a, b, "/d/common", "/d/at a")
+    else:
+        await assert_follows(b, a, "/d/common", "/d/at a", "/d/at b")
+
+
+@follows(advice.failback_unfinished, (0,))
+async def test_failback_unfinished(operator, pair):
+    a, b = pair
+    await promote(b)
+    await go_back(b, a)
+    await operator.fails(b, a, "--change-paths", "--once", "/e", saying="finish the failback")
+    await assert_follows(b, a, "/d/common")
+
+
+@follows(advice.not_promoted, (0,))
+async def test_not_promoted(operator, pair):
+    a, b = pair
+    await operator.fails(b, a, "--back", "--once", saying="is not promoted")
+    await catch_up((b, a), await go_back(b, a))
+
+
+@pytest.mark.parametrize("is_promoted", [False, True])
+@follows(advice.never_followed, (0,))
+async def test_never_followed(operator, pair, is_promoted):
+    a, b = pair
+    if is_promoted:
+        await promote(b)
+    await operator.fails(a, b, "--back", "--once", saying="a has not followed b")
+    await assert_follows(*((b, a) if is_promoted else (a, b)), "/d/common")
+
+
+@follows(advice.not_the_old_source, (0,))
+async def test_not_the_old_source(operator, clusters, pair):
+    b, other = pair[1], await clusters.new("c", "/d/other")
+    await promote(b)
+    await operator.fails(b, other, "--back", "--once", saying="neither that cluster")
+    await assert_follows(b, other, "/d/common", "/d/other")
+
+
+@follows(advice.follows_a_third, (0,))
+async def test_follows_a_third(operator, clusters, pair):
+    (a, b), c = pair, await clusters.new("c")
+    await catch_up((a, c), ["/d"])
+    await promote(b)
+    await operator.fails(b, c, "--back", "--once", saying="c follows a")
+    await catch_up((b, c), await go_back(b, c))
+    await assert_follows(b, c, "/d/common")
+
+
+@follows(advice.promoted_later, (0,))
+async def test_promoted_later(operator, pair):
+    a, b = pair
+    await promote(b)
+    await catch_up((b, a), await go_back(b, a))
+    await promote(a)
+    await operator.fails(b, a, "--back", "--once", saying="a was promoted after b")
+    await assert_follows(a, b, "/d/common")
+
+
+async def make_space_after_deletion(clusters, site, path: str) -> None:
+    """The fake disk does not count bytes, so give it free space once a file is gone and no history is kept."""
+    while await site.exists(path) or (await site.cluster_settings()).history_age_s:  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+    clusters.set_full(site, False)
+
+
+@follows(advice.target_full, (0, 1))
+async def test_target_full(operator, clusters, pair, caplog):
+    a, b = pair
+    await a.write("/d/new", b"new")
+    await a.remove("/d/common")
+    clusters.set_full(b)
+    message = await warning_of(caplog, "the target is full", a, b)
+    async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
+        tasks.create_task(make_space_after_deletion(clusters, b, "/d/common"))
+        await operator.obeys(message)
+    await assert_follows(a, b, "/d/new")
+
+
+@follows(advice.too_full_to_promote, (0, 1, 2))
+async def test_too_full_to_promote(operator, clusters):
+    a, b = await clusters.new("a"), await clusters.new("b", version=4)
+    await a.write("/d/large", bytes(range(256)) * 2000, parents=True)
+    await catch_up((a, b), ["/d"])
+    await interrupt_large_change(a, b, "/d")
+    clusters.set_full(b)
+    async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
+        tasks.create_task(make_space_after_deletion(clusters, b, "/d/x1"))
+        await operator.fails(None, b, "--promote", saying="too full")
+    assert (await files(b)).keys() == {"/d/large"}
+    assert not (await read_status(b)).is_read_only
+
+
+@follows(advice.files_skipped, (0, 1))
+async def test_files_skipped(operator, clusters):
+    a, b = await clusters.new("a", "/f"), await clusters.new("b")
+    await write_long_path(a)
+    await catch_up((a, b))
+    await operator.fails(a, b, "--promote", saying="replication has skipped")
+    await b.write("/f", b"writable")
+
+
+@pytest.fixture
+def provider(monkeypatch):
+    with running_provider() as provider:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", provider.url)
+        for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"):
+            monkeypatch.setenv(name, "test")
+        yield provider
+
+
+async def fill_bucket(operator, source, *words: str) -> None:
+    code, message = await operator.run("follow", "--from", source.options.endpoints[0], "--to", BUCKET, *words)
+    assert code == 0, message
+
+
+@follows(advice.bucket_not_empty, (0,))
+async def test_bucket_not_empty(operator, clusters, provider):
+    a = await clusters.new("a", "/f")
+    with provider.connect() as bucket:
+        await bucket.call("put_object", Key="own", Body=b"only copy")
+    await operator.fails(a, BUCKET, "--reseed", "--once", saying="own, which would be lost")
+    assert {"/own", "/copy/f"} <= provider.files.keys()
+
+
+@follows(advice.bucket_inside_source, ())
+async def test_bucket_inside_source(operator, clusters, provider):
+    await operator.fails(await clusters.new("a", f"/copy/{MARKER}"), BUCKET, "--once", saying="is a part of")
+
+
+@pytest.mark.parametrize("is_legacy", [False, True])
+@follows(advice.other_source, (0,))
+async def test_other_source_of_a_bucket(operator, clusters, provider, is_legacy):
+    staging, production = await clusters.new("a", "/f", "/staging"), await clusters.new("a", "/f", "/invoice")
+    await fill_bucket(operator, production, "--once")
+    if is_legacy:
+        record = json.loads(provider.objects[MARKER].data)
+        del record["marker"]["source_identity"], record["marker"]["timeline"]
+        with provider.connect() as bucket:
+            await bucket.call("put_object", Key=MARKER, Body=json.dumps(record).encode())
+    await operator.fails(staging, BUCKET, "--compare", "--once", saying="another cluster of the same name")
+    assert provider.files.keys() == {"/f", "/staging"}
+
+
+@follows(advice.other_paths, (0,), (1,))
+async def test_other_paths_of_a_bucket(operator, clusters, provider):
+    a = await clusters.new("a", "/d/f", "/e/f")
+    await fill_bucket(operator, a, "--once", "/d")
+    await operator.fails(a, BUCKET, "--once", "/e", saying="follows /d, not /e")
+    assert provider.files.keys() == {"/d/f", *["/e/f"] * (operator.way == (1,))}
+
+
+@follows(advice.lost_changes, (0,))
+async def test_lost_changes_of_a_bucket(operator, clusters, provider):
+    original = await clusters.new("a", "/kept")
+    saved = clusters.log_length(original)
+    await original.write("/lost", b"")
+    await fill_bucket(operator, original, "--once")
+    a = await clusters.rolled_back(original, saved)
+    await a.write("/new", b"")
+    await operator.fails(a, BUCKET, "--once", saying="has lost changes")
+    assert provider.files.keys() == {"/kept", "/new"}
+
+
+@follows(advice.promoted, (0,))
+async def test_promoted_bucket(operator, clusters, provider):
+    a = await clusters.new("a", "/old")
+    await fill_bucket(operator, a, "--once")
+    await fill_bucket(operator, a, "--detach")
+    assert (await read_status(a)).lags == []
+    await a.rename("/old", "/new")
+    await operator.fails(a, BUCKET, "--once", saying="was promoted")
+    assert provider.files.keys() == {"/new"}
+
+
+def test_every_advice_has_a_scenario():
+    functions = {one for name, one in inspect.getmembers(advice, inspect.isfunction) if not name.startswith("_")}
+    assert {one for one in functions if one.__module__ == advice.__name__} == SCENARIOS.keys()
+    for file in Path(advice.__file__).parent.rglob("*.py"):
+        assert "raise Conflict(" not in file.read_text(), f"{file.name} rejects a request without going through advice"
