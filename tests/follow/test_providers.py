@@ -263,7 +263,8 @@ async def test_a_replicator_does_not_undo_a_promotion(source, target, provider, 
 
     provider.rule = promote
     await source.write("/f", b"x")
-    await catch_up(source, target)
+    with pytest.raises(errors.Conflict, match="was promoted"):
+        await catch_up(source, target)
     assert (await read_record(target)).marker.is_promoted
 
 
