@@ -25,9 +25,6 @@ from raftfs.server.state.versions import COMMANDS_SINCE, FAILURES_SINCE, OWNERS_
 FOLLOWING_SINCE: Final = COMMANDS_SINCE[NoteLag]
 """The data format in which the tables were added."""
 
-_FORMAT_4_FIELDS: Final = 8
-"""Of a marker. Releases that know only format 4 ignore the others, so they are not stored under it."""
-
 FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
 """Added to the rejection of ``Forget`` on a standby, as forgetting at the source is not replicated."""
 
@@ -161,8 +158,9 @@ class Following:
             release(self._db, SHOWN, kept)
         shown = shown_revision(self._db)
         fields = msgspec.structs.astuple(change.marker)
-        data = _encode(fields if self._meta.version >= TIMELINES_SINCE else fields[:_FORMAT_4_FIELDS])
-        row = (change.present + 1, data, self._meta.revision if shown is None else shown)
+        if self._meta.version < TIMELINES_SINCE:  # releases that know only format 4 drop the later fields
+            fields = fields[: Marker.__struct_fields__.index("source_identity")]
+        row = (change.present + 1, _encode(fields), self._meta.revision if shown is None else shown)
         self._db.execute("REPLACE INTO marker VALUES (1, ?, ?, ?)", row)
         if change.copied is not None:
             self._db.execute("REPLACE INTO copied VALUES (1, ?)", (_encode(change.copied),))
