@@ -24,6 +24,7 @@ from raftfs.server.state import (
     encode,
 )
 from raftfs.server.state.packing import PackSizes
+from raftfs.server.state.repacking import Pressure
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.versions import FORMAT_VERSION
 
@@ -74,9 +75,9 @@ class Driver:
             self.machine.tidy()
         return results
 
-    def reclaim(self, *, is_urgent: bool = False) -> Reclaimed:
+    def reclaim(self, pressure: Pressure = Pressure.NONE) -> Reclaimed:
         """Reclaim space until there is no more, or a reader blocks that."""
-        while (result := self.machine.reclaim(2**40, is_urgent=is_urgent)) is Reclaimed.PART:
+        while (result := self.machine.reclaim(2**40, pressure)) is Reclaimed.PART:
             pass
         return result
 

@@ -32,6 +32,7 @@ from raftfs.server.state import (
 )
 from raftfs.server.state.packing import PackSizes
 from raftfs.server.state.packs import Place
+from raftfs.server.state.repacking import Pressure
 from raftfs.versions import FORMAT_VERSION
 
 from .driver import Driver
@@ -92,7 +93,7 @@ def test_a_node_with_packs_has_the_state_of_one_with_rows(tmp_path: Path, seed: 
         assert rows.apply(index, 1, entry) == packed.apply(index, 1, entry)
         assert rows.state_hash == packed.state_hash
         for _ in range(dice.randint(0, 3)):
-            packed.reclaim(dice.choice((0, 2**16, 2**30)), is_urgent=dice.random() < 0.5)
+            packed.reclaim(dice.choice((0, 2**16, 2**30)), dice.choice([*Pressure]))
         if dice.random() < 0.05:
             packed.checkpoint()
         if dice.random() < 0.05:

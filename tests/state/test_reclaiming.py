@@ -12,6 +12,7 @@ import pytest
 from raftfs.errors import StorageFull
 from raftfs.server.state import Append, CommitFile, Prune, Reclaimed, Remove, SetSettings, StateMachine, Transaction
 from raftfs.server.state.packing import PackSizes
+from raftfs.server.state.repacking import Pressure
 from raftfs.versions import FORMAT_VERSION
 from tests.system.machine import fill_disk
 from tests.system.test_full_disk import small_disk
@@ -66,7 +67,7 @@ def leave_free(driver: Driver, size: int) -> None:
 
 
 def reclaim(driver: Driver) -> None:
-    while driver.machine.reclaim(free(driver.path.parent), is_urgent=True) is not Reclaimed.ALL:
+    while driver.machine.reclaim(free(driver.path.parent), Pressure.FULL) is not Reclaimed.ALL:
         pass
 
 
@@ -95,7 +96,7 @@ def test_a_step_without_space_changes_nothing_and_stops_nothing(disk: Path) -> N
         prune(driver)
         leave_free(driver, 256 * KIB)
         with pytest.raises(StorageFull):
-            driver.reclaim(is_urgent=True)  # as under a quota, which the reported free space does not show
+            driver.reclaim(Pressure.FULL)  # as under a quota, which the reported free space does not show
         assert driver.machine.empty_log()
         assert free(disk) > 200 * KIB, "the failed step has returned what it took"
         driver.do(Remove("/1"))
@@ -112,7 +113,7 @@ def test_dead_packs_are_deleted_before_anything_is_copied(tmp_path: Path) -> Non
         remove(driver, [*range(3), *range(10, 17), *range(20, 30)])
         prune(driver)
         deleted = list[str]()
-        while driver.machine.reclaim(2**30, is_urgent=True) is Reclaimed.PART:
+        while driver.machine.reclaim(2**30, Pressure.FULL) is Reclaimed.PART:
             driver.machine.empty_log()
             if (gone := sorted(before.keys() - pack_bytes(driver).keys() - set(deleted))) == ["3.pack"]:
                 assert pack_bytes(driver) == {name: size for name, size in before.items() if name != "3.pack"}
@@ -130,7 +131,7 @@ def test_a_power_cut_after_any_step_loses_nothing(tmp_path: Path) -> None:
         prune(driver)
         driver.machine.checkpoint()
         steps = 0
-        while driver.machine.reclaim(256 * KIB, is_urgent=True) is Reclaimed.PART:
+        while driver.machine.reclaim(256 * KIB, Pressure.FULL) is Reclaimed.PART:
             steps += 1
             for lost in (["*-shm"], ["*-shm", "*-wal"]):
                 dead = shutil.copytree(live, tmp_path / f"{steps}.{len(lost)}", ignore=shutil.ignore_patterns(*lost))
@@ -147,12 +148,12 @@ def test_a_pack_is_not_truncated_under_a_reader(tmp_path: Path) -> None:
         driver.machine.empty_log()
         with driver.reader.snapshot():
             driver.reader.applied()
-            while (result := driver.machine.reclaim(256 * KIB, is_urgent=True)) is Reclaimed.PART:
+            while (result := driver.machine.reclaim(256 * KIB, Pressure.FULL)) is Reclaimed.PART:
                 pass
             assert result is Reclaimed.BLOCKED
             assert sum(pack_bytes(driver).values()) < 50 * 5_000, "nothing more is copied meanwhile"
             assert all(driver.read(f"/{number}") == data(number, 5_000) for number in range(1, 40, 2))
-        driver.reclaim(is_urgent=True)
+        driver.reclaim(Pressure.FULL)
         assert sum(pack_bytes(driver).values()) < 21 * 5_000
 
 
@@ -187,7 +188,7 @@ def test_appended_bytes_are_pruned_without_writing_as_many(disk: Path) -> None:
             driver.do(Append(f"/{number}", 30_000, data=data(number, 30_000)))
         remove(driver, [*range(100)])
         leave_free(driver, MIB)
-        driver.machine.reclaim(free(disk), is_urgent=True)
+        driver.machine.reclaim(free(disk), Pressure.FULL)
         prune(driver)
         reclaim(driver)
         assert free(disk) > 3.5 * MIB

@@ -12,6 +12,7 @@ import pytest
 from raftfs.errors import CorruptData
 from raftfs.server.state import Forget, Prune, Reader, SetSettings, StateMachine, check_state
 from raftfs.server.state.pages import PAGE_BYTES
+from raftfs.server.state.repacking import Pressure
 from raftfs.server.state.wiping import wipe_state
 from raftfs.versions import FORMAT_VERSION
 from tests.searching import files_with
@@ -77,7 +78,7 @@ def test_entries_and_repacking_may_come_between_all_steps(driver: Driver) -> Non
     for number, _ in enumerate(wipe_state(driver.machine)):
         kept[f"/new-{number}"] = random.randbytes(700)
         driver.put(f"/new-{number}", kept[f"/new-{number}"])
-        driver.machine.reclaim(40_000, is_urgent=True)
+        driver.machine.reclaim(40_000, Pressure.FULL)
     assert holders(driver.path.parent) == set()
     driver.close()
     assert_intact(driver.path, kept)

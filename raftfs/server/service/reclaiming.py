@@ -8,6 +8,7 @@ import asyncio
 from raftfs import limits
 from raftfs.server.service.ports import Context
 from raftfs.server.state import Reclaimed, StateMachine
+from raftfs.server.state.repacking import Pressure
 
 
 class Reclaimer:
@@ -17,10 +18,11 @@ class Reclaimer:
         self._consensus, self._space, self._clock = context.consensus, context.space, context.clock
 
     @property
-    def _is_urgent(self) -> bool:
-        """Return True if the disk is full or nearly so."""
+    def _pressure(self) -> Pressure:
         space = self._space
-        return space.full or space.free_bytes < 2 * space.reserve_bytes + limits.ROOM_BYTES_MIN
+        if space.full:
+            return Pressure.FULL
+        return Pressure.LOW if space.free_bytes < 2 * space.reserve_bytes + limits.ROOM_BYTES_MIN else Pressure.NONE
 
     async def round(self) -> None:
         """Reclaim all that can be reclaimed now. Raises StorageFull if a step does not even fit into the reserve."""
@@ -37,9 +39,9 @@ class Reclaimer:
                 backoff_s *= 2
             else:
                 backoff_s = limits.RECLAIM_RETRY_S
-                rest_times = 1 if self._is_urgent else limits.PRUNE_REST_TIMES
+                rest_times = limits.PRUNE_REST_TIMES if self._pressure is Pressure.NONE else 1
                 await asyncio.sleep(rest_times * (self._clock.monotonic() - began_s))
 
     def _step(self, machine: StateMachine) -> Reclaimed:
         space = self._space
-        return space.with_reserve(lambda: machine.reclaim(space.free_bytes, is_urgent=self._is_urgent))
+        return space.with_reserve(lambda: machine.reclaim(space.free_bytes, self._pressure))

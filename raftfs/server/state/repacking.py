@@ -13,6 +13,7 @@ import sqlite3
 from array import array
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from raftfs import limits
@@ -29,6 +30,20 @@ _IN_ROWS: Final = (
     "SELECT id, data FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'blob'"
     f" AND length(data) BETWEEN ? AND {PLACE_BYTES_MAX} ORDER BY id LIMIT ?"
 )
+
+
+class Pressure(Enum):
+    """How short of space the disk is."""
+
+    NONE = auto()
+    LOW = auto()
+    FULL = auto()
+
+
+_DEAD_PERCENTS: Final = {
+    Pressure.LOW: limits.REPACK_LOW_DEAD_PERCENTS,
+    Pressure.FULL: limits.REPACK_FULL_DEAD_PERCENTS,
+}
 
 
 class Budget(NamedTuple):
@@ -64,38 +79,38 @@ class Repacking:
         self._current: int | None = None  # the pack that is being evacuated; its records are sorted
         self._damaged: dict[int, int] = {}  # pack with an unreadable content → rounds for which it is still skipped
 
-    def step(self, budget: Budget, *, is_urgent: bool) -> bool:
-        """Do one step; return False if there is nothing to do. ``is_urgent``: space is short, so a few dead bytes are
-        worth copying a pack, and nothing is moved that frees no space."""
+    def step(self, budget: Budget, pressure: Pressure) -> bool:
+        """Do one step; return False if there is nothing to do. Under pressure, fewer dead bytes are worth copying a
+        pack, and nothing is moved that frees no space."""
         if not self._packs.accepts:
             return False
-        if not self._planned and not self._plan(is_urgent):
-            return not is_urgent and self._move_from_rows(budget)
+        if not self._planned and not self._plan(pressure):
+            return pressure is Pressure.NONE and self._move_from_rows(budget)
         if self._scanned < self._scan_stop:
             self._scan()
         else:
-            self._evacuate(budget, is_urgent)
+            self._evacuate(budget, pressure)
         return True
 
-    def _is_wasteful(self, size: int, live: int, is_urgent: bool) -> bool:
+    def _is_wasteful(self, size: int, live: int, pressure: Pressure) -> bool:
         dead = size - live
-        if is_urgent and dead >= self._packs.sizes.most // limits.REPACK_URGENT_PACK_PARTS:
-            return dead * 100 >= size * limits.REPACK_URGENT_DEAD_PERCENTS
+        if pressure is not Pressure.NONE and dead >= self._packs.sizes.most // limits.REPACK_URGENT_PACK_PARTS:
+            return dead * 100 >= size * _DEAD_PERCENTS[pressure]
         return dead * 2 > size
 
     def _by_emptiness(self) -> list[tuple[int, int, int]]:
         """Return number, size and live bytes of all packs, the emptiest first."""
         return self._db.execute("SELECT number, size, live FROM pack ORDER BY 1.0 * live / size, number").fetchall()
 
-    def _plan(self, is_urgent: bool) -> bool:
+    def _plan(self, pressure: Pressure) -> bool:
         """Begin a round. Return False if no pack is worth it."""
         self._damaged = {number: rounds - 1 for number, rounds in self._damaged.items() if rounds}
         newest, most = self._packs.newest, self._packs.sizes.most
-        newest_min = most // (limits.REPACK_URGENT_PACK_PARTS if is_urgent else 4)
+        newest_min = most // (4 if pressure is Pressure.NONE else limits.REPACK_URGENT_PACK_PARTS)
         chosen = [
             number
             for number, size, live in self._by_emptiness()
-            if self._is_wasteful(size, live, is_urgent) or (size == 0 and number != newest)
+            if self._is_wasteful(size, live, pressure) or (size == 0 and number != newest)
             if number not in self._damaged and (number != newest or size >= newest_min)
         ]
         if newest in chosen:
@@ -123,7 +138,7 @@ class Repacking:
         while count > limits.REPACK_PLANNED_ROWS_MAX and len(self._planned) > 1:  # the fullest wait for the next round
             count -= len(self._planned.popitem()[1].places)
 
-    def _evacuate(self, budget: Budget, is_urgent: bool) -> None:
+    def _evacuate(self, budget: Budget, pressure: Pressure) -> None:
         """Move the last contents of the emptiest pack, and truncate or drop it."""
         if self._current is None:
             known = [number for number, _, _ in self._by_emptiness() if number in self._planned]
@@ -134,18 +149,18 @@ class Repacking:
             self._planned[self._current].sort()
         number, records = self._current, self._planned[self._current]
         with self._transaction():
-            left = self._move_tail(number, records, budget, is_urgent)
+            left = self._move_tail(number, records, budget, pressure)
         if left:
             del records.places[left:], records.contents[left:]
         else:
             del self._planned[number]
             self._current = None
 
-    def _move_tail(self, number: int, records: _Records, budget: Budget, is_urgent: bool) -> int:
+    def _move_tail(self, number: int, records: _Records, budget: Budget, pressure: Pressure) -> int:
         """Return how many of the records are left for later steps."""
         size, live = self._db.execute("SELECT size, live FROM pack WHERE number = ?", (number,)).fetchone() or (0, 0)
         # The dead bytes were at its end. A small remainder is moved anyway, so that small packs do not accumulate.
-        if size >= self._packs.sizes.most // 4 and not self._is_wasteful(size, live, is_urgent):
+        if size >= self._packs.sizes.most // 4 and not self._is_wasteful(size, live, pressure):
             return 0
         left, moved, rows = len(records.places), 0, 0
         for _ in range(min(left, limits.REPACK_FOUND_ROWS_MAX)):

@@ -39,6 +39,7 @@ from raftfs.server.service.service import Service
 from raftfs.server.service.snapshots import install
 from raftfs.server.state import Reader, Reclaimed, StateMachine
 from raftfs.server.state.packing import PackSizes, PackWriter
+from raftfs.server.state.repacking import Pressure
 from raftfs.settings import MemberConfig, NodeSettings
 from raftfs.testing.simulation.chunkfiles import SimulatedChunks
 from raftfs.testing.simulation.disk import SCALE, Disk, SimulatedJournal, SimulatedVolume
@@ -154,9 +155,9 @@ class WatchedMachine(StateMachine):
             if self._node.machine.disk.free_bytes() <= sum(map(len, self._packs._waiting.values())):
                 raise StorageFull("no space left on the simulated disk")
 
-    def reclaim(self, free_bytes: int, *, is_urgent: bool) -> Reclaimed:
+    def reclaim(self, free_bytes: int, pressure: Pressure) -> Reclaimed:
         scale = 1 if self._node.machine.disk.capacity is None else SCALE
-        return super().reclaim(free_bytes // scale, is_urgent=is_urgent)
+        return super().reclaim(free_bytes // scale, pressure)
 
     def close(self) -> None:
         """Close the database of a dead process without a checkpoint, as these files are not used again."""
