@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from raftfs.errors import NotFound
+from raftfs.errors import NotFound, Pruned
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli import connection, output, storepaths
 from raftfs_cli.erasure import wait_until_erased
@@ -70,8 +70,11 @@ def history(
 
 def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool) -> None:
     async def ask(client: AsyncClient) -> Forgotten:
-        there = await client.stat(path, revision=revision)
-        return await client.forget(path, there.revision, as_replicator=as_replicator)
+        try:
+            exact = (await client.stat(path, revision=revision)).revision
+        except Pruned:  # a version that is still there may be older than the oldest readable revision
+            exact = revision
+        return await client.forget(path, exact, as_replicator=as_replicator)
 
     done = connection.run(ask)
     if not done.versions:

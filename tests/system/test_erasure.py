@@ -25,6 +25,11 @@ def places(cluster: LocalCluster, node: str) -> set[str]:
     return {path.parts[0] for path in files_with(SECRET, cluster.data_dir(node))}
 
 
+def run(cluster: LocalCluster, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "raftfs_cli", *arguments]
+    return subprocess.run(command, env=os.environ | cluster.environment, capture_output=True, text=True)
+
+
 def test_forget_with_wait_returns_when_no_member_has_the_bytes() -> None:
     with running(**QUICK, **CALM) as cluster, cluster.client() as fs:
         fs.cluster_configure({"history_age_s": 0})
@@ -39,8 +44,7 @@ def test_forget_with_wait_returns_when_no_member_has_the_bytes() -> None:
         path, revision = wrong.popitem()
         for each in wrong.items():
             fs.forget(*each)
-        command = [sys.executable, "-m", "raftfs_cli", "history", path, "--forget", str(revision), "--wait"]
-        done = subprocess.run(command, env=os.environ | cluster.environment, capture_output=True, text=True)
+        done = run(cluster, "history", path, "--forget", str(revision), "--wait")
         assert (done.returncode, done.stderr.splitlines()[-1]) == (0, "erased from all members"), done.stderr
         assert files_with(SECRET, cluster.dir) == []
         assert not any("snapshot" in cluster.log_tail(node, 1000) for node in cluster.nodes)
@@ -71,3 +75,17 @@ def test_a_member_that_was_down_erases_when_it_is_back() -> None:
         assert files_with(SECRET, cluster.dir) == []
         level(cluster)
         assert fs.read("/kept") == b"k" * 2000
+
+
+@pytest.mark.deep
+def test_a_single_member_does_not_claim_to_have_erased_what_a_snapshot_shows() -> None:
+    with LocalCluster(nodes=1, **QUICK) as cluster, cluster.client() as fs:
+        fs.cluster_configure({"history_age_s": 0})
+        wrong = fs.write("/key", SECRET.ljust(2000))
+        fs.snapshot_create("monday")
+        done = run(cluster, "history", "/key", "--forget", str(wrong.revision), "--wait")
+        assert (done.returncode != 0, "raftfs cluster wait --erased" in done.stderr) == (True, True), done.stderr
+        assert "snapshots keep 1 forgotten" in run(cluster, "cluster", "status").stdout
+        fs.snapshot_delete("monday")
+        assert run(cluster, "cluster", "wait", "--erased").returncode == 0
+        assert files_with(SECRET, cluster.dir) == []

@@ -169,7 +169,7 @@ class Cluster:
         others = [member.id for member in self._members if member.id != self.node_id]
         answers = dict(zip(others, await asyncio.gather(*map(self._ask, others)), strict=True))
         answers[self.node_id] = self._own_status()
-        self.erasure.note({name: answer and answer.erasure for name, answer in answers.items()})
+        self.erasure.note({name: one.erasure if one else None for name, one in answers.items()})
         return answers
 
     def _member(

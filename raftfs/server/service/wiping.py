@@ -32,9 +32,9 @@ WIPED: Final = "wiped"
 
 
 class _LogGoal(NamedTuple):
-    """The log has to lose the entries before ``index``; this is known since ``since_s``."""
+    """The log has to lose the entries before the index ``seal``; this is known since ``since_s``."""
 
-    index: int
+    seal: int
     since_s: float
 
 
@@ -91,15 +91,15 @@ class Wiper:
         """End the present segment, and delete it with all older ones once every member has their entries. A member that
         still lacks them after a while will need a snapshot."""
         consensus, goal = self._consensus, self._log_goal
-        if goal is None or consensus.log_start >= goal.index:
+        if goal is None or consensus.log_start >= goal.seal:
             goal = self._log_goal = _LogGoal(sealed, self._clock.monotonic())
-        first_kept = None if consensus.log_start >= goal.index else consensus.end_segment(goal.index)
-        self._status.needs_entry = first_kept is None and consensus.log_start < goal.index
+        first_kept = None if consensus.log_start >= goal.seal else consensus.end_segment(goal.seal)
+        self._status.needs_entry = first_kept is None and consensus.log_start < goal.seal
         if first_kept is None or consensus.applied_index < first_kept:
             return
         if consensus.retained_index is not None and consensus.retained_index < first_kept:
             # A member fetches a snapshot. It needs time to install it, or it would have to fetch one after the other.
-            self._log_goal = _LogGoal(goal.index, self._clock.monotonic())
+            self._log_goal = _LogGoal(goal.seal, self._clock.monotonic())
             return
         patience_s = max(self._grace_s / 2, limits.ERASURE_PATIENCE_S_MIN)
         if self._clock.monotonic() - goal.since_s < patience_s:

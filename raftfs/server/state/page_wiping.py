@@ -114,7 +114,7 @@ class _File:
             return None
         if self._map[0] != number:
             self._map = number, self._read(number)
-        return self._map[1][(page - number - 1) * _MAP_ENTRY_BYTES]
+        return int(self._map[1][(page - number - 1) * _MAP_ENTRY_BYTES])
 
     def _unused_of_free(self, page: int) -> Iterator[tuple[int, int]]:
         if self._trunks is None:
