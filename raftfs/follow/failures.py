@@ -38,6 +38,8 @@ def too_long(path: str) -> str | None:
 
 def _addressable(path: str) -> str:
     """Return the path, or the nearest directory above it that a request can name."""
+    if len(path) > limits.PATH_BYTES_MAX:
+        path = paths.split(path[: limits.PATH_BYTES_MAX + 1])[0]
     while True:
         try:
             return paths.normalize(path)
@@ -59,7 +61,7 @@ class FailureList:
         return [entry for _, entry in sorted(self._entries.items())]
 
     def add(self, path: str, reason: str) -> None:
-        log.error("%s is NOT replicated: %s", path, reason)
+        log.error("%.5000s is NOT replicated: %s", path, reason)
         self._insert(path, reason, 1)
 
     def discard(self, path: str) -> None:

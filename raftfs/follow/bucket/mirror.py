@@ -24,6 +24,7 @@ from raftfs.follow.bucket.objects import Objects, key_fits, key_of, path_of
 from raftfs.follow.bucket.requests import Bucket, ProviderError
 from raftfs.follow.comparing import Side
 from raftfs.follow.contents import UNREADABLE, describe_unreadable
+from raftfs.follow.failures import too_long
 from raftfs.models import Change
 
 log = logging.getLogger(__name__)
@@ -170,9 +171,11 @@ class Mirror:
             yield last
 
     async def _write(self, entry: TreeEntry, *, is_new: bool) -> None:
+        if reason := too_long(entry.path):
+            return self._failures.add(entry.path, reason)
         revision, came_from = self._source.revision, self._came_from(entry.path)
         write = partial(self._objects.write, entry, revision, came_from, is_new=is_new, verify=self._verify)
-        await self._isolated(entry.path, lambda error: write(after=error))
+        return await self._isolated(entry.path, lambda error: write(after=error))
 
     def _came_from(self, path: str) -> str:
         """Return the path that a file had before the renames and copies."""
