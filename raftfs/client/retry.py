@@ -7,7 +7,7 @@ from contextvars import ContextVar
 from typing import Final
 
 from raftfs import limits
-from raftfs.errors import BadAnswer, NotLeader, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
+from raftfs.errors import BadAnswer, ChunkUnavailable, NotLeader, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
 from raftfs.outgoing.repeating import Attempt, Next, decide
 
 EXPLANATIONS: Final = ContextVar[list[str] | None]("explanations", default=None)
@@ -74,6 +74,7 @@ class Retries:
         self._untrusted = 0  # failures in a row for want of a trusted connection
         self.maybe_applied = False  # an attempt may have been applied
         self._explanation = ""  # a server's last reason for being unavailable
+        self._unreadable: ChunkUnavailable | None = None  # that reason, if it concerns only one file
 
     def __repr__(self) -> str:
         return f"<Retries, {self._in_row} failures in a row>"
@@ -83,6 +84,7 @@ class Retries:
         self.maybe_applied = self.maybe_applied or failure.attempt.doubtful
         if failure.explains:
             self._explanation = failure.error.detail
+            self._unreadable = failure.error if isinstance(failure.error, ChunkUnavailable) else None
             if (shared := EXPLANATIONS.get()) is not None:
                 shared[:] = [self._explanation]
         if beside:
@@ -119,6 +121,8 @@ class Retries:
         """Return the error that ends the call. For a write it has the outcome."""
         error = failure.error
         # The last attempt often has little time, or goes to a server that is down, and then explains nothing.
+        if failure.attempt.passes and self._unreadable is not None and not self._mutation:
+            return self._unreadable
         if failure.attempt.passes and not failure.explains and self._explanation not in error.detail:
             error.detail += f"; an earlier attempt failed with: {self._explanation}"
         if not self._mutation:

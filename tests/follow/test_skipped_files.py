@@ -140,3 +140,12 @@ async def test_a_path_that_is_too_long_does_not_stop_a_bucket(sites, target, pro
     assert [one.files for one in (await test_bucket.catch_up(source, target)).failures().entries] == [2]
     await source.remove(LONG, recursive=True)
     assert ((await test_bucket.catch_up(source, target)).left_out, provider.files) == ({}, {"/z": b"z"})
+
+
+async def test_a_lost_chunk_is_recognized_although_the_last_endpoint_is_down(sites, tmp_path):
+    source, standby = sites
+    await source.write("/f", data(1))
+    lose(tmp_path, data(1))
+    async with AsyncClient([*source.options.endpoints, "http://127.0.0.1:1"], deadline_s=2.5) as client:
+        await catch_up((client, standby))
+    assert await failed(standby) == {"/f": 1}
