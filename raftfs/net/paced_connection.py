@@ -118,6 +118,15 @@ class PacedConnection(Connection):
             self._pump()
         return frame
 
+    def send_in_order(self, frame: bytes) -> None:
+        """Do the same as ``enqueue`` for lane 0, at less cost for a short frame that need not wait."""
+        window, size, now_s = self.window, len(frame), self._now()
+        is_free = self.paced and not self.queued_bytes and not self._waiting and not self.closed and self.is_writable
+        if is_free and window.admits(now_s) and size <= window.segment_bytes and not window.wait_s(now_s):
+            self._write(b"".join((LENGTH.pack(size), frame, _record(_MARK) if window.sent(size, now_s) else b"")))
+        else:
+            self.enqueue([frame])
+
     def withdraw(self, frame: QueuedFrame) -> None:
         """Drop a frame, unless some of it has been sent."""
         if frame.left_bytes == frame.size:
@@ -199,7 +208,7 @@ class PacedConnection(Connection):
     def buffer_updated(self, nbytes: int) -> None:
         was_long = self._frame is not None
         super().buffer_updated(nbytes)
-        if self.closed or not (was_long or self._frame is not None):
+        if not (was_long or self._frame is not None) or self.closed:
             return
         self.received_s = now_s = self._now()
         if not was_long:

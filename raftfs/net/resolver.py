@@ -31,7 +31,7 @@ _LISTEN_S_MAX: Final = 60.0  # a server that starts waits this long for the name
 def _ask_system(host: str) -> list[str]:
     found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     # getnameinfo keeps the scope of a link-local address.
-    return list(dict.fromkeys(socket.getnameinfo(entry[4][:4], socket.NI_NUMERICHOST)[0] for entry in found))  # type: ignore[arg-type]
+    return list(dict.fromkeys(socket.getnameinfo(entry[4][:4], socket.NI_NUMERICHOST)[0] for entry in found))
 
 
 class _Name:
@@ -93,7 +93,7 @@ class Resolver:
 
     def _refresh(self, host: str) -> _Name:
         """Start a lookup unless one is running or has just ended. Requires the lock."""
-        name = self._names[host] = self._names.pop(host, None) or _Name()
+        name = self._names[host] = self._names.pop(host) if host in self._names else _Name()
         if len(self._names) > _NAMES_MAX:
             del self._names[next(iter(self._names))]
         if not name.is_running and time.monotonic() - name.resolved_s >= self._fresh_s:

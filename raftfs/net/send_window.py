@@ -14,7 +14,7 @@ _WINDOW_BYTES_MIN: Final = 8 * 1024
 _WINDOW_BYTES_INITIAL: Final = 32 * 1024
 _WINDOW_BYTES_MAX: Final = 32 * 1024 * 1024
 _SEGMENT_BYTES_MIN: Final = 4 * 1024
-_SEGMENT_BYTES_MAX: Final = 1024 * 1024
+_SEGMENT_BYTES_MAX: Final = 2052 * 1024  # two of them hold a chunk with its header
 _SEGMENTS_PER_WINDOW: Final = 8
 _QUEUE_S: Final = 0.05  # the queueing delay to aim at, plus a quarter of the latency
 _IDLE_S: Final = 1.0  # after this time without traffic, the capacity of the path is measured anew
@@ -40,7 +40,7 @@ class SendWindow:
     """
 
     def __init__(self) -> None:
-        self.size_bytes = _WINDOW_BYTES_INITIAL
+        self._resize(_WINDOW_BYTES_INITIAL)
         self.marks_sent = self.marks_acknowledged = 0
         self._latency_s = 0.0
         self._marks: deque[_Mark] = deque()  # unacknowledged, the oldest first
@@ -54,10 +54,10 @@ class SendWindow:
     def __repr__(self) -> str:
         return f"<SendWindow, {self._flight_bytes} of {self.size_bytes} bytes in flight>"
 
-    @property
-    def segment_bytes(self) -> int:
-        """The most bytes to send between two marks."""
-        return max(_SEGMENT_BYTES_MIN, min(self.size_bytes // _SEGMENTS_PER_WINDOW, _SEGMENT_BYTES_MAX))
+    def _resize(self, size_bytes: int) -> None:
+        self.size_bytes = size_bytes
+        self.segment_bytes = max(_SEGMENT_BYTES_MIN, min(size_bytes // _SEGMENTS_PER_WINDOW, _SEGMENT_BYTES_MAX))
+        """the most bytes to send between two marks"""
 
     @property
     def bytes_per_s(self) -> float:
@@ -74,8 +74,8 @@ class SendWindow:
             if now_s // _DRAIN_PERIOD_S != self._period:
                 self._period, self._probes = int(now_s // _DRAIN_PERIOD_S), len(self._marks) + _PROBES
             return self._flight_bytes < self.size_bytes and not self._probes
-        if now_s - self._heard_s > _IDLE_S:
-            self.size_bytes = min(self.size_bytes, _WINDOW_BYTES_INITIAL)
+        if now_s - self._heard_s > _IDLE_S and self.size_bytes > _WINDOW_BYTES_INITIAL:
+            self._resize(_WINDOW_BYTES_INITIAL)
         return True
 
     def wait_s(self, now_s: float) -> float:
@@ -122,8 +122,8 @@ class SendWindow:
         if queue_s > target_s:
             ideal = int(mark.flight_bytes * (max(self._latency_s, self._pause[0]) + target_s) / round_trip_s)
             if round_trip_s - self._pause[0] > target_s:
-                self.size_bytes = max(_WINDOW_BYTES_MIN, min(self.size_bytes, ideal))
+                self._resize(max(_WINDOW_BYTES_MIN, min(self.size_bytes, ideal)))
             return
         if queue_s < target_s / 2:
             ideal = max(ideal, 2 * mark.flight_bytes)
-        self.size_bytes = max(self.size_bytes, min(ideal, self.size_bytes + mark.covered_bytes, _WINDOW_BYTES_MAX))
+        self._resize(max(self.size_bytes, min(ideal, self.size_bytes + mark.covered_bytes, _WINDOW_BYTES_MAX)))

@@ -12,6 +12,7 @@ async def stall_timeout(timeout_s: float, progress_s: Callable[[], float]) -> As
     """Do the same as ``asyncio.timeout``, but count from the last progress. ``progress_s`` returns when that was, by
     the clock of the event loop."""
     loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def check(planned_s: float) -> None:
         nonlocal timer

@@ -277,7 +277,7 @@ class PeerTransport:
         elif connection.queued_bytes and connection.paced and isinstance(message, m.Append) and not message.entries:
             connection.ping()  # a heartbeat must not wait for the entries, and would not fit the log ahead of them
         else:
-            connection.enqueue([m.encode(message)])
+            connection.send_in_order(m.encode(message))
 
     def entry_budget_bytes(self, peer: str) -> int:
         """Return how many more bytes of log entries the link to ``peer`` can deliver soon. A message that waited for
