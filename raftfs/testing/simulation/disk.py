@@ -16,10 +16,10 @@ import os
 import random
 import shutil
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from raftfs.disk.fsync import Kernel
-from raftfs.disk.space import Volume
+from raftfs.disk.space import Space, Volume
 from raftfs.server.consensus.journal import Flush, Journal
 from raftfs.testing.simulation.chunkfiles import CHUNK, ChunkFiles
 from raftfs.testing.simulation.loop import current_process
@@ -233,6 +233,18 @@ class SimulatedVolume(Volume):
         if size // SCALE - disk.reserved_bytes > disk.free_bytes():
             raise OSError(errno.ENOSPC, "no space left on the simulated disk")
         disk.reserved_bytes = size // SCALE
+
+
+class UnscaledSpace:
+    """A ``Space`` for code that compares free space with the sizes of real files."""
+
+    def __init__(self, space: Space, disk: Disk) -> None:
+        self._space, self._disk = space, disk
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._space, name)
+        is_scaled = name in ("free_bytes", "reserve_bytes") and self._disk.capacity is not None
+        return value // SCALE if is_scaled else value
 
 
 class SimulatedJournal(Journal):

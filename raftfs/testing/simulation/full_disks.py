@@ -27,6 +27,7 @@ T = TypeVar("T")
 _RULE: Final = "freeing space needs no space"
 _FILE_BYTES: Final = (16_000, 32_000)
 _FREE_BYTES: Final = 2 * 1024 * 1024
+_SMALLEST_FREE_BYTES: Final = 1536 * 1024
 _RESERVE_BYTES: Final = 256 * 1024
 _PACKS: Final = PackSizes(least=1, most=2 * _FREE_BYTES)
 _NEARLY_FULL_BYTES: Final = 256 * 1024
@@ -53,9 +54,11 @@ class FullDisks:
         self._network.in_flight_bytes_max = 2**30
         spared = self._rng.choice([None, *self._nodes]) if len(self._nodes) > 2 else None  # it will lead
         small = [node for node in self._nodes if node is not spared]
+        # A member with an even smaller disk exhausts its reserve while the others continue.
+        smallest = self._rng.choice(small) if spared is None and len(small) > 2 and self._rng.random() < 0.5 else None
         for node in small:
-            node.limit_disk(_FREE_BYTES, _RESERVE_BYTES, _PACKS)
-        await self._fill(small)
+            node.limit_disk(_SMALLEST_FREE_BYTES if node is smallest else _FREE_BYTES, _RESERVE_BYTES, _PACKS)
+        await self._fill([node for node in small if node is not smallest])
         self._loop.seen["disks fill up"] += 1
         self._trace("disks are full", len(self._files))
         await self._read_everywhere(next(iter(self._files)))

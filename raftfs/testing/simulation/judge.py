@@ -120,7 +120,8 @@ class Judge:
     def look(self, node: Node) -> None:
         """Check a node after one of its steps."""
         self._check_rejoin(node)
-        if node.consensus._raft.rejoin.withdrawn is not None or node.service.divergence.doubt:
+        has_withdrawn = node.consensus._raft.rejoin.withdrawn is not None
+        if (has_withdrawn and not node.service.snapshots._eviction.has_evicted) or node.service.divergence.doubt:
             self.fail(Violation("one state", f"{node.label} finds that its state differs from the others'"))
         raft, journal = node.consensus._raft, node.consensus._journal
         last = self._last.get(node.label)

@@ -42,7 +42,7 @@ from raftfs.server.state.packing import PackSizes, PackWriter
 from raftfs.server.state.repacking import Pressure
 from raftfs.settings import MemberConfig, NodeSettings
 from raftfs.testing.simulation.chunkfiles import SimulatedChunks
-from raftfs.testing.simulation.disk import SCALE, Disk, SimulatedJournal, SimulatedVolume
+from raftfs.testing.simulation.disk import SCALE, Disk, SimulatedJournal, SimulatedVolume, UnscaledSpace
 from raftfs.testing.simulation.judge import Judge
 from raftfs.testing.simulation.loop import Process, ProcessEnded, SimulatedWorker, VirtualLoop
 from raftfs.testing.simulation.network import Network, SimulatedTransport
@@ -235,6 +235,8 @@ class Node:
     def limit_disk(self, free_bytes: int, reserve_bytes: int, packs: PackSizes) -> None:
         """Give the disk of this running node a capacity, with so much free space beyond the reserve."""
         disk = self.machine.disk
+        if self.process is not None:
+            self.process.context.copy().run(self._state.empty_log)  # or its size would decide the capacity
         disk.capacity, disk.reserve_bytes = disk.used_bytes() + free_bytes + reserve_bytes, reserve_bytes
         self.pack_sizes = self._state._packs.sizes = packs
         space = self.service.context.space
@@ -311,6 +313,8 @@ class Node:
             open_reader=lambda: self._open_reader(root), clock=Clock(self.machine, process),
             space=space, hashes=lambda: state.hashes,
         )  # fmt: skip
+        fetcher: Any = self.service.snapshots
+        fetcher._space = fetcher._eviction._space = UnscaledSpace(space, self.machine.disk)
         await transport.start()
         self._spoil_service(self.service)
         await self.service.start()
