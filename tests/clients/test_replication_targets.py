@@ -136,13 +136,14 @@ async def test_odd_names_rotations_and_changes_of_type(source, target):
     for number, name in reversed([*enumerate(names)]):
         await source.rename(f"/{name}", f"/{name}2")
         await source.rename(f"/log.{number}", f"/log.{number + 1}")
+    await replicate(source, target)
     await source.remove("/file")
     await source.write("/file/inside", b"x", parents=True)
-    await replicate(source, target)
     await source.rmdir("/empty")
     await source.write("/empty", b"x")
     assert (await catch_up(source, target)).left_out == {}
-    assert (await target.call("get_object", Key="copy/empty"))["Body"] == b"x"
+    for key in ("copy/empty", "copy/file/inside"):  # MinIO does not list keys below a name that has old versions
+        assert (await target.call("get_object", Key=key))["Body"] == b"x"
 
 
 async def test_what_the_server_may_reject_does_not_stop_other_files(source, target, server):
