@@ -1,4 +1,4 @@
-"""The exit codes of the ``raftfs`` command. ``docs/cli.md`` lists them, too."""
+"""The exit codes of the ``raftfs`` command. ``docs/how-to/cli.md`` lists them, too."""
 
 from __future__ import annotations
 

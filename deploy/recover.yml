@@ -1,6 +1,6 @@
 ---
 # More than half of the members are gone FOR GOOD: make the best survivor a cluster of one. THIS CAN LOSE ACKNOWLEDGED WRITES;
-# docs/deploy/recovery.md says what to try before. The hosts of raftfs_nodes that can be reached are the
+# docs/operations/recovery.md says what to try before. The hosts of raftfs_nodes that can be reached are the
 # survivors; keep the lost ones in the inventory.
 #
 # The first run only checks. It stops, surveys and restarts each survivor, and changes nothing:

@@ -11,7 +11,7 @@ x-server: &server
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   stop_grace_period: 30s
-  # Bounded, because no engine can be told which exit codes a restart does not help: 2, 8, 9, 74 (docs/operations.md).
+  # Bounded, because no engine can be told which exit codes a restart does not help: 2, 8, 9, 74 (docs/operations/maintenance.md).
   restart: on-failure:5
   ulimits:
     nofile: 65536

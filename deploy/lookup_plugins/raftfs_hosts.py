@@ -44,7 +44,7 @@ _raw:
   type: str
 """
 
-# As in pyproject.toml and docs/deploy/first-cluster.md. Debian 12 has the oldest one; older ones were not tried.
+# As in pyproject.toml and docs/operations/first-cluster.md. Debian 12 has the oldest one; older ones were not tried.
 OLDEST, NEWEST = (2, 14), (2, 20)
 GROUPS = (
     "raftfs_nodes",

@@ -1,5 +1,5 @@
 # Alerts for an operator. `critical`: the cluster does not serve, or data are in danger, now. `warning`: it serves, with
-# less to spare than it should have. `raftfs doctor` says more about each, and what to do; docs/operations.md has the steps.
+# less to spare than it should have. `raftfs doctor` says more about each, and what to do; docs/operations/maintenance.md has the steps.
 #
 # The rules count by the label `cluster`, which scrape.yml gives, and know the nodes by `job="raftfs-nodes"`.
 groups:

@@ -48,7 +48,7 @@ _PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z ]+) -->\n).*?(<!-- end o
 
 def pages() -> Iterator[tuple[Path, str, str]]:
     """Yield (path, text, text with its parts made anew) of each page that has any."""
-    for path in sorted(DOCS.glob("*.md")):
+    for path in sorted(DOCS.rglob("*.md")):
         text = path.read_text(encoding="utf-8")
         if _PART.search(text):
             yield path, text, renewed(text)

@@ -52,7 +52,7 @@ def objects() -> str:
     """Return a table of the types of ``raftfs`` that are objects of the HTTP API."""
     known = document()["components"]["schemas"]
     rows = [
-        (link(name, "http-reference.md"), text(re.split(r"(?<=\.)\s", known[name]["description"])[0]))
+        (link(name, "http.md"), text(re.split(r"(?<=\.)\s", known[name]["description"])[0]))
         for name in sorted(raftfs.__all__)
         if name in known
     ]
@@ -148,7 +148,7 @@ def _call(call: Callable[..., Any], name: str) -> str:
     signature = _signature(call, name)
     start = "async def" if inspect.iscoroutinefunction(call) else "def"
     models = [
-        link(each, "http-reference.md")
+        link(each, "http.md")
         for each in document()["components"]["schemas"]
         if re.search(rf"\b{each}\b", signature)
     ]

@@ -213,6 +213,6 @@ def test_codes_that_are_not_to_be_restarted_on_differ() -> None:
 
 
 def test_the_documented_unit_names_all_of_them() -> None:
-    text = (Path(__file__).parents[2] / "docs" / "deploy" / "first-cluster.md").read_text(encoding="utf-8")
+    text = (Path(__file__).parents[2] / "docs" / "operations" / "first-cluster.md").read_text(encoding="utf-8")
     [codes] = re.findall(r"^RestartPreventExitStatus=([\d ]+)$", text, re.M)
     assert sorted(map(int, codes.split())) == sorted(exitcodes.NOT_TO_RESTART)

@@ -1,7 +1,7 @@
 """The client matrix: real programs of each S3 SDK family do their everyday job.
 
 Exit codes prove little (`mc mirror` exits with 0 after copying nothing), so the tests compare contents. Each test has a
-row in the compatibility table of docs/s3.md, made from its ``client`` mark and its docstring.
+row in the compatibility table of docs/how-to/s3.md, made from its ``client`` mark and its docstring.
 """
 
 from __future__ import annotations
@@ -227,5 +227,5 @@ def test_the_manual_has_this_matrix() -> None:
     assert {family for _, family, _ in rows} == FAMILIES
     lines = [("Client", "SDK family", "Tested"), ("---",) * 3, *rows]
     table = "".join(f"| {' | '.join(line)} |\n" for line in lines)
-    manual = (Path(__file__).parents[2] / "docs" / "s3.md").read_text()
-    assert f"\n{table}\n" in manual, f"docs/s3.md needs this table:\n{table}"
+    manual = (Path(__file__).parents[2] / "docs" / "how-to" / "s3.md").read_text()
+    assert f"\n{table}\n" in manual, f"docs/how-to/s3.md needs this table:\n{table}"

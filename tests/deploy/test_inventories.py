@@ -98,7 +98,7 @@ def test_every_playbook_looks_through_the_inventory_first(playbook: str) -> None
 def test_one_range_of_ansible_stands_everywhere() -> None:
     (wanted,) = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]["deploy"]
     assert wanted == "ansible-core>=2.14,<2.21"
-    assert f'"{wanted}"' in (ROOT / "docs/deploy/first-cluster.md").read_text()
+    assert f'"{wanted}"' in (ROOT / "docs/operations/first-cluster.md").read_text()
     assert "OLDEST, NEWEST = (2, 14), (2, 20)" in (DEPLOY / "lookup_plugins/raftfs_hosts.py").read_text()
     for path in DEPLOY.glob("roles/*/meta/main.yml"):
         assert 'min_ansible_version: "2.14"' in path.read_text()

@@ -1,4 +1,4 @@
-"""The Debian package on three machines that boot: a cluster as docs/install.md makes it, upgraded and removed."""
+"""The Debian package on three machines that boot: a cluster as docs/getting-started/install.md makes it, upgraded and removed."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def test_beside_the_playbooks(fleet, tmp_path):
 
 
 def configure(machines):
-    """Do what docs/install.md says, up to the start of the services."""
+    """Do what docs/getting-started/install.md says, up to the start of the services."""
     names = {"n1": "n1", "n2": "n2", "n3": "n3", "frontend": FRONTEND}
     issue = [f"raftfs certs issue certs {name} --host {machines[at].address}" for name, at in names.items()]
     machines["n1"].run("\n".join(["set -e", "cd /srv", "raftfs certs ca certs", *issue]))

@@ -54,7 +54,7 @@ def make(folder: Path) -> Wheels:
     """Raises CannotRun where they cannot be made."""
     house = folder / "wheelhouse"
     return Wheels(
-        first=_wheel(ROOT, house),  # as docs/deploy/first-cluster.md says
+        first=_wheel(ROOT, house),  # as docs/operations/first-cluster.md says
         second=_other(folder / "second", SECOND_VERSION, NEXT),
         bad=_other(folder / "bad", BAD_VERSION, BAD),
         house=house,

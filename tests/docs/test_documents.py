@@ -20,31 +20,31 @@ ROOT = Path(__file__).parents[2]
 
 PAGES = (
     "README.md",
-    "docs/tutorial.md",
+    "docs/getting-started/tutorial.md",
     "docs/migrate.md",
-    "docs/mount.md",
-    "docs/s3.md",
-    "docs/webdav.md",
-    "docs/cli.md",
-    "docs/python-api.md",
-    "docs/embedding.md",
-    "docs/http-api.md",
-    "docs/history.md",
-    "docs/sharing.md",
-    "docs/leases.md",
-    "docs/deploy/certificates.md",
-    "docs/security.md",
-    "docs/backup.md",
-    "docs/follow.md",
-    "docs/monitoring.md",
+    "docs/how-to/mount.md",
+    "docs/how-to/s3.md",
+    "docs/how-to/webdav.md",
+    "docs/how-to/cli.md",
+    "docs/how-to/python.md",
+    "docs/how-to/embedding.md",
+    "docs/how-to/http-api.md",
+    "docs/how-to/history.md",
+    "docs/how-to/sharing.md",
+    "docs/how-to/leases.md",
+    "docs/operations/certificates.md",
+    "docs/operations/security.md",
+    "docs/operations/backup.md",
+    "docs/operations/replication.md",
+    "docs/operations/monitoring.md",
     "docs/design/simulation.md",
     "docs/design/testing.md",
 )
 """Every page with examples that run, in the order of docs/index.md."""
 
 ELSEWHERE = {
-    "docs/fsspec.md": "tests/ecosystem/test_libraries.py",
-    "docs/python-reference.md": "signatures, no examples",
+    "docs/how-to/fsspec.md": "tests/ecosystem/test_libraries.py",
+    "docs/reference/python.md": "signatures, no examples",
 }
 
 OLD_STORE = """raftfs dev up --port 7404 --nodes 1 --dir minio --auth --detach | grep -o 'export AWS.*' > minio.env
@@ -63,8 +63,8 @@ def require_copiers() -> None:
 
 NEEDS = {
     "docs/migrate.md": (require_aws, require_mounts, require_copiers),
-    "docs/mount.md": (require_mounts,),
-    "docs/s3.md": (require_aws,),
+    "docs/how-to/mount.md": (require_mounts,),
+    "docs/how-to/s3.md": (require_aws,),
 }
 
 

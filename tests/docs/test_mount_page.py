@@ -1,4 +1,4 @@
-"""The line of /etc/fstab and the unit that docs/mount.md shows."""
+"""The line of /etc/fstab and the unit that docs/how-to/mount.md shows."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.system.machine import not_shown
 
 pytestmark = pytest.mark.cluster
 
-PAGE = Path(__file__).parents[2] / "docs" / "mount.md"
+PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "mount.md"
 
 # In a mount namespace of its own, so that this machine's fstab and programs stay as they are.
 MOUNT_AS_AT_BOOT = """set -eu

@@ -26,7 +26,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def undescribed(kind: type[object]) -> set[str]:
-    """Keys that docs/configuration.md could not explain."""
+    """Keys that docs/reference/configuration.md could not explain."""
     return {name for name, _, words in attributes(kind) if not words}
 
 
@@ -62,7 +62,7 @@ def unnamed(text: str) -> set[str]:
 
 
 def test_each_public_name_is_in_the_python_reference() -> None:
-    text = (ROOT / "docs" / "python-reference.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
     assert unnamed(text) == {"errors"}  # a table of their own
     assert unnamed(text.replace("## `Node`", "## `Nodes`")) == {"errors", "Node"}
 
@@ -136,7 +136,7 @@ def _is_test(text: str) -> bool:
 
 
 def test_each_claim_of_the_threat_model_has_its_test() -> None:
-    text = (ROOT / "docs" / "threat-model.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs" / "operations" / "threat-model.md").read_text(encoding="utf-8")
     assert unproved(text) == []
     assert unproved(text.replace("::test_each_refusal_has_its_code_and_outcome`", "::test_each_refusal`")) == [
         "`..`, NUL, broken UTF-8 and escapes in a path"
@@ -144,5 +144,5 @@ def test_each_claim_of_the_threat_model_has_its_test() -> None:
 
 
 def test_what_programs_may_expect_of_a_mount_has_its_tests() -> None:
-    text = (ROOT / "docs" / "mount.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs" / "how-to" / "mount.md").read_text(encoding="utf-8")
     assert unproved(text[text.index("| test |") :]) == []

@@ -127,7 +127,7 @@ def test_universal_pathlib() -> None:
 
 
 def test_the_page_about_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = Path(__file__).parents[2] / "docs" / "fsspec.md"
+    page = Path(__file__).parents[2] / "docs" / "how-to" / "fsspec.md"
     monkeypatch.chdir(tmp_path)
     names: dict[str, Any] = {}
     for block in blocks(page.read_text(encoding="utf-8")):

@@ -18,7 +18,7 @@ from .scripted import Exchange, ScriptedNode
 
 PUBLIC = "https://files.example.org/store"
 OWN = "https://files.example.org"
-PAGE = Path(__file__).parents[2] / "docs" / "reverse-proxy.md"
+PAGE = Path(__file__).parents[2] / "docs" / "operations" / "reverse-proxy.md"
 
 
 async def say_whom(exchange: Exchange) -> None:

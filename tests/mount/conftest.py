@@ -31,7 +31,7 @@ class Place(NamedTuple):
 
 
 def let_kept_end() -> None:
-    """Wait until no kernel has names or attributes from before: docs/mount.md says for how long it may."""
+    """Wait until no kernel has names or attributes from before: docs/how-to/mount.md says for how long it may."""
     time.sleep(0.1)
 
 

@@ -1,4 +1,4 @@
-"""Every interface treats the attributes of a file as docs/attributes.md says."""
+"""Every interface treats the attributes of a file as docs/reference/attributes.md says."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The configurations of docs/reverse-proxy.md in the real nginx and Caddy, before a frontend and before a node."""
+"""The configurations of docs/operations/reverse-proxy.md in the real nginx and Caddy, before a frontend and before a node."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from .clusters import wait_until
 from .dashboard import row
 from .machine import not_shown
 
-PAGE = Path(__file__).parents[2] / "docs" / "reverse-proxy.md"
+PAGE = Path(__file__).parents[2] / "docs" / "operations" / "reverse-proxy.md"
 MIB = 1024 * 1024
 FAR = "127.0.0.2"
 """An address of this machine that is no proxy's."""

@@ -1,4 +1,4 @@
-"""Which of a file's attributes follow its contents, and which stay with the file (docs/attributes.md).
+"""Which of a file's attributes follow its contents, and which stay with the file (docs/reference/attributes.md).
 
 The attributes are stored as metadata (``raftfs.disk.fileattributes``). The rules are applied here, so they hold for
 every interface. They belong to the data format, and so do the functions that parse and convert the values.

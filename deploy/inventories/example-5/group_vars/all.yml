@@ -14,7 +14,7 @@ raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.1.0-py3-none-any.whl"
 # The disk of the data, if it has one of its own: nothing starts while it is not mounted.
 # raftfs_data_mount: /var/lib/raftfs
 
-# Keys for node.toml (docs/configuration.md):
+# Keys for node.toml (docs/reference/configuration.md):
 # raftfs_node_settings:
 #   log_level: INFO
 

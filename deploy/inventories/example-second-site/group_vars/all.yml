@@ -14,5 +14,5 @@ raftfs_other_token: "{{ inventory_dir }}/../example-3/pki/second-site.token"
 # What is followed, if not everything:
 # raftfs_follow_paths: [/team, /shared]
 
-# More options of `raftfs follow` (docs/follow.md):
+# More options of `raftfs follow` (docs/operations/replication.md):
 # raftfs_follow_options: ["--rate=08:00-18:00=5M", --with=quotas]

@@ -91,7 +91,7 @@ argument_specs:
       raftfs_public_url:
         type: str
         default: ""
-        description: Where a reverse proxy shows the nodes, as https://files.example.org/store (docs/reverse-proxy.md). Empty = nowhere.
+        description: Where a reverse proxy shows the nodes, as https://files.example.org/store (docs/operations/reverse-proxy.md). Empty = nowhere.
       raftfs_trusted_proxies:
         type: list
         elements: str
@@ -100,7 +100,7 @@ argument_specs:
       raftfs_node_settings:
         type: dict
         default: {}
-        description: More keys for node.toml (docs/configuration.md), as log_level. Tables have no place here.
+        description: More keys for node.toml (docs/reference/configuration.md), as log_level. Tables have no place here.
       raftfs_node_times:
         type: dict
         default: {}
@@ -157,7 +157,7 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: More options of `raftfs s3 run` (docs/s3.md), as --domain=s3.example.org.
+        description: More options of `raftfs s3 run` (docs/how-to/s3.md), as --domain=s3.example.org.
   webdav:
     short_description: A WebDAV server, for network drives
     description:
@@ -175,7 +175,7 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: More options of `raftfs webdav run` (docs/webdav.md).
+        description: More options of `raftfs webdav run` (docs/how-to/webdav.md).
   remount:
     short_description: The store as a directory
     description:
@@ -194,7 +194,7 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: Options as in /etc/fstab (docs/mount.md), such as ro, uid=1000 or link=copy.
+        description: Options as in /etc/fstab (docs/how-to/mount.md), such as ro, uid=1000 or link=copy.
   backup:
     short_description: Scheduled backups of a raftfs cluster
     description:
@@ -364,7 +364,7 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: More options of `raftfs follow` (docs/follow.md), as --rate=08:00-18:00=5M, --jobs=4 or --with=quotas.
+        description: More options of `raftfs follow` (docs/operations/replication.md), as --rate=08:00-18:00=5M, --jobs=4 or --with=quotas.
       raftfs_follow_lag_s_max:
         type: int
         default: 300

@@ -17,7 +17,7 @@ argument_specs:
       raftfs_frontend_public_url:
         type: str
         default: ""
-        description: Where a reverse proxy shows the frontends, as https://files.example.org/store (docs/reverse-proxy.md). Empty = nowhere.
+        description: Where a reverse proxy shows the frontends, as https://files.example.org/store (docs/operations/reverse-proxy.md). Empty = nowhere.
       raftfs_frontend_trusted_proxies:
         type: list
         elements: str
@@ -26,4 +26,4 @@ argument_specs:
       raftfs_frontend_settings:
         type: dict
         default: {}
-        description: More keys for frontend.toml (docs/configuration.md), as log_level.
+        description: More keys for frontend.toml (docs/reference/configuration.md), as log_level.
