@@ -79,7 +79,7 @@ if TYPE_CHECKING:
     from raftfs.transactions import OperationResult as OperationResult
     from raftfs.transactions import TransactionResult as TransactionResult
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
 
 _NAMES = {
     "raftfs.client": """

@@ -5,7 +5,7 @@
 raftfs_cluster_id: files
 
 # The program: `pip wheel --wheel-dir deploy/wheels .` makes it in a work tree. Its version is the release.
-raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.1.0-py3-none-any.whl"
+raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.2.0-py3-none-any.whl"
 
 # A folder with the wheels that it needs, for machines that reach no package index: the same command makes them, under the
 # Python version that the machines have. Without it, each machine asks its index.

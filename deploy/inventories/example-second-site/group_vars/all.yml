@@ -4,7 +4,7 @@
 # Another name than that of the first site. It stays for ever.
 raftfs_cluster_id: files-b
 
-raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.1.0-py3-none-any.whl"
+raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.2.0-py3-none-any.whl"
 
 # The first site: its members, its CA, and a token that `raftfs token create second-site admin:/ --file FILE` has made there.
 raftfs_other_urls: ["https://192.0.2.11:7401", "https://192.0.2.12:7401", "https://192.0.2.13:7401"]
