@@ -46,7 +46,7 @@ def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: s
     browser.wait("the page or the question who we are", lambda: browser.all("dialog[open], #members li"))
     if browser.all("dialog[open]"):
         browser.one("#token").send_keys(token or cluster.token.read_text().strip(), Keys.ENTER)
-    browser.one("#state", "Serving")
+    browser.one("#state", "Online")
     browser.one("#views a[aria-current]")
 
 

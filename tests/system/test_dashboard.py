@@ -31,7 +31,7 @@ MIB = 1024 * 1024
 
 def test_nobody_gets_in_without_a_token(browser: Browser, cluster: LocalCluster) -> None:
     browser.open(cluster.url)
-    browser.one("dialog[open] h2", "asks who you are")
+    browser.one("dialog[open] h2", "Sign in to this cluster")
     assert browser.focused() == "" or "token" in browser.focused().lower()
     for wrong in ("password", "Pässwörter", "raftfs_" + 43 * "x"):
         browser.one("#token").clear()
@@ -144,7 +144,7 @@ def test_a_key_that_is_held_acts_once(browser: Browser, cluster: LocalCluster, c
         browser.hold("Delete", 46, repeats=20)
         browser.hold("F2", 113, repeats=1)
         assert browser.focused() == following
-    browser.one(".notice", "Deleted 2 entries")
+    browser.one(".notice", "Deleted 2 items")
     assert len(browser.all(".notice")) == 1
     assert [entry.name for entry in client.list("/held")] == names[2:]
     browser.click(".notice button", "Undo")
@@ -153,7 +153,7 @@ def test_a_key_that_is_held_acts_once(browser: Browser, cluster: LocalCluster, c
 
     browser.click("#make-directory")
     browser.press("new", Keys.ENTER)
-    browser.wait("the keyboard to go back", lambda: browser.focused() == "New directory")
+    browser.wait("the keyboard to go back", lambda: browser.focused() == "New folder")
     browser.hold("Enter", 13, repeats=3)
     assert not browser.all("dialog[open]")
 
@@ -176,7 +176,7 @@ def test_restoring_a_directory_takes_nothing_away_unasked(
     log_in(browser, cluster, "/")
     restore()
     assert going(browser) == ["/trip/<b>new.txt"]
-    assert browser.focused() == "Restore beside it"
+    assert browser.focused() == "Keep both"
     for dark, phone in ((False, True), (True, False)):
         browser.look(dark=dark, phone=phone)
         assert browser.run(CONTRAST) == []
@@ -215,7 +215,7 @@ def test_restoring_a_directory_takes_nothing_away_unasked(
     client.write("/trip", b"a file")
     browser.click(".notice:last-child button", "Undo")
     assert going(browser) == ["/trip"]
-    assert browser.texts("dialog[open] button") == ["Restore beside it", "Cancel"]
+    assert browser.texts("dialog[open] button") == ["Keep both", "Cancel"]
     browser.press(Keys.ENTER)
     browser.one(row("trip (restored 2)"))
     assert client.read("/trip (restored 2)/after.txt") == b"before it was undone"
@@ -236,17 +236,17 @@ def test_the_leader_is_killed_while_a_file_goes_up(
     choose(browser, tmp_path / "film.mkv")
     browser.wait("a part of it", lambda: float(browser.one("#uploads progress").get_attribute("value") or 0) > 0.2)
     cluster.kill(leader)
-    browser.one("#state", "Serving, 1 of 3 members missing")
+    browser.one("#state", "Degraded: 1 of 3 members unavailable")
     browser.click("#views a", "Cluster")
-    browser.one(f'#members [data-id="{leader}"] .health', "not reachable")
-    browser.one("#missing", f"copies of {leader}: unknown")
+    browser.one(f'#members [data-id="{leader}"] .health', "unreachable")
+    browser.one("#missing", f"replicas on {leader}: unknown")
     browser.wait("a new leader", lambda: browser.one("#members .role.leader") and leader != cluster.leader())
     browser.click("#views a", "Files")
     browser.tell("Network.emulateNetworkConditions", **{**slow, "uploadThroughput": -1})
     browser.one(f"{ROW} .name a", "film.mkv")
     assert client.read("/film.mkv") == content
     cluster.start(leader)
-    browser.wait("everybody", lambda: browser.one("#state").text == "Serving")
+    browser.wait("everybody", lambda: browser.one("#state").text == "Online")
 
 
 def test_it_is_readable_in_dark_and_light_and_on_a_phone(

@@ -48,7 +48,7 @@ def let_in(browser: Browser, name: str, kind: str, role: str, path: str) -> str:
     browser.one('[aria-label="Path"]').send_keys(path, Keys.ENTER)
     secret: str = browser.one("#secret").get_attribute("value") or ""
     assert violations(browser) == []
-    browser.click("dialog button", "I have it")
+    browser.click("dialog button", "Done")
     browser.gone("dialog[open]")
     assert secret not in browser.run("return document.documentElement.outerHTML")
     return secret
@@ -72,7 +72,7 @@ def test_a_token_is_made_used_and_revoked(browser: Browser, cluster: LocalCluste
         assert browser.one("#crumbs [aria-current]").text == "shared"
         offered = browser.all("button:not([hidden]), #views a")
         seen = {element.get_attribute("aria-label") or element.text for element in offered}
-        assert not {"Tokens", "Upload", "New directory", "Rename plan.txt", "Delete plan.txt"} & seen
+        assert not {"Tokens", "Upload", "New folder", "Rename plan.txt", "Delete plan.txt"} & seen
         assert {"Snapshots", "Download plan.txt"} <= seen
 
         browser.click("#logout")
@@ -87,9 +87,9 @@ def test_a_token_is_made_used_and_revoked(browser: Browser, cluster: LocalCluste
 def test_without_access_control_it_says_that_tokens_protect_nothing(browser: Browser) -> None:
     with LocalCluster(nodes=1, **CALM) as open_to_all:
         browser.open(f"{open_to_all.url}/#tokens")
-        browser.one("main .problem", "tokens, keys and certificates protect nothing")
+        browser.one("main .problem", "Tokens, keys and certificates have no effect")
         browser.click("main button.main", "New")
-        browser.one("dialog .problem", "protect nothing")
+        browser.one("dialog .problem", "have no effect")
         browser.press(Keys.ESCAPE)
 
 
@@ -115,7 +115,7 @@ def test_a_directory_is_shared(browser: Browser, cluster: LocalCluster, client: 
     client.write("/trips/<b>north/map.txt", b"a map", parents=True)
     log_in(browser, cluster, "/trips")
     act(browser, "<b>north", "Share")
-    browser.one("dialog p", "everything in the directory")
+    browser.one("dialog p", "everything in this folder")
     assert violations(browser) == []
     browser.press(Keys.TAB, "open sesame", Keys.ENTER)
     link = browser.one("#secret").get_attribute("value") or ""
@@ -130,7 +130,7 @@ def test_a_directory_is_shared(browser: Browser, cluster: LocalCluster, client: 
 
     browser.click("dialog a", "Shared")
     browser.gone("dialog[open]")
-    browser.one(".table tr", "everybody with the link and the password")
+    browser.one(".table tr", "anyone with the link and the password")
     assert browser.texts(".table th a") == ["/trips/<b>north"]
     assert violations(browser) == []
     browser.click('.table [aria-label^="Revoke"]')
@@ -178,7 +178,7 @@ def test_quotas(browser: Browser, cluster: LocalCluster, client: Client) -> None
     browser.click("main button.main", "New")
     browser.press(Keys.CONTROL + "a")
     browser.press(odd[1:], Keys.ENTER)
-    browser.one("dialog h2", f"Quota of {odd}")
+    browser.one("dialog h2", f"Quota for {odd}")
     browser.press(Keys.TAB, "1", Keys.ENTER)
     browser.one(".table td", "3 KiB of 1 MiB")
     browser.gone("dialog[open]")
@@ -186,12 +186,12 @@ def test_quotas(browser: Browser, cluster: LocalCluster, client: Client) -> None
         browser.look(dark=dark, phone=phone)
         assert violations(browser) == []
         assert browser.run(TOO_WIDE) == 0
-    browser.click(f'[aria-label="Change the quota of {odd}"]')
+    browser.click(f'[aria-label="Edit the quota for {odd}"]')
     browser.press("10", Keys.ENTER)
     browser.one(".table td", "1 of 10")
     browser.gone("dialog[open]")
     assert (client.quota(odd).files_max, client.quota(odd).bytes_max) == (10, 1024 * 1024)
-    browser.click(f'[aria-label="Remove the quota of {odd}"]')
+    browser.click(f'[aria-label="Remove the quota for {odd}"]')
     browser.click("dialog button", "Remove")
     browser.gone(".table tr", odd)
     assert odd not in [one.path for one in client.quota_list()]
@@ -212,7 +212,7 @@ def test_quotas_that_bind_who_looks(browser: Browser, cluster: LocalCluster, cli
     browser.one(".table tr", "/bound/inner")
     assert browser.texts(".table th a") == ["/bound", "/bound/inner"]
     offered = [each.get_attribute("aria-label") for each in browser.all(".table button")]
-    assert offered == ["Change the quota of /bound/inner", "Remove the quota of /bound/inner"]
+    assert offered == ["Edit the quota for /bound/inner", "Remove the quota for /bound/inner"]
     browser.click("#logout")
 
 
@@ -228,8 +228,8 @@ def test_both_sites_show_the_lag(browser: Browser, cluster: LocalCluster, client
         with subprocess.Popen([*raftfs_command(), *words, "/followed"], env=raftfs_environment()) as replicator:
             try:
                 browser.open(f"{target.url}/#cluster")
-                browser.one("#following", "Read-only: follows")
-                browser.one("#marker", "the copy is not complete")
+                browser.one("#following", "Read-only standby of")
+                browser.one("#marker", "the initial copy is not complete")
                 assert names in browser.one("#sites li", "9 MiB").text
                 assert violations(browser) == []
                 log_in(browser, cluster, "cluster")

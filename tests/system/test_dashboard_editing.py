@@ -86,8 +86,8 @@ def test_what_others_have_saved_meanwhile(browser: Browser, cluster: LocalCluste
     browser.press("mine ")
     client.write("/both/a.txt", b"theirs")
     browser.press(Keys.CONTROL + "s")
-    browser.one("dialog[open] h2", "a.txt was changed meanwhile")
-    browser.click("dialog[open] button", "Go on writing")
+    browser.one("dialog[open] h2", "a.txt changed while you were editing")
+    browser.click("dialog[open] button", "Continue editing")
     browser.gone("dialog[open]")
     assert client.read("/both/a.txt") == b"theirs"
     browser.click("#viewer .main", "Save")
@@ -100,12 +100,12 @@ def test_what_others_have_saved_meanwhile(browser: Browser, cluster: LocalCluste
     browser.one(FIELD).send_keys("more ")
     client.write("/both/a (mine).txt", b"theirs again")
     browser.click("#viewer .main", "Save")
-    browser.click("dialog[open] button", "Replace it with mine")
+    browser.click("dialog[open] button", "Overwrite")
     saved(client, "/both/a (mine).txt", b"more mine first")
     browser.one(FIELD).send_keys("and ")
     client.remove("/both/a (mine).txt")
     browser.click("#viewer .main", "Save")
-    browser.click("dialog[open] button", "Save it again")
+    browser.click("dialog[open] button", "Recreate file")
     wait_until("the file", lambda: client.exists("/both/a (mine).txt"))
     assert b"and " in client.read("/both/a (mine).txt")
 
@@ -133,7 +133,7 @@ def test_a_character_that_the_encoding_lacks(browser: Browser, cluster: LocalClu
     log_in(browser, cluster, "/lacks")
     edit(browser, "a.txt")
     browser.press("Ω", Keys.CONTROL + "s")
-    browser.one("dialog[open]", "“Ω” does not exist in windows-1252")
+    browser.one("dialog[open]", "“Ω” cannot be represented in windows-1252")
     browser.click("dialog[open] button", "Save as UTF-8")
     saved(client, "/lacks/a.txt", "ΩGrüße".encode())
     assert client.stat("/lacks/a.txt").content_type == "text/plain; charset=utf-8"
@@ -146,7 +146,7 @@ def test_text_that_is_not_saved_is_not_lost(browser: Browser, cluster: LocalClus
     edit(browser, "a.txt")
     browser.press("new ")
     browser.chrome.back()
-    browser.click("dialog[open] button", "Go on writing")
+    browser.click("dialog[open] button", "Continue editing")
     browser.gone("dialog[open]")
     assert browser.one(FIELD).get_attribute("value") == "new text"
     browser.click("#viewer button", "Done")
@@ -158,7 +158,7 @@ def test_text_that_is_not_saved_is_not_lost(browser: Browser, cluster: LocalClus
     browser.click("#viewer button", "Edit")
     browser.one(FIELD).send_keys("lost ")
     browser.press(Keys.ESCAPE)
-    browser.click("dialog[open] button", "Do not save")
+    browser.click("dialog[open] button", "Discard changes")
     browser.one(f"{NAME}:focus", "b.txt")
     assert client.read("/left/b.txt") == b"text"
 

@@ -130,14 +130,14 @@ def test_no_count_of_files_under_an_error(browser: Browser, cluster: LocalCluste
 
     client.write("/counted/a", b"", parents=True)
     log_in(browser, cluster, "/counted")
-    browser.one("#files-note", "1 entry")
+    browser.one("#files-note", "1 item")
     wait_for_events(browser)
     browser.run("location.hash = '#/missing'")
     shows_only_the_error()
     browser.click("[data-column=size] button")  # draws the list again
     shows_only_the_error()
     client.mkdir("/missing")
-    browser.one("#files-note", "Nothing is here yet")
+    browser.one("#files-note", "This folder is empty")
     browser.gone("#files-problem:not([hidden])")
     client.rmdir("/missing")
     shows_only_the_error()

@@ -34,7 +34,7 @@ def open_grid(browser: Browser, cluster: LocalCluster, directory: str) -> None:
     log_in(browser, cluster, directory)
     browser.one(ROW)
     if not browser.all("#entries.tiles"):
-        browser.click('[aria-label="Show as a grid"]')
+        browser.click('[aria-label="Grid view"]')
     browser.one("#entries.tiles")
 
 
@@ -77,7 +77,7 @@ def test_pictures_have_thumbnails(browser: Browser, cluster: LocalCluster, clien
 
     browser.chrome.refresh()
     browser.one(f"{ROW} canvas")
-    browser.click('[aria-label="Show as a list"]')
+    browser.click('[aria-label="List view"]')
     browser.gone(".thumbnail")
     browser.one(f"{ROW} .size", "4 B")
 
@@ -98,7 +98,7 @@ def test_pictures_open_as_a_grid_until_somebody_chooses(
     browser.one(f"{ROW} .size", "1 B")
     browser.click(NAME, "photos")
     browser.one("#entries.tiles")
-    browser.click('[aria-label="Show as a list"]')
+    browser.click('[aria-label="List view"]')
     browser.click("#crumbs a", "mixed")
     browser.click(NAME, "photos")
     browser.one("#crumbs [aria-current]", "photos")
@@ -109,7 +109,7 @@ def test_only_what_is_in_sight_is_loaded(browser: Browser, cluster: LocalCluster
     for number in range(PICTURES):
         client.write(f"/album/{number}.jpg", picture((number % 256, 80, 80)), parents=True)
     open_grid(browser, cluster, "/album")
-    browser.one("#files-note", f"{PICTURES} entries")
+    browser.one("#files-note", f"{PICTURES} items")
     browser.one(f"{ROW} canvas")
     assert len(browser.all(ROW)) < PICTURES / 4
     browser.one(NAME, "0.jpg").send_keys(Keys.END)

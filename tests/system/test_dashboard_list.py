@@ -47,7 +47,7 @@ def test_a_long_directory(browser: Browser, cluster: LocalCluster, client: Clien
     """Only what is seen is drawn, and what others do changes rows without reading the list anew."""
     fill(cluster, "/long", LONG)
     log_in(browser, cluster, "/long")
-    browser.one("#files-note", f"{LONG:,} entries")
+    browser.one("#files-note", f"{LONG:,} items")
     assert names(browser)[:12] == [f"file {number}" for number in range(12)], "a natural order"
     assert len(browser.all(ROW)) < 100
     wait_for_events(browser)
@@ -65,7 +65,7 @@ def test_a_long_directory(browser: Browser, cluster: LocalCluster, client: Clien
     client.write("/long/below/here/f", b"makes a directory", parents=True)
     client.remove("/long/file 71")
     client.write("/elsewhere", b"x")
-    browser.one("#files-note", f"{LONG + 1:,} entries")
+    browser.one("#files-note", f"{LONG + 1:,} items")
     browser.one(f"{ROW}.file .size", "6 B")
     assert browser.focused() == "file 70", "the keyboard stays where it was"
     shown = names(browser)
@@ -154,7 +154,7 @@ def test_several_at_once(browser: Browser, cluster: LocalCluster, client: Client
     browser.click("#selection button", "Delete")
     wait_until("nothing to be there", lambda: there() == [])
     assert requests(browser, "v1/transactions") == made + 1
-    browser.one("#files-note", "Nothing is here yet")
+    browser.one("#files-note", "This folder is empty")
     browser.press(Keys.CONTROL + "z")
     wait_until("all back", lambda: there() == before and there("/several/box") == ["old.txt"])
 
@@ -165,7 +165,7 @@ def test_a_link_to_a_file_asks_for_the_token_and_shows_it(
     client.write("/linked/to/this é#.txt", b"content", parents=True)
     log_in(browser, cluster, "/linked/to")
     act(browser, "this é#.txt", "Copy link")
-    browser.one(".notice", "The link is copied")
+    browser.one(".notice", "Link copied")
     link = browser.one(NAME, "this é#.txt").get_attribute("href")
     page = browser.chrome.current_window_handle
     browser.chrome.switch_to.new_window("tab")
@@ -196,7 +196,7 @@ def test_names_that_deceive_and_names_that_are_typed(browser: Browser, cluster: 
     browser.one(NAME, "typed").send_keys(Keys.F2)
     browser.press(Keys.CONTROL + "a")
     browser.press("invoice\u202efdp.exe", Keys.ENTER)
-    browser.one("dialog[open] .problem", "/names/invoice[U+202E]fdp.exe exists already")
+    browser.one("dialog[open] .problem", "/names/invoice[U+202E]fdp.exe already exists")
     ActionChains(browser.chrome).move_by_offset(5, 5).click().perform()
     assert browser.one("dialog[open] input").get_attribute("value") == "invoice\u202efdp.exe"
     browser.one("dialog[open] input").send_keys(" 2", Keys.ENTER)
@@ -294,11 +294,11 @@ def test_empty_places_invite(browser: Browser, cluster: LocalCluster, client: Cl
     client.write("/inviting/below/<b>.txt", b"x")
     browser.gone("#invite h3")
     browser.one("#search").send_keys("<i>zebra")
-    browser.one("#invite h3", "Nothing here is called “<i>zebra”")
+    browser.one("#invite h3", "No results for “<i>zebra”")
     assert violations(browser) == []
-    browser.click("#invite button", "End the search")
+    browser.click("#invite button", "Clear search")
     browser.one(NAME, "<b>.txt")
-    assert browser.focused() == "Search in this directory and below it"
+    assert browser.focused() == "Search this folder and its subfolders"
 
 
 def test_axe_finds_nothing(browser: Browser, cluster: LocalCluster, client: Client) -> None:

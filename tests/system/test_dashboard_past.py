@@ -32,7 +32,7 @@ def test_all_that_was_deleted_is_there_and_comes_back(browser: Browser, cluster:
     client.remove("/elsewhere.txt")
     log_in(browser, cluster, "/desk")
     browser.click("#about")
-    browser.click("#panel a", "Deleted here")
+    browser.click("#panel a", "Deleted items")
     browser.one(DELETED, "from /desk/letters/old")
     assert names(browser) == ["letters", "plan <b>.txt", "b.txt"]
     for dark, phone in ((True, True), (False, False)):
@@ -42,9 +42,9 @@ def test_all_that_was_deleted_is_there_and_comes_back(browser: Browser, cluster:
     assert browser.downloaded() == b"/desk/plan <b>.txt"
 
     browser.click('[aria-label="Select all"]')
-    browser.click("main .main", "Restore 3 entries")
-    browser.one(".notice", "Restored 3 entries")
-    browser.one(".invite h3", "Nothing was deleted")
+    browser.click("main .main", "Restore 3 items")
+    browser.one(".notice", "Restored 3 items")
+    browser.one(".invite h3", "Trash is empty")
     assert client.read("/desk/letters/a.txt") == b"/desk/letters/a.txt"
     assert client.read("/desk/letters/old/b.txt") == b"/desk/letters/old/b.txt"
     browser.click(".notice button", "Undo")
@@ -90,7 +90,7 @@ def test_a_directory_as_it_was(browser: Browser, cluster: LocalCluster, client: 
     client.remove("/was/letters", recursive=True)
     log_in(browser, cluster, "/was")
     browser.click("#about")
-    browser.click("#panel a", "How it was")
+    browser.click("#panel a", "Folder history")
     browser.one(".invite button", "Yesterday")
     assert violations(browser) == []
     browser.run(f"document.querySelector('[type=datetime-local]').value = '{then}'")

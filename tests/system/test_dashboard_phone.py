@@ -46,7 +46,7 @@ def test_each_view_is_reached_and_fits(phone: Browser, cluster: LocalCluster, cl
     client.share(f"/{LONG}", password="open sesame")
     log_in(phone, cluster)
     views = phone.texts("#views a")
-    assert {"Files", "Deleted", "Past", "Cluster", "Shared", "Snapshots", "Quotas", "Tokens"} <= set(views)
+    assert {"Files", "Trash", "History", "Cluster", "Shared", "Snapshots", "Quotas", "Tokens"} <= set(views)
     phone.look(phone=True)
     for view in views:
         phone.click("#views-button")
@@ -104,8 +104,8 @@ def test_back_closes_the_details(phone: Browser, cluster: LocalCluster, client: 
 
     phone.click("#deselect")
     phone.click("#about")
-    phone.click("#panel a", "Deleted here")
-    phone.one(".invite h3", "Nothing was deleted")
+    phone.click("#panel a", "Deleted items")
+    phone.one(".invite h3", "Trash is empty")
     back_to("#/told")
     phone.one(f"{ROW} .name a", "plan.txt")
     back_to("#cluster")

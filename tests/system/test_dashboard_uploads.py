@@ -80,7 +80,7 @@ def test_many_files_go_together_and_replace_nothing_unasked(
     (folder / "000 é&<b>.txt").write_text("changed")
     (folder / "added.txt").write_text("is not there yet")
     browser.drop("#files", folder)
-    browser.one("#uploads h2", "251 files exist already")
+    browser.one("#uploads h2", "251 files already exist")
     assert client.read("/papers/added.txt") == b"is not there yet"
     assert client.read("/papers/000 é&<b>.txt") == b""
     browser.one("#uploads p", "more")
@@ -98,11 +98,11 @@ def test_a_folder_is_chosen(browser: Browser, cluster: LocalCluster, client: Cli
     client.write("/chosen/papers/long.bin", b"is there already", parents=True)
     log_in(browser, cluster, "/chosen")
     browser.click("#pick")
-    assert browser.texts("#pick-menu button") == ["Files…", "A folder…"]
+    assert browser.texts("#pick-menu button") == ["Files…", "Folder…"]
     assert violations(browser) == []
     assert browser.focused() == "Files…"
     browser.press(Keys.ARROW_DOWN)
-    assert browser.focused() == "A folder…"
+    assert browser.focused() == "Folder…"
     browser.press(Keys.ESCAPE)
     choose_folder(browser, folder)
     browser.click("#uploads button", "Replace")
@@ -132,8 +132,8 @@ def test_one_that_cannot_go_holds_up_no_other(
         (tmp_path / f"{number}.txt").write_text("x")
     log_in(browser, cluster, "/mixed")
     choose(browser, *tmp_path.glob("*.txt"))
-    browser.one("#uploads li.bad", "directory")
-    browser.one("#uploads h2", "1 file did not go up")
+    browser.one("#uploads li.bad", "a folder with this name")
+    browser.one("#uploads h2", "1 file failed to upload")
     assert [entry.type for entry in client.list("/mixed")] == ["file", "directory", "file", "file", "file"]
     browser.click("#uploads li button", "Cancel")
     browser.gone("#uploads li")
@@ -155,7 +155,7 @@ def test_an_upload_that_was_interrupted_is_offered_again(
     assert not asks_before_leaving(browser)
     chooser = browser.all('#uploads [aria-label="Choose /film.mkv again"]')[0]
     chooser.send_keys(str(other))
-    browser.one("#uploads li", "other.mkv is another file")
+    browser.one("#uploads li", "other.mkv is a different file")
     chooser.send_keys(str(film))
     done = browser.wait("it to go on", lambda: float(browser.one("#uploads li progress").get_attribute("value") or 0))
     assert done > 0.1

@@ -181,14 +181,14 @@ def test_the_dashboard_in_a_folder(proxy: str, cluster: LocalCluster, url: str, 
         browser.tell("Security.setIgnoreCertificateErrors", ignore=True)
         browser.open(f"{url}/")
         browser.one("#token").send_keys(token(cluster), Keys.ENTER)
-        browser.one("#state", "Serving")
+        browser.one("#state", "Online")
         browser.chrome.find_element("id", "picked").send_keys(str(source))
         browser.one("#rows .name a", source.name)
         browser.click(f"{row(source.name)} .size")
         browser.click("#selection button", "Download")
         assert browser.downloaded() == b"hello"
         browser.click("#selection button", "Share")
-        browser.click("dialog button", "Make a link")
+        browser.click("dialog button", "Create link")
         link = browser.one("#secret").get_attribute("value") or ""
         browser.click("dialog button", "Done")
         browser.gone("dialog[open]")

@@ -41,7 +41,7 @@ export const encodePath = path => path.split("/").map(encodeURIComponent).join("
 
 /** Return the Problem in an answer. Answers to HEAD have no body, but the code is in a header, too. */
 export function problemOf(status, code, text) {
-  let detail = code ? code.replaceAll("_", " ") : `the server answered ${status}`;
+  let detail = code ? code.replaceAll("_", " ") : `the server returned HTTP ${status}`;
   try { detail = JSON.parse(text).detail || detail; } catch { /* no JSON: a proxy's own page, or no body */ }
   if (status === 401) session.dispatchEvent(new Event("unauthorized"));
   return new Problem(detail, status, code || "");
@@ -59,7 +59,7 @@ async function attempt(target, options) {
     answer = await fetch(target, {...options, headers: {...identity(), ...options.headers}});
   } catch (error) {
     if (options.signal?.aborted) throw error;
-    throw new Problem("the server does not answer");
+    throw new Problem("the server is not responding");
   }
   if (answer.ok) return answer;
   const text = await answer.text().catch(() => "");

@@ -7,7 +7,7 @@ import {restore, restoreAll} from "./restore.js";
 import {outermost, removal, transact} from "./transactions.js";
 
 /** Return a text for several entries together. */
-const called = entries => entries.length === 1 ? entries[0].name : `${entries.length} entries`;
+const called = entries => entries.length === 1 ? entries[0].name : `${entries.length} items`;
 
 const renames = moves => moves.map(([from, to]) => ({op: "rename", from, to}));
 
@@ -18,7 +18,7 @@ async function move(what, name, moves) {
     await transact(renames(moves), done => { number = done; });
   } finally {
     const back = moves.slice(0, number).reverse().map(([from, to]) => [to, from]);
-    const undo = () => attempt(`${name} was not moved back`, () => transact(renames(back)));
+    const undo = () => attempt(`Could not move ${name} back`, () => transact(renames(back)));
     if (number) notifyDone(what, name, undo, number);
   }
 }
@@ -46,7 +46,7 @@ export async function makeDirectories(paths) {
 /** Delete a directory with everything in it, or a file if it has not changed since it was listed. */
 async function removeOne(entry) {
   let answer;
-  const done = await attempt(`${entry.name} was not deleted`, async () => {
+  const done = await attempt(`Could not delete ${entry.name}`, async () => {
     answer = await (entry.type === "directory"
       ? request("DELETE", `v1/dirs${encodePath(entry.path)}?recursive`)
       : request("DELETE", `v1/files${encodePath(entry.path)}`, {headers: {"If-Match": `"r${entry.revision}"`}}));
@@ -61,6 +61,6 @@ export async function remove(entries) {
   const going = outermost(entries);
   if (going.length === 1) return removeOne(going[0]);
   let number = 0, last = 0;
-  await attempt(`${called(going)} were not deleted`, () => transact(going.map(removal), (done, revision) => { number = done; last = revision; }));
+  await attempt(`Could not delete ${called(going)}`, () => transact(going.map(removal), (done, revision) => { number = done; last = revision; }));
   if (number) notifyDone("Deleted", called(going), () => restoreAll(going.slice(0, number), last), number);
 }

@@ -2,7 +2,7 @@
 
 import {make} from "./dom.js";
 
-/** Copy a text. Throws if the browser does not allow it. */
+/** Copy a text. Throws if the browser denied access to the clipboard. */
 export async function copyText(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
   const field = make("textarea", {class: "hidden", readonly: true}), before = document.activeElement;
@@ -12,6 +12,6 @@ export async function copyText(text) {
   const done = document.execCommand("copy");
   field.remove();
   before?.focus();
-  if (!done) throw new Error("the browser does not allow it");
+  if (!done) throw new Error("the browser denied access to the clipboard");
   return undefined;
 }

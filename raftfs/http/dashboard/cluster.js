@@ -18,9 +18,9 @@ export const onStatusFailure = listener => failureListeners.push(listener);
 
 function verdict(status) {
   const missing = status.members.filter(member => !member.reachable).length;
-  if (!status.leader || !status.quorum) return ["bad", "No quorum: reads of old data only"];
-  if (missing) return ["warn", `Serving, ${missing} of ${status.members.length} members missing`];
-  return ["good", "Serving"];
+  if (!status.leader || !status.quorum) return ["bad", "No quorum: read-only, data may be stale"];
+  if (missing) return ["warn", `Degraded: ${missing} of ${status.members.length} members unavailable`];
+  return ["good", "Online"];
 }
 
 function say(look, ...text) {
@@ -33,7 +33,7 @@ function say(look, ...text) {
 function sayGone() {
   const others = members.filter(member => /^https?:/.test(member.url) && new URL(member.url).origin !== location.origin);
   const links = others.flatMap(member => [" ", make("a", {href: member.url}, member.id)]);
-  say("bad", "This server does not answer.", ...(links.length ? [" Others:", ...links] : []));
+  say("bad", "This server is not responding.", ...(links.length ? [" Try another:", ...links] : []));
 }
 
 async function ask() {
@@ -46,7 +46,7 @@ async function ask() {
     for (const listener of listeners) listener(status);
   } catch (error) {
     if (!(error instanceof Problem)) throw error;
-    if (error.status === 401) say("warn", "Not logged in");
+    if (error.status === 401) say("warn", "Not signed in");
     else if (error.status) say("bad", error.message);
     else sayGone();
     for (const listener of failureListeners) listener();

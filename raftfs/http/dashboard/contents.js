@@ -36,8 +36,8 @@ async function textOf(entry, type, most) {
   const text = found.text.replace(/\r\n?/g, "\n");
   const [, , show] = TEXTS.find(([ending, own]) => ending.test(name) || own.test(type)) ?? [];
   return make("div", {class: "text"},
-    show ? show(text, entry) : make("pre", {tabindex: 0, role: "region", "aria-label": `Text of ${name}`}, text),
-    size > most ? make("p", {class: "soft"}, `the first ${bytes(most)} of ${bytes(size)}`) : null);
+    show ? show(text, entry) : make("pre", {tabindex: 0, role: "region", "aria-label": `Contents of ${name}`}, text),
+    size > most ? make("p", {class: "soft"}, `Showing the first ${bytes(most)} of ${bytes(size)}`) : null);
 }
 
 const makers = {
@@ -61,7 +61,7 @@ export async function contentsOf(entry, textBytes) {
   }
   await admit(target);
   const element = makers[kind](addressOf(entry), entry.name);
-  element.addEventListener("error", () => element.replaceWith(make("p", {class: "soft"}, "This browser cannot show it.")));
+  element.addEventListener("error", () => element.replaceWith(make("p", {class: "soft"}, "This browser cannot display this file.")));
   const timer = setInterval(() => { if (element.isConnected) admit(target); else clearInterval(timer); }, ADMIT_MS);
   return {kind, element};
 }

@@ -6,7 +6,7 @@ import {attempt} from "./notices.js";
 
 export function copyField(label, text) {
   const field = make("input", {id: "secret", "aria-label": label, readonly: true, value: text, onfocus: () => field.select()});
-  const copy = make("button", {type: "button", onclick: () => attempt("It was not copied", async () => {
+  const copy = make("button", {type: "button", onclick: () => attempt("Could not copy", async () => {
     await copyText(text);
     copy.textContent = "Copied";
   })}, "Copy");

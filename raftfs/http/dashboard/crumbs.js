@@ -10,7 +10,7 @@ export function showCrumbs(path) {
   const names = path.split("/").filter(Boolean), to = depth => `/${names.slice(0, depth).join("/")}`;
   const link = (depth, label, attributes) => make("a", {href: pathAddress(to(depth)), "data-path": to(depth), ...attributes}, label);
   const links = names.map((name, i) => link(i + 1, nameOf(name), {class: i < names.length - 2 ? "between" : null}));
-  const above = to(names.length - 2), folded = {class: "fold", title: above, "aria-label": `Above: ${above}`};
+  const above = to(names.length - 2), folded = {class: "fold", title: above, "aria-label": `Parent folder: ${above}`};
   const fold = names.length > 2 ? [link(names.length - 2, "…", folded)] : [];
   const all = [link(0, "Files"), ...fold, ...links];
   all.at(-1).setAttribute("aria-current", "page");

@@ -28,8 +28,8 @@ const title = make("h2", {id: "deleted-title", class: "place"});
 const all = make("input", {type: "checkbox", "aria-label": "Select all", onchange: () => select(all.checked)});
 const restoreButton = make("button", {class: "main", onclick: () => restore(chosen())});
 const list = make("ul", {class: "versions deleted"});
-const more = make("button", {onclick: () => attempt("Not shown", () => load(next))}, "Show more");
-const nothing = invite("delete", "Nothing was deleted", "What is deleted from here or below appears in this list, and can be restored.");
+const more = make("button", {onclick: () => attempt("Could not load more items", () => load(next))}, "Show more");
+const nothing = invite("delete", "Trash is empty", "Items deleted from this folder or its subfolders appear here, and you can restore them.");
 
 const addressOf = of => `#deleted${encodePath(of)}`;
 
@@ -57,7 +57,7 @@ async function restore(entries) {
 function line(entry) {
   const {name, type, size, ended_ms} = entry, isFile = type === "file", above = parent(entry.path), own = may("writer", entry.path);
   const box = own ? make("input", {type: "checkbox", "aria-label": `Select ${name}`, onchange: showChosen}) : null;
-  const inside = {href: pastLink(entry.path, entry.at), title: "Look into it"};
+  const inside = {href: pastLink(entry.path, entry.at), title: "Browse this deleted folder"};
   const label = isFile ? make("b", {}, nameOf(name)) : make("a", inside, nameOf(name));
   const facts = make("span", {class: "soft"}, isFile ? `${bytes(size)}, ` : null,
     make("time", {datetime: new Date(ended_ms).toISOString(), title: exactly(ended_ms)}, since(ended_ms)),
@@ -97,7 +97,7 @@ async function load(before = null) {
 }
 
 async function show() {
-  if (!await attempt("What was deleted is not shown", () => load())) nothing.hidden = true;
+  if (!await attempt("Could not load the trash", () => load())) nothing.hidden = true;
 }
 
 export const deletedView = make("section", {class: "view"}, make("section", {class: "panel", "aria-labelledby": "deleted-title"},

@@ -45,7 +45,7 @@ function archiveLink(entries) {
   while (!entries.every(entry => isInside(entry.path, directory))) directory = parent(directory);
   const names = entries.map(entry => entry.path.slice(join(directory, "").length));
   const href = `v1/archive${encodePath(directory)}?names=${encodePath(names.join("//"))}`;
-  if (href.length > ADDRESS_MAX) throw new Problem("these are too many names for one ZIP; take the whole directory, or fewer");
+  if (href.length > ADDRESS_MAX) throw new Problem("too many items for one ZIP archive; select fewer items, or download the whole folder");
   return {href, download: `${nameIn(directory) || "files"}.zip`};
 }
 
@@ -58,7 +58,7 @@ export function downloadLink(path, revision, type = "file") {
   function onclick(event) {
     if (!token.get()) return;
     event.preventDefault();
-    attempt(`${link.download} was not downloaded`, () => follow(link));
+    attempt(`Could not download ${link.download}`, () => follow(link));
   }
   return {...link, onclick};
 }
@@ -66,6 +66,6 @@ export function downloadLink(path, revision, type = "file") {
 /** Download a single file as it is, and anything else as a ZIP file. */
 export function download(entries) {
   const [{path, type, name}] = entries, isFile = entries.length === 1 && type === "file";
-  return attempt(`${entries.length === 1 ? name : entriesText(entries.length)} not downloaded`,
+  return attempt(`Could not download ${entries.length === 1 ? name : entriesText(entries.length)}`,
     async () => follow(isFile ? fileLink(path) : archiveLink(entries)));
 }

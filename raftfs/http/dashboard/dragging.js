@@ -23,7 +23,7 @@ export function startDragging(body, crumbs, pick, entryOf) {
     dragged = pick(event.target);
     event.dataTransfer.setData(KIND, "");
     event.dataTransfer.effectAllowed = "move";
-    const ghost = make("div", {class: "ghost"}, dragged.length === 1 ? dragged[0].name : `${dragged.length} entries`);
+    const ghost = make("div", {class: "ghost"}, dragged.length === 1 ? dragged[0].name : `${dragged.length} items`);
     document.body.append(ghost);
     event.dataTransfer.setDragImage(ghost, -12, -4);
     setTimeout(() => ghost.remove());
@@ -40,7 +40,7 @@ export function startDragging(body, crumbs, pick, entryOf) {
       mark(event, false);
       if (!directory) return;
       event.preventDefault();
-      attempt("Not moved", () => moveInto(moving, directory));
+      attempt("Could not move the selection", () => moveInto(moving, directory));
     });
   }
 }

@@ -25,7 +25,7 @@ export class Editor {
 
   constructor(file, changed) {
     this.#file = file;
-    this.#field = make("textarea", {class: "editor", "aria-label": `Text of ${nameIn(file.path)}`, spellcheck: "false", oninput: changed});
+    this.#field = make("textarea", {class: "editor", "aria-label": `Contents of ${nameIn(file.path)}`, spellcheck: "false", oninput: changed});
     this.#field.value = this.#saved = file.text;
   }
 
@@ -56,7 +56,7 @@ export class Editor {
     try {
       entry = await this.#write(text);
     } catch (error) {
-      notify(`${nameIn(path)} was not saved: ${error.message}`, {bad: true});
+      notify(`Could not save ${nameIn(path)}: ${error.message}`, {bad: true});
       return null;
     }
     if (!entry) return null;
@@ -79,7 +79,7 @@ export class Editor {
   }
 
   async #asUnicode(text, options, {message}) {
-    const answer = await choose("Save it as UTF-8?", `${message}. UTF-8 has all characters.`, [["yes", "Save as UTF-8"], ["", "Go on writing"]]);
+    const answer = await choose("Save as UTF-8?", `${message}. UTF-8 supports all characters.`, [["yes", "Save as UTF-8"], ["", "Continue editing"]]);
     if (!answer) return null;
     this.#file.useUnicode();
     return this.#write(text, options);
@@ -87,15 +87,15 @@ export class Editor {
 
   /** Ask what to do, as another client has changed or removed the file. `theirs`: what is at its path now. */
   async #settle(text, theirs) {
-    const {path} = this.#file, name = nameIn(path), rest = ["", "Go on writing"];
+    const {path} = this.#file, name = nameIn(path), rest = ["", "Continue editing"];
     if (!theirs) {
-      const again = await choose(`${name} is not there any more`, "It was deleted, moved or renamed after you had opened it.",
-        [["yes", "Save it again"], rest]);
+      const again = await choose(`${name} no longer exists`, "The file was deleted, moved or renamed after you opened it.",
+        [["yes", "Recreate file"], rest]);
       return again ? this.#write(text, {condition: {"If-None-Match": "*"}}) : null;
     }
-    const answer = await choose(`${name} was changed meanwhile`,
-      `Another version was saved ${moment(theirs.modified_ms)}, after you had opened the file. What you replace stays in its history.`,
-      [["both", "Keep both"], ["replace", "Replace it with mine"], rest]);
+    const answer = await choose(`${name} changed while you were editing`,
+      `Another version was saved ${moment(theirs.modified_ms)}, after you opened the file. If you overwrite that version, it remains in the file's history.`,
+      [["both", "Keep both"], ["replace", "Overwrite"], rest]);
     if (answer === "replace") return this.#write(text, {condition: {"If-Match": `"r${theirs.revision}"`}});
     return answer ? this.#writeBeside(text) : null;
   }

@@ -26,7 +26,7 @@ function encodeBytes(text, encoding) {
   const letters = Array.from({length: 256}, (_, byte) => read(Uint8Array.of(byte), encoding)), bytes = [];
   for (const letter of text) {
     const byte = letters.indexOf(letter);
-    if (byte < 0) throw new Problem(`“${letter}” does not exist in ${encoding}, the encoding of this file`, 0, "no_such_character");
+    if (byte < 0) throw new Problem(`“${letter}” cannot be represented in ${encoding}, the encoding of this file`, 0, "no_such_character");
     bytes.push(byte);
   }
   return Uint8Array.from(bytes);

@@ -19,7 +19,7 @@ const one = entries => entries.length === 1;
 
 async function copyLink([{path}]) {
   const link = new URL(pathAddress(path), location.href).href;
-  if (await attempt("The link was not copied", () => copyText(link))) notify("The link is copied");
+  if (await attempt("Could not copy the link", () => copyText(link))) notify("Link copied");
 }
 
 /** Offer these actions. */
@@ -31,11 +31,11 @@ export function addEntryActions() {
   addAction({label: "Copy link", icon: "link", applies: one, run: copyLink});
   addAction({
     label: "Rename", icon: "rename", inRow: true, key: "F2", applies: entries => one(entries) && own(entries),
-    run: ([entry]) => askName(`New name of ${entry.name}`, "Rename", entry.name, name => rename(entry, name)),
+    run: ([entry]) => askName(`Rename ${entry.name}`, "Rename", entry.name, name => rename(entry, name)),
   });
   addAction({
     label: "Move", icon: "move", applies: own,
-    run: entries => askDirectory(`Move ${one(entries) ? entries[0].name : `${entries.length} entries`} to`, "Move",
+    run: entries => askDirectory(`Move ${one(entries) ? entries[0].name : `${entries.length} items`} to`, "Move",
       parent(entries[0].path), directory => moveInto(entries, directory)),
   });
   addAction({label: "History", icon: "history", inRow: true, applies: one, run: ([{path}]) => showHistory(path)});

@@ -93,8 +93,8 @@ function noteText() {
   const number = all().length, more = listing.next !== null;
   if (listing.warning) return listing.warning;
   if (glob) return more ? `${count(number)} found so far` : `${count(number)} found`;
-  if (!number) return more ? "Reading…" : "Nothing is here yet.";
-  return `${more ? "the first " : ""}${entriesText(number)}`;
+  if (!number) return more ? "Loading…" : "This folder is empty.";
+  return `${more ? "Showing the first " : ""}${entriesText(number)}`;
 }
 
 function showSummary() {
@@ -264,7 +264,7 @@ function startTools() {
     if (event.key === "ArrowDown" && rows.focus(0)) event.preventDefault();
   });
   at("make-directory").addEventListener("click", () =>
-    askName("Name of the new directory", "Make it", "", name => makeDirectory(here, name)));
+    askName("New folder name", "Create", "", name => makeDirectory(here, name)));
   at("about").addEventListener("click", () => {
     const chosen = selection.of(all());
     openPanel(chosen.length === 1 ? chosen[0] : directoryEntry());

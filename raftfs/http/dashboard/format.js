@@ -16,7 +16,7 @@ export function bytes(value) {
 export const count = value => value === null || value === undefined ? "–" : value.toLocaleString();
 
 /** 2 as "2 entries". */
-export const entriesText = value => `${count(value)} ${value === 1 ? "entry" : "entries"}`;
+export const entriesText = value => `${count(value)} ${value === 1 ? "item" : "items"}`;
 
 /** 2 as "2 files". */
 export const filesText = value => `${count(value)} ${value === 1 ? "file" : "files"}`;

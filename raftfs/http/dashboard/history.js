@@ -13,28 +13,28 @@ import {may} from "./rights.js";
 const PAGE_VERSIONS = 20;
 
 function end(version) {
-  if (version.ended_ms === null) return "now";
+  if (version.ended_ms === null) return "current version";
   return `${version.removed ? "deleted" : "replaced"} ${moment(version.ended_ms)}`;
 }
 
 function item(version, bring) {
   const when = moment(version.modified_ms), isFile = version.type === "file";
   return make("li", {},
-    make("div", {}, make("b", {}, when), make("span", {class: "soft"}, `${isFile ? bytes(version.size) : "directory"}, ${end(version)}`)),
-    isFile ? make("a", {...downloadLink(version.path, version.at), class: "button", "aria-label": `Download the version of ${when}`}, icon("download")) : null,
+    make("div", {}, make("b", {}, when), make("span", {class: "soft"}, `${isFile ? bytes(version.size) : "folder"}, ${end(version)}`)),
+    isFile ? make("a", {...downloadLink(version.path, version.at), class: "button", "aria-label": `Download the version from ${when}`}, icon("download")) : null,
     version.until === null || !may("writer", version.path) ? null
-      : make("button", {"aria-label": `Restore the version of ${when}`, onclick: () => bring(version)}, "Restore"));
+      : make("button", {"aria-label": `Restore the version from ${when}`, onclick: () => bring(version)}, "Restore"));
 }
 
 /** Make the list of versions, the newest first, with a button for more. `restored` is called after one was restored. */
 async function versionList(path, restored = () => {}) {
-  const list = make("ol", {class: "versions"}), more = make("button", {onclick: () => attempt("No more history", load)}, "Older versions");
+  const list = make("ol", {class: "versions"}), more = make("button", {onclick: () => attempt("Could not load older versions", load)}, "Older versions");
   let before = null;
   async function bring(version) {
     if (!await restore(version, {isVersion: true})) return;
     before = null;
     list.replaceChildren();
-    await attempt("No history", load);
+    await attempt("Could not load the history", load);
     restored();
   }
   async function load() {
@@ -50,14 +50,14 @@ async function versionList(path, restored = () => {}) {
 /** The part of the panel with the history of an entry. */
 export async function showVersions({path}) {
   if (path === "/") return null;
-  return make("section", {}, make("h3", {}, "History"), await versionList(path));
+  return make("section", {}, make("h3", {}, "Version history"), await versionList(path));
 }
 
 /** Open the history of a path. */
 export function showHistory(path) {
   const dialog = at("history"), address = location.href;
-  at("history-title").textContent = `History of ${nameIn(path)}`;
-  return attempt("No history", async () => {
+  at("history-title").textContent = `Version history of ${nameIn(path)}`;
+  return attempt("Could not load the history", async () => {
     at("versions").replaceChildren(await versionList(path, () => dialog.close()));
     if (location.href === address) showDialog(dialog);
   });

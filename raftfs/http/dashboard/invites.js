@@ -18,13 +18,13 @@ function endSearch() {
 
 function inviteTo(path, searched) {
   if (searched) {
-    return invite("search", `Nothing here is called “${searched}”`,
-      "Search looks for names in this directory and everywhere below it. A pattern such as *.csv finds all that end so.",
-      make("button", {onclick: endSearch}, "End the search"));
+    return invite("search", `No results for “${searched}”`,
+      "Search matches names in this folder and its subfolders. You can use wildcards, such as *.csv.",
+      make("button", {onclick: endSearch}, "Clear search"));
   }
-  if (!may("writer", path)) return invite("folder", "Nothing is here yet", "You may read this directory, and not write in it.");
-  return hasFolders ? invite("upload", "Drop files here", "or whole folders, or choose them:", ...chooserButtons())
-    : invite("upload", "Nothing is here yet", "Upload photos, documents or anything else.", ...chooserButtons());
+  if (!may("writer", path)) return invite("folder", "This folder is empty", "You have read-only access to this folder.");
+  return hasFolders ? invite("upload", "Drop files here", "Drag files or folders here to upload them, or use the buttons below.", ...chooserButtons())
+    : invite("upload", "This folder is empty", "Upload photos, documents or anything else.", ...chooserButtons());
 }
 
 /** Show an invitation in the list of files if it is empty. `searched`: the text of a search that has found nothing. */

@@ -99,7 +99,7 @@ export class Listing {
       return await read(target, {signal, patience: 2000});
     } catch (error) {
       if (!(error instanceof Problem) || error.status !== 503) throw error;
-      this.warning = "This may be old: there is no quorum.";
+      this.warning = "This list may be out of date because the cluster has no quorum.";
       return read(`${target}&consistency=stale`, {signal, patience: 0});
     }
   }

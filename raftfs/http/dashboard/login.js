@@ -22,7 +22,7 @@ async function enter(event) {
   try {
     await read("v1/whoami", {headers: {Authorization: `Bearer ${given}`}, patience: 0});
   } catch (error) {
-    problem.textContent = error.status ? error.message : "That is no token, or the server does not answer.";
+    problem.textContent = error.status ? error.message : "The token is not valid, or the server is not responding.";
     problem.hidden = false;
     return;
   }

@@ -10,16 +10,16 @@ const known = (value, format) => value === null || value === undefined ? "unknow
 
 /** Return the health of a member: [look, words], of its most serious problem. */
 function health(member) {
-  if (!member.reachable) return ["bad", "not reachable"];
-  if (member.refused) return ["bad", `refused: ${member.refused}`];
+  if (!member.reachable) return ["bad", "unreachable"];
+  if (member.refused) return ["bad", `rejected: ${member.refused}`];
   if (member.rejoining) return ["warn", `rejoining: ${member.rejoining}`];
-  if (member.differs) return ["bad", "another state than this node's"];
-  if (member.lost_chunks) return ["bad", `${count(member.lost_chunks)} chunks without an undamaged copy`];
-  if (member.damaged_contents) return ["bad", `${count(member.damaged_contents)} damaged small files`];
+  if (member.differs) return ["bad", "state differs from this node's"];
+  if (member.lost_chunks) return ["bad", `${count(member.lost_chunks)} ${member.lost_chunks === 1 ? "chunk" : "chunks"} with no intact replica`];
+  if (member.damaged_contents) return ["bad", `${count(member.damaged_contents)} corrupt small ${member.damaged_contents === 1 ? "file" : "files"}`];
   if (member.full) return ["bad", "disk full"];
   if (Math.abs(member.clock_ahead_ms) > CLOCK_WRONG_MS) return ["warn", `clock ${member.clock_ahead_ms > 0 ? "ahead" : "behind"}`];
   if (member.lag > LAG_ENTRIES_SEEN) return ["warn", "catching up"];
-  if (member.leaving) return ["warn", "leaving"];
+  if (member.leaving) return ["warn", "draining"];
   return ["good", "healthy"];
 }
 
@@ -28,7 +28,7 @@ function disk(member) {
   const used = member.total_bytes - member.free_bytes;
   const text = `${bytes(member.free_bytes)} free of ${bytes(member.total_bytes)}`;
   return make("span", {class: "disk"},
-    make("meter", {min: 0, max: 1, high: 0.85, optimum: 0, value: used / member.total_bytes, "aria-label": `Disk of ${member.id}`}),
+    make("meter", {min: 0, max: 1, high: 0.85, optimum: 0, value: used / member.total_bytes, "aria-label": `Disk usage of ${member.id}`}),
     make("span", {}, text));
 }
 
@@ -40,15 +40,15 @@ function line(member, open) {
   return make("details", {"data-id": member.id, "data-look": look, open: open || look !== "good"},
     make("summary", {}, make("b", {}, member.id), make("span", {class: `role ${member.role}`}, member.role),
       make("span", {class: `health ${look}`}, words), disk(member)),
-    make("dl", {}, fact("Term", known(member.term, count)), fact("Applied", known(member.applied_index, count)),
-      fact("Lag", known(member.lag, count)), fact("To copy", known(member.missing_bytes, bytes))));
+    make("dl", {}, fact("Term", known(member.term, count)), fact("Applied index", known(member.applied_index, count)),
+      fact("Lag", known(member.lag, count)), fact("To replicate", known(member.missing_bytes, bytes))));
 }
 
 /** Return a text about the data that have too few copies. The copies of a member that does not answer are unknown. */
 function missingText(members) {
   const silent = members.filter(member => member.missing_bytes === null).map(member => member.id);
   const missing = members.reduce((sum, member) => sum + (member.missing_bytes ?? 0), 0);
-  return `${bytes(missing)} under-replicated${silent.length ? `; copies of ${silent.join(", ")}: unknown` : ""}`;
+  return `${bytes(missing)} under-replicated${silent.length ? `; replicas on ${silent.join(", ")}: unknown` : ""}`;
 }
 
 /** Return a text about the room that the cluster has for files; empty if it is unknown. */
@@ -68,5 +68,5 @@ export function showMembers(status) {
 /** Remove the figures of the last status, which may be wrong by now. */
 export function clearMembers() {
   at("members").replaceChildren();
-  at("missing").textContent = "The state of the members is unknown";
+  at("missing").textContent = "Member status is unavailable";
 }

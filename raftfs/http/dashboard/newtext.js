@@ -17,7 +17,7 @@ async function makeText(path) {
   return (await request("PUT", `v1/files${encodePath(path)}`, {body: new Uint8Array(), headers})).json();
 }
 
-const ask = () => askName("Name of the new text file", "Make it", "notes.txt", async name => {
+const ask = () => askName("New text file name", "Create", "notes.txt", async name => {
   const entry = await makeText(join(openDirectory(), name));
   document.querySelector("dialog[open]")?.addEventListener("close", async () => {
     await settled();

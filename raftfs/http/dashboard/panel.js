@@ -31,8 +31,8 @@ const fact = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {
 const facts = ({path, type, size, modified_ms, preserved_ms}) => make("dl", {class: "facts"},
   fact("Path", nameOf(path)),
   type === "file" ? fact("Size", `${bytes(size)} (${size.toLocaleString()} bytes)`) : null,
-  modified_ms ? fact("Changed", exactly(preserved_ms ?? modified_ms)) : null,
-  Math.abs((preserved_ms ?? modified_ms) - modified_ms) >= SAME_MS ? fact("Stored", exactly(modified_ms)) : null);
+  modified_ms ? fact("Modified", exactly(preserved_ms ?? modified_ms)) : null,
+  Math.abs((preserved_ms ?? modified_ms) - modified_ms) >= SAME_MS ? fact("Uploaded", exactly(modified_ms)) : null);
 
 /** Show the actions in the panel, too, where it hides the list. */
 const actions = entry => make("div", {class: "buttons panel-actions"}, ...actionsFor([entry]).map(action =>

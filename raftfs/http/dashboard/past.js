@@ -1,4 +1,4 @@
-// A directory as it was at an earlier time or in a snapshot. All of it can be downloaded and restored. The address has the revision.
+// A directory as it was at an earlier time Choose a snapshot. All of it can be downloaded and restored. The address has the revision.
 
 import {encodePath, read} from "./api.js";
 import {preservedTime} from "./attributes.js";
@@ -27,25 +27,25 @@ export const pastLink = (of, at = "") => `#past/${at}${encodePath(of)}`;
 const title = make("h2", {id: "past-title", class: "place"});
 const list = make("ul", {class: "versions"});
 const more = make("button", {hidden: true}, "Show more");
-const time = make("input", {type: "datetime-local", step: 1, "aria-label": "As it was at", required: true});
-const snapshots = make("select", {"aria-label": "As it was in the snapshot"});
-const empty = make("p", {class: "problem soft"}, "It was empty.");
-const start = invite("history", "How was it before?",
-  "Choose a time or a snapshot to see this directory as it was then, and to bring files back.",
+const time = make("input", {type: "datetime-local", step: 1, "aria-label": "Point in time", required: true});
+const snapshots = make("select", {"aria-label": "Snapshot"});
+const empty = make("p", {class: "problem soft"}, "This folder was empty at that time.");
+const start = invite("history", "Browse this folder's history",
+  "Choose a time or a snapshot to view this folder as it was then and to restore files.",
   ...Object.entries(EARLIER).map(([label, ms]) => make("button", {onclick: () => showTime(Date.now() - ms)}, label)));
 
 const goTo = at => { location.hash = pastLink(path, at); };
 
 async function showTime(ms) {
   const find = async () => goTo((await read(`v1/dirs${encodePath(path)}?limit=1&time_ms=${ms}`)).revision);
-  if (!await attempt(`${path} cannot be shown as it was`, find)) empty.hidden = true;
+  if (!await attempt(`Could not load the history of ${path}`, find)) empty.hidden = true;
 }
 
 function line(entry) {
   const {name, type, size, modified_ms} = entry, isFile = type === "file";
   return make("li", {}, icon(kindOf(entry)),
     make("div", {}, isFile ? make("b", {}, nameOf(name)) : make("a", {href: pastLink(entry.path, revision)}, nameOf(name)),
-      make("span", {class: "soft"}, `${isFile ? `${bytes(size)}, ` : ""}of ${moment(preservedTime(entry.metadata) ?? modified_ms)}`)),
+      make("span", {class: "soft"}, `${isFile ? `${bytes(size)}, ` : ""}modified ${moment(preservedTime(entry.metadata) ?? modified_ms)}`)),
     make("a", {...downloadLink(entry.path, revision, type), class: "button", "aria-label": `Download ${name}`, title: "Download"},
       icon("download")),
     may("writer", entry.path)
@@ -58,12 +58,12 @@ async function load(query) {
   list.append(...page.entries.map(line));
   empty.hidden = list.children.length > 0 || page.next !== null;
   more.hidden = page.next === null;
-  more.onclick = () => attempt("Not shown", () => load(`cursor=${encodeURIComponent(page.next)}`));
+  more.onclick = () => attempt("Could not load more items", () => load(`cursor=${encodeURIComponent(page.next)}`));
 }
 
 async function readSnapshots() {
   const found = (await read("v1/snapshots")).snapshots;
-  snapshots.replaceChildren(make("option", {value: ""}, "or in a snapshot"),
+  snapshots.replaceChildren(make("option", {value: ""}, "Choose a snapshot"),
     ...found.map(({name, revision: of, created_ms}) => make("option", {value: of}, `${name}, ${moment(created_ms)}`)));
   snapshots.value = found.some(snapshot => snapshot.revision === revision) ? revision : "";
   snapshots.hidden = !found.length;
@@ -91,10 +91,10 @@ export function openPast(rest) {
   list.replaceChildren();
   start.hidden = at !== "";
   empty.hidden = more.hidden = true;
-  attempt("The snapshots are not shown", readSnapshots);
-  if (at) attempt(`${path} cannot be shown as it was`, () => load(`revision=${at}`));
+  attempt("Could not load the snapshots", readSnapshots);
+  if (at) attempt(`Could not load the history of ${path}`, () => load(`revision=${at}`));
 }
 
 /** The part of the panel for a directory. */
 export const showPastLink = ({path: of, type}) => type !== "directory" ? null : make("div", {class: "buttons"},
-  make("a", {class: "button", href: `#deleted${encodePath(of)}`}, "Deleted here"), make("a", {class: "button", href: pastLink(of)}, "How it was"));
+  make("a", {class: "button", href: `#deleted${encodePath(of)}`}, "Deleted items"), make("a", {class: "button", href: pastLink(of)}, "Folder history"));

@@ -22,8 +22,8 @@ async function directoriesIn(path) {
 /** Ask for a directory, beginning at `path`. `take(path)` may throw an error, which is shown. */
 export function askDirectory(title, button, path, take) {
   let turn = 0;
-  const field = make("input", {"aria-label": "Directory", value: path, required: true, autocomplete: "off", spellcheck: "false"});
-  const list = make("ul", {class: "directories", "aria-label": "Directories there"});
+  const field = make("input", {"aria-label": "Folder", value: path, required: true, autocomplete: "off", spellcheck: "false"});
+  const list = make("ul", {class: "directories", "aria-label": "Subfolders"});
   const item = (target, symbol, ...text) => make("li", {},
     make("button", {type: "button", class: "quiet", onclick: () => show(target)}, icon(symbol), ...text));
 
@@ -32,9 +32,9 @@ export function askDirectory(title, button, path, take) {
     field.value = target;
     const [found, more] = await directoriesIn(target).catch(() => [[], false]); // errors are shown when the directory is taken
     if (mine !== turn) return;
-    const held = list.contains(document.activeElement), above = target === "/" ? null : item(parent(target), "up", "Above");
+    const held = list.contains(document.activeElement), above = target === "/" ? null : item(parent(target), "up", "Parent folder");
     list.replaceChildren(...[above, ...found.map(entry => item(join(target, entry.name), "folder", nameOf(entry.name))),
-      more ? make("li", {class: "soft"}, "There are more; type the path.") : null].filter(Boolean));
+      more ? make("li", {class: "soft"}, "Not all folders are listed. Type the path instead.") : null].filter(Boolean));
     if (held) list.querySelector("button")?.focus();
   }
   askForm(title, button, () => take(field.value.replace(/(.)\/+$/, "$1")), field, list);

@@ -47,13 +47,13 @@ export function directorySize(path) {
 
 /** Ask the user for the limits of a directory; `changed(quota)` is called with the result. */
 export function askQuota(path, quota, changed) {
-  const number = value => make("input", {type: "number", min: 0, placeholder: "any number", value});
+  const number = value => make("input", {type: "number", min: 0, placeholder: "unlimited", value});
   const files = number(quota.files_max), size = number(quota.bytes_max === null ? null : quota.bytes_max / MIB);
   size.step = "any";
-  askForm(`Quota of ${path}`, "Set it", async () => {
+  askForm(`Quota for ${path}`, "Save", async () => {
     const json = {files_max: files.value ? Number(files.value) : null, bytes_max: size.value ? Math.round(Number(size.value) * MIB) : null};
     changed(await (await request("PUT", quotaOf(path), {json})).json());
-  }, labelled("Files at most", files), labelled("MiB at most", size));
+  }, labelled("Maximum number of files", files), labelled("Maximum size (MiB)", size));
   files.focus();
 }
 

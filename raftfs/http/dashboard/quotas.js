@@ -29,8 +29,8 @@ function row(quota) {
   return make("tr", {}, make("th", {scope: "row"}, make("a", {href: pathAddress(path)}, nameOf(path))),
     fullness("Files", path, quota.files, quota.files_max, count), fullness("Bytes", path, quota.bytes, quota.bytes_max, bytes),
     make("td", {}, may("admin", parent(path)) ? make("div", {class: "buttons"},
-      make("button", {"aria-label": `Change the quota of ${path}`, onclick: () => askQuota(path, quota, show)}, "Change"),
-      make("button", {"aria-label": `Remove the quota of ${path}`, onclick: () => askToRemove(path)}, "Remove")) : null));
+      make("button", {"aria-label": `Edit the quota for ${path}`, onclick: () => askQuota(path, quota, show)}, "Edit"),
+      make("button", {"aria-label": `Remove the quota for ${path}`, onclick: () => askToRemove(path)}, "Remove")) : null));
 }
 
 async function load(after = "") {
@@ -38,32 +38,32 @@ async function load(after = "") {
   do page = await read(`v1/quotas?after=${encodeURIComponent(page.next)}`); while (page.next && !page.quotas.length);
   fillTable(body, [...(after ? body.children : []), ...page.quotas.map(row)]);
   more.hidden = page.next === null;
-  more.onclick = () => attempt("Not shown", () => load(page.next));
+  more.onclick = () => attempt("Could not load more quotas", () => load(page.next));
 }
 
-const show = () => loadTable(body, "The quotas are not shown", () => load());
+const show = () => loadTable(body, "Could not load the quotas", () => load());
 
 function askToRemove(path) {
-  askForm(`Remove the quota of ${path}?`, "Remove", async () => {
+  askForm(`Remove the quota for ${path}?`, "Remove", async () => {
     await request("PUT", quotaOf(path), {json: {}});
-    notify(`Removed the quota of ${path}`);
+    notify(`Removed the quota for ${path}`);
     await show();
-  }, make("p", {}, "The directory may then hold any number of files and bytes. What is in it stays."));
+  }, make("p", {}, "The folder will no longer have a size or file limit. Its contents are not affected."));
 }
 
 /** Ask first for the directory, then for its limits, beginning with the present ones. */
-const askNew = () => askDirectory("Which directory gets a quota?", "Next", home(), async typed => {
+const askNew = () => askDirectory("Choose a folder for the quota", "Next", home(), async typed => {
   const path = join("/", typed);
   const quota = await read(quotaOf(path));
-  if (!may("admin", parent(path))) throw new Error(`Only an administrator of ${parent(path)} can set the quota of ${path}.`);
+  if (!may("admin", parent(path))) throw new Error(`Only an administrator of ${parent(path)} can set the quota for ${path}.`);
   askQuota(path, quota, show);
 });
 
 const button = make("button", {class: "main", onclick: askNew}, "New");
 
 export const quotasView =
-  tableView("quotas", "Quotas", button, ["Directory", "Files", "Bytes", ""], body,
-    invite("quota", "No quotas yet", "A quota limits how many files and bytes a directory may hold, with everything below it.",
+  tableView("quotas", "Quotas", button, ["Folder", "Files", "Size", ""], body,
+    invite("quota", "No quotas yet", "A quota limits the number of files and the total size of a folder, including its subfolders.",
       make("button", {onclick: askNew}, "Set a quota")),
     make("footer", {}, more));
 

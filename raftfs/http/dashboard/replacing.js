@@ -33,9 +33,9 @@ async function findGoing(path, revisions) {
 function ask(path, {paths, more}, choices) {
   const title = `question-${++asked}`, text = `${title}-text`;
   const dialog = make("dialog", {"aria-labelledby": title, "aria-describedby": text}, make("form", {method: "dialog"},
-    make("h2", {id: title}, `${path} exists already`),
+    make("h2", {id: title}, `${path} already exists`),
     make("div", {id: text},
-      make("p", {}, `Replacing it would remove or change ${more ? "more than " : ""}${entriesText(paths.length)}:`),
+      make("p", {}, `Replacing it would delete or change ${more ? "more than " : ""}${entriesText(paths.length)}:`),
       make("ul", {class: "going"}, ...paths.slice(0, NAMED_MAX).map(each => make("li", {}, each)),
         paths.length > NAMED_MAX ? make("li", {}, "…") : null)),
     make("div", {class: "buttons"}, ...choices.map(([value, label], i) => make("button", {value, class: i ? null : "main"}, label)))));
@@ -51,7 +51,7 @@ export async function chooseFor(path, type, revisions) {
     const going = await findGoing(path, revisions), paths = JSON.stringify(going.paths);
     if (!going.paths.length || paths === told) return "replace";
     const replace = going.type === type ? [["replace", "Replace"]] : []; // a file cannot replace a directory
-    const choice = await ask(path, going, [["beside", "Restore beside it"], ...replace, ["", "Cancel"]]);
+    const choice = await ask(path, going, [["beside", "Keep both"], ...replace, ["", "Cancel"]]);
     if (choice !== "replace") return choice;
     told = paths; // then compare again, as other clients may have added entries meanwhile
   }

@@ -31,7 +31,7 @@ function beside(path, type, number) {
 
 /** Say that entries are back. `isUndo`: another undo would only delete them again. */
 function tell(entries, isUndo) {
-  const takeAway = () => attempt("Not deleted again", () => transact(outermost(entries).map(removal)));
+  const takeAway = () => attempt("Could not undo the restore", () => transact(outermost(entries).map(removal)));
   if (entries.length) notifyDone("Restored", entries[0].path, isUndo ? undefined : takeAway, entries.length);
 }
 
@@ -45,9 +45,9 @@ async function restoreBeside(path, type, revision, isUndo) {
 async function replace(path, revision, changed) {
   const answer = await undelete({from: path, revision, replace: true});
   const since = Number(answer.headers.get("Raftfs-Revision"));
-  const undo = () => attempt(`${path} was not restored`, async () => {
+  const undo = () => attempt(`Could not restore ${path}`, async () => {
     const {versions: [before]} = await read(`v1/history${encodePath(path)}?limit=1&before=${since}`);
-    if (before?.until !== since) throw new Problem("what was replaced is not kept any more");
+    if (before?.until !== since) throw new Problem("the replaced version is no longer in the history");
     await restore(before, {changed, known: [since], isUndo: true});
   });
   notify(`Replaced ${path}`, {undo});
@@ -64,7 +64,7 @@ async function keepsPresent(path) {
  *  so a file replaces the present one. Returns true if an entry was restored. */
 export async function restore({path, type, at}, {changed = () => {}, known = [], isUndo = false, isVersion = false} = {}) {
   let choice = "";
-  const done = await attempt(`${path} was not restored`, async () => {
+  const done = await attempt(`Could not restore ${path}`, async () => {
     const found = await undeleteToFree({from: path, revision: at});
     if (found) {
       choice = "free";
@@ -86,7 +86,7 @@ async function restoreEach(entries, seen, isUndo) {
   async function work(waiting) {
     for (let entry = waiting.pop(); entry; entry = waiting.pop()) {
       const {path} = entry;
-      await attempt(`${path} was not restored`, async () => {
+      await attempt(`Could not restore ${path}`, async () => {
         const at = await seen(entry), found = await undeleteToFree({from: path, revision: at});
         if (found) back.push(found); else met.push({...entry, at});
       });

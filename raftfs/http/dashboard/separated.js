@@ -69,5 +69,5 @@ export function tableOf(text, name) {
   return make("div", {class: "sheet", tabindex: 0, role: "region", "aria-label": `Table of ${name}`}, make("table", {},
     make("thead", {}, make("tr", {}, columns.map(i => make("th", {scope: "col"}, head[i] ?? "")))),
     make("tbody", {}, rows.map(row => make("tr", {}, columns.map(i => cell(row[i] ?? "")))))),
-  rows.length + 1 === ROWS_MAX ? make("p", {class: "soft"}, `the first ${ROWS_MAX.toLocaleString()} rows`) : null);
+  rows.length + 1 === ROWS_MAX ? make("p", {class: "soft"}, `Showing the first ${ROWS_MAX.toLocaleString()} rows`) : null);
 }

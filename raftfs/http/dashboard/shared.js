@@ -11,29 +11,29 @@ import {pathAddress} from "./views.js";
 
 const body = make("tbody");
 
-const audience = ({type, password}) => type === "public" ? "everybody" : `everybody with the link${password ? " and the password" : ""}`;
+const audience = ({type, password}) => type === "public" ? "anyone" : `anyone with the link${password ? " and the password" : ""}`;
 
 function row(share) {
   const {path, maker, created_ms, expires_ms} = share;
   return make("tr", {}, make("th", {scope: "row"}, make("a", {href: pathAddress(path)}, nameOf(path))), make("td", {}, audience(share)),
     make("td", {}, moment(created_ms), maker && ` by ${maker}`), make("td", {}, expires_ms === null ? "never" : moment(expires_ms)),
-    make("td", {}, make("button", {"aria-label": `Revoke what is shared of ${path}`, onclick: () => askToRevoke(share)}, "Revoke")));
+    make("td", {}, make("button", {"aria-label": `Revoke the share of ${path}`, onclick: () => askToRevoke(share)}, "Revoke")));
 }
 
 const show = () =>
-  loadTable(body, "What is shared is not shown", async () => fillTable(body, (await read("v1/shares")).shares.map(row)));
+  loadTable(body, "Could not load the shares", async () => fillTable(body, (await read("v1/shares")).shares.map(row)));
 
 function askToRevoke({name, path, type}) {
-  askForm(`Share ${path} no longer?`, "Revoke", async () => {
+  askForm(`Stop sharing ${path}?`, "Revoke", async () => {
     await request("DELETE", `v1/shares/${encodeURIComponent(name)}`);
-    notify(`${path} is shared no longer`);
+    notify(`${path} is no longer shared`);
     await show();
-  }, make("p", {}, type === "public" ? "People without a token can then read it no longer."
-    : "The link leads nowhere then. You can make another one."));
+  }, make("p", {}, type === "public" ? "Reading it will require an access token again."
+    : "The share link will stop working. You can create a new one at any time."));
 }
 
-export const sharedView = tableView("shared", "Shared", null, ["Path", "For", "Made", "Ends", ""], body,
-  invite("share", "Nothing is shared", "Select a file or a directory, then Share: others can read it with a link, and need no token.",
-    make("a", {class: "button", href: "#/"}, "Go to the files")));
+export const sharedView = tableView("shared", "Shared", null, ["Path", "Access", "Created", "Expires", ""], body,
+  invite("share", "Nothing is shared", "Select a file or folder and choose Share to create a link that others can open without an access token.",
+    make("a", {class: "button", href: "#/"}, "Go to Files")));
 
 export const openShared = show;

@@ -15,26 +15,26 @@ const LASTING = {"1 day": 1, "7 days": 7, "30 days": 30, "1 year": 365};
 const USUAL = "7 days";
 
 /** Show a new link. It cannot be shown again, but there can be others. */
-const showLink = (name, link, password, expires_ms) => askForm(`The link to ${name}`, "Done", null, copyField("Link", link),
-  make("p", {class: "soft"}, password ? "People need the password, too. " : "", `It expires ${moment(expires_ms)}. `,
-    make("a", {href: "#shared"}, "Shared"), " lists all links, and ends them before their time."));
+const showLink = (name, link, password, expires_ms) => askForm(`Share link for ${name}`, "Done", null, copyField("Link", link),
+  make("p", {class: "soft"}, password ? "Recipients also need the password. " : "", `The link expires ${moment(expires_ms)}. To view or revoke links, go to `,
+    make("a", {href: "#shared"}, "Shared"), "."));
 
 function askToShare([{path, name, type}]) {
   if (!canMakeSecrets()) {
     askForm(`Share ${name}`, "Close", null,
-      make("p", {}, "This page came without TLS, so it makes no links. ", make("code", {}, "raftfs share"), " does."));
+      make("p", {}, "Creating share links in the browser requires HTTPS. Use ", make("code", {}, "raftfs share"), " instead."));
     return;
   }
   const lasting = make("select", {}, ...Object.keys(LASTING).map(each => make("option", {selected: each === USUAL}, each)));
-  const password = make("input", {autocomplete: "off", spellcheck: "false", maxlength: 200, placeholder: "none"});
+  const password = make("input", {autocomplete: "off", spellcheck: "false", maxlength: 200, placeholder: "optional"});
   async function create() {
     const {link, sha256} = await makeLink();
     const share = await post("v1/shares", {path, sha256, expires_s: LASTING[lasting.value] * DAY_S, password: password.value || null});
     showLink(name, link, password.value, share.expires_ms); // earlier than requested if the caller's token expires before
   }
-  askForm(`Share ${name}`, "Make a link", create,
-    make("p", {}, `Whoever has the link can read ${type === "directory" ? "everything in the directory" : "the file"}, without a token.`),
-    labelled("It ends after", lasting), labelled("Password", password));
+  askForm(`Share ${name}`, "Create link", create,
+    make("p", {}, `Anyone with the link can read ${type === "directory" ? "everything in this folder" : "this file"} without an access token.`),
+    labelled("Expires after", lasting), labelled("Password", password));
   lasting.focus();
 }
 

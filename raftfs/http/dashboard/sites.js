@@ -12,10 +12,10 @@ let askedAt = -Infinity;
 
 /** Return the health of a target: [look, words]. */
 function health({lag, age_s: age}) {
-  if (lag.is_diverged) return ["bad", "stopped: the source has lost changes"];
+  if (lag.is_diverged) return ["bad", "stopped: the source has lost changes that were already replicated"];
   if (age > SILENT_S) return ["bad", `no replicator has reported for ${timeLeft(age)}`];
   if (lag.failed_files) return ["bad", `${count(lag.failed_files)} ${lag.failed_files === 1 ? "file is" : "files are"} not replicated: see raftfs follow --status`];
-  if (!lag.revisions) return ["good", "has everything"];
+  if (!lag.revisions) return ["good", "up to date"];
   const lacked = `${count(lag.revisions)} ${lag.revisions === 1 ? "revision" : "revisions"}, ${bytes(lag.bytes)}`;
   return [lag.seconds > BEHIND_S ? "warn" : "good", `${timeLeft(lag.seconds)} behind: ${lacked}`];
 }
@@ -27,9 +27,9 @@ function line(report) {
 
 function markerText(marker) {
   if (!marker) return "";
-  const role = marker.is_promoted ? `Promoted; it has followed ${marker.source}` : `Follows ${marker.paths.join(", ")} of ${marker.source}`;
-  if (marker.revision !== null) return `${role}, up to revision ${marker.revision}${marker.time_ms ? ` of ${moment(marker.time_ms)}` : ""}`;
-  return `${role}; ${marker.is_returning ? "its own last changes are still to be merged" : "the copy is not complete"}`;
+  const role = marker.is_promoted ? `Promoted; formerly a standby of ${marker.source}` : `Standby: replicates ${marker.paths.join(", ")} from ${marker.source}`;
+  if (marker.revision !== null) return `${role}, up to revision ${marker.revision}${marker.time_ms ? ` (${moment(marker.time_ms)})` : ""}`;
+  return `${role}; ${marker.is_returning ? "its own unreplicated changes have not been merged yet" : "the initial copy is not complete"}`;
 }
 
 /** Remove the last known replication lag, which may be wrong by now. */
@@ -47,7 +47,7 @@ export async function showSites() {
     at("marker").textContent = markerText(marker);
     at("sites").replaceChildren(...lags.map(line));
     at("following").hidden = !isReadOnly;
-    at("following").textContent = isReadOnly ? `Read-only: follows ${marker.source}` : "";
+    at("following").textContent = isReadOnly ? `Read-only standby of ${marker.source}` : "";
   } catch (error) {
     if (!(error instanceof Problem)) throw error; // the header says if the cluster does not serve
     clearSites();

@@ -32,7 +32,7 @@ async function change({file, path, replaces}) {
 /** Return the operations that write the files; files that cannot be read fail. */
 async function read(uploads) {
   const changes = await Promise.all(uploads.map(upload => change(upload).catch(() => {
-    upload.become("failed", "the file cannot be read: it was changed or moved, or is a folder");
+    upload.become("failed", "cannot read the file: it was changed or moved, or it is a folder");
   })));
   return {changes: changes.filter(Boolean), uploads: uploads.filter((_, i) => changes[i])};
 }

@@ -18,30 +18,30 @@ function row({name, revision, created_ms, expires_ms}) {
 }
 
 const show = () =>
-  loadTable(body, "The snapshots are not shown", async () => fillTable(body, (await read("v1/snapshots")).snapshots.map(row)));
+  loadTable(body, "Could not load the snapshots", async () => fillTable(body, (await read("v1/snapshots")).snapshots.map(row)));
 
 function askToDelete(name) {
   askForm(`Delete the snapshot ${name}?`, "Delete", async () => {
     await request("DELETE", `v1/snapshots/${encodeURIComponent(name)}`);
     notify(`Deleted the snapshot ${name}`);
     await show();
-  }, make("p", {}, "Old versions that only this snapshot keeps go with it. It cannot be undone."));
+  }, make("p", {}, "File versions that are retained only by this snapshot will also be deleted. This cannot be undone."));
 }
 
 function askNew() {
   const name = make("input", {required: true, autocomplete: "off"}), {field, seconds} = lasting();
-  askForm("Keep the whole tree as it is now", "Take the snapshot", async () => {
+  askForm("Create a snapshot of all files", "Create", async () => {
     await post("v1/snapshots", {name: name.value, expires_s: seconds()});
     await show();
-  }, labelled("Name", name), labelled("Ends after days", field));
+  }, labelled("Name", name), labelled("Expires after (days)", field));
   name.focus();
 }
 
 const button = make("button", {class: "main", onclick: askNew}, "New");
 
-export const snapshotsView = tableView("snapshots", "Snapshots", button, ["Name", "Revision", "Made", "Ends", ""], body,
-  invite("snapshot", "No snapshots yet", "A snapshot keeps all files as they are, whatever happens to them later. Take one before a risky change.",
-    make("button", {onclick: askNew}, "Take a snapshot")));
+export const snapshotsView = tableView("snapshots", "Snapshots", button, ["Name", "Revision", "Created", "Expires", ""], body,
+  invite("snapshot", "No snapshots yet", "A snapshot preserves the current state of all files, even if they are later changed or deleted. Create one before a risky change.",
+    make("button", {onclick: askNew}, "Create snapshot")));
 
 export function openSnapshots() {
   button.hidden = !may("admin", "/");

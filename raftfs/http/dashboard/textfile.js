@@ -34,10 +34,10 @@ export class TextFile {
   /** Read a file. Throws Problem if it cannot be edited as text. */
   static async read(path) {
     const answer = await request("GET", `v1/files${encodePath(path)}`), {headers} = answer;
-    if (Number(headers.get("Content-Length")) > EDIT_BYTES_MAX) throw new Problem("it is too large to be edited here");
+    if (Number(headers.get("Content-Length")) > EDIT_BYTES_MAX) throw new Problem("it is too large for the built-in editor");
     const bytes = new Uint8Array(await answer.arrayBuffer()), type = headers.get("Content-Type"), raw = decode(bytes, type);
-    if (!raw) throw new Problem("it is no text");
-    if (!isSame(encode(raw.text, raw), bytes)) throw new Problem("parts of it are in another encoding, and would be lost");
+    if (!raw) throw new Problem("it is not a text file");
+    if (!isSame(encode(raw.text, raw), bytes)) throw new Problem("it contains text in another encoding, which would be lost on saving");
     const kept = forNewContents(headers);
     if (type !== NO_TYPE) kept.push(["Content-Type", type]);
     return new TextFile(path, Number(/\d+/.exec(headers.get("ETag"))), raw, Object.fromEntries(kept));

@@ -16,7 +16,7 @@ export const isTiled = () => grid.classList.contains("tiles");
 
 function show(tiled) {
   grid.classList.toggle("tiles", tiled);
-  const label = tiled ? "Show as a list" : "Show as a grid";
+  const label = tiled ? "List view" : "Grid view";
   button.replaceChildren(icon(tiled ? "list" : "grid"));
   button.setAttribute("aria-label", label);
   button.title = label;

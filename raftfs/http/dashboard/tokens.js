@@ -16,11 +16,11 @@ const WORDS = {token: "token", s3: "S3 key", certificate: "certificate"};
 
 const body = make("tbody");
 const unguarded = () => isGuarded() ? null : make("p", {class: "problem"},
-  "This cluster runs without access control: every client may do everything, and tokens, keys and certificates protect nothing " +
-  "until the configuration of each node has the table [auth].");
+  "Access control is disabled on this cluster, so every client has full access. Tokens, keys and certificates have no effect " +
+  "until you add an [auth] table to the configuration of every node.");
 const warning = make("div");
 
-const rightsText = grants => grants.map(grant => `${grant.role}:${grant.prefix}`).join(" ") || "see the status of the cluster";
+const rightsText = grants => grants.map(grant => `${grant.role}:${grant.prefix}`).join(" ") || "cluster status only";
 
 function row(one) {
   const kind = one.s3 ? "s3" : one.type;
@@ -29,7 +29,7 @@ function row(one) {
     make("td", {}, make("button", {"aria-label": `Revoke ${one.name}`, onclick: () => askToRevoke(one.name, kind)}, "Revoke")));
 }
 
-const show = () => loadTable(body, "The tokens are not shown", async () => {
+const show = () => loadTable(body, "Could not load the tokens", async () => {
   warning.replaceChildren(...[unguarded()].filter(Boolean));
   fillTable(body, (await read("v1/tokens")).tokens.map(row));
 });
@@ -44,30 +44,30 @@ async function askToRevoke(name, kind) {
     await request("DELETE", `v1/tokens/${id}${box?.checked ? "?shares" : ""}`);
     notify(`Revoked ${name}${box?.checked ? ` and ${sharesText}` : ""}`);
     await show();
-  }, make("p", {}, `Clients with this ${WORDS[kind]} are refused from the next request on. It cannot be undone.`),
+  }, make("p", {}, `All further requests with this ${WORDS[kind]} will be rejected. This cannot be undone.`),
   box && make("label", {}, box, ` Also revoke the ${sharesText} that it created (do this if it was stolen)`));
 }
 
 /** Show a new secret. It cannot be shown again. */
 function showSecret(name, kind, secret) {
-  askForm(`${name} is let in`, "I have it", null, unguarded(),
-    make("p", {}, kind === "s3" ? `The id of the key is ${name}. This is its secret, which cannot be shown again:`
-      : "This is the token, which cannot be shown again:"), copyField("Secret", secret));
+  askForm(`Created ${WORDS[kind]} ${name}`, "Done", null, unguarded(),
+    make("p", {}, kind === "s3" ? `The access key ID is ${name}. Copy the secret access key now. It will not be shown again.`
+      : "Copy the token now. It will not be shown again."), copyField("Secret", secret));
 }
 
 /** Make the fields of one right: a role, and the path where it holds. */
 function grantFields(role = "reader", prefix = "/") {
   const roles = make("select", {"aria-label": "Role"}, ...["reader", "writer", "admin"].map(each => make("option", {selected: each === role}, each)));
-  const path = make("input", {"aria-label": "Path", value: prefix, required: true, pattern: "/.*", title: "a path, which begins with /"});
-  return make("div", {class: "fields grant"}, roles, " at ", path,
+  const path = make("input", {"aria-label": "Path", value: prefix, required: true, pattern: "/.*", title: "An absolute path, starting with /"});
+  return make("div", {class: "fields grant"}, roles, " on ", path,
     make("button", {type: "button", class: "quiet", onclick: event => event.target.parentElement.remove()}, "Remove"));
 }
 
 function askNew() {
   const kinds = canMakeSecrets() ? KINDS : {certificate: KINDS.certificate};
-  const name = make("input", {required: true, autocomplete: "off", pattern: "[A-Za-z0-9._@\\-]{1,63}", title: "up to 63 letters, digits and . _ @ -"});
+  const name = make("input", {required: true, autocomplete: "off", pattern: "[A-Za-z0-9._@\\-]{1,63}", title: "Up to 63 characters: letters, digits and . _ @ -"});
   const kind = make("select", {}, ...Object.entries(kinds).map(([value, label]) => make("option", {value}, label)));
-  const grants = make("div", {role: "group", "aria-label": "Rights"}, grantFields());
+  const grants = make("div", {role: "group", "aria-label": "Permissions"}, grantFields());
   const {field, seconds} = lasting();
   async function create() {
     const {secret, fields} = await {token: makeToken, s3: makeS3Key, certificate: () => ({fields: {certificate: true}})}[kind.value]();
@@ -76,19 +76,19 @@ function askNew() {
     }));
     await post("v1/tokens", {name: name.value, grants: given, expires_s: seconds(), ...fields});
     show();
-    if (secret) showSecret(name.value, kind.value, secret); else notify(`${name.value} is let in`);
+    if (secret) showSecret(name.value, kind.value, secret); else notify(`Authorized certificate ${name.value}`);
   }
-  askForm("New access", "Make it", create, unguarded(),
-    canMakeSecrets() ? null : make("p", {class: "soft"}, "This page came without TLS, so it makes no secrets. raftfs token create does."),
-    labelled("Name", name), labelled("Kind", kind), grants,
-    make("button", {type: "button", onclick: () => grants.append(grantFields())}, "Another right"), labelled("Ends after days", field));
+  askForm("New credential", "Create", create, unguarded(),
+    canMakeSecrets() ? null : make("p", {class: "soft"}, "Creating tokens and S3 keys in the browser requires HTTPS. Use raftfs token create instead."),
+    labelled("Name", name), labelled("Type", kind), grants,
+    make("button", {type: "button", onclick: () => grants.append(grantFields())}, "Add permission"), labelled("Expires after (days)", field));
   name.focus();
 }
 
-export const tokensView = tableView("tokens", "Access", make("button", {class: "main", onclick: askNew}, "New"),
-  ["Name", "Kind", "May", "Ends", ""], body,
-  invite("key", "Nobody has a token yet", "A token lets a person or a program in, with rights for the paths that you choose, until you revoke it.",
-    make("button", {onclick: askNew}, "Make a token")));
+export const tokensView = tableView("tokens", "Access tokens", make("button", {class: "main", onclick: askNew}, "New"),
+  ["Name", "Type", "Permissions", "Expires", ""], body,
+  invite("key", "No tokens yet", "An access token gives a person or a program permissions on the paths that you choose, until it expires or you revoke it.",
+    make("button", {onclick: askNew}, "Create token")));
 tokensView.querySelector("header").after(warning);
 
 export const openTokens = show;

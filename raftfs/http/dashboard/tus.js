@@ -68,7 +68,7 @@ function bring(upload, piece, offset, progress, signal) {
     sending.onload = () => sending.status === 204
       ? resolve(Number(sending.getResponseHeader("Upload-Offset")))
       : reject(problemOf(sending.status, sending.getResponseHeader("Raftfs-Error"), sending.responseText));
-    sending.onerror = () => reject(new Problem("the connection broke"));
+    sending.onerror = () => reject(new Problem("the connection was lost"));
     sending.onabort = () => reject(signal.reason);
     sending.onloadend = () => signal.removeEventListener("abort", stop);
     signal.addEventListener("abort", stop);
@@ -81,7 +81,7 @@ async function checkReadable(file) {
   try {
     await file.slice(0, 1).arrayBuffer();
   } catch {
-    throw new Problem("the file cannot be read any more: it was changed or moved");
+    throw new Problem("the file can no longer be read: it was changed or moved");
   }
 }
 

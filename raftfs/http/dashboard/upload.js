@@ -64,7 +64,7 @@ export class Upload {
   /** Continue an interrupted upload if this is its file. */
   goOn(file) {
     if (file.size !== this.file.size || file.lastModified !== this.file.lastModified) {
-      this.become("interrupted", `${file.name} is another file, or was changed since`);
+      this.become("interrupted", `${file.name} is a different file, or has changed since the upload started`);
       return;
     }
     this.file = file;
@@ -82,7 +82,7 @@ export class Upload {
       return;
     }
     if (found.headers.get("Raftfs-Type") === "directory") {
-      this.become("failed", "a directory has this name");
+      this.become("failed", "a folder with this name already exists");
       return;
     }
     this.#found = Number(found.headers.get("ETag").slice(2, -1));

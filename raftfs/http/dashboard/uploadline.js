@@ -7,21 +7,21 @@ import {bytes} from "./format.js";
 function chooser(upload) {
   const input = make("input", {type: "file", class: "hidden", "aria-label": `Choose ${upload.path} again`,
     onchange: () => { if (input.files.length) upload.goOn(input.files[0]); input.value = ""; }});
-  return make("label", {class: "button"}, "Choose the file", input);
+  return make("label", {class: "button"}, "Choose file", input);
 }
 
 const CHOICES = {
-  interrupted: [["Drop it", upload => upload.cancel()]],
+  interrupted: [["Discard", upload => upload.cancel()]],
   sending: [["Cancel", upload => upload.cancel()]],
   asking: [["Skip", upload => upload.cancel()], ["Replace", upload => upload.replace()]],
-  failed: [["Try again", upload => upload.again()], ["Cancel", upload => upload.cancel()]],
+  failed: [["Retry", upload => upload.again()], ["Cancel", upload => upload.cancel()]],
 };
 
 function words({state, sent, file, problem}) {
-  if (state === "asking") return "exists already; the old version stays in the history";
+  if (state === "asking") return "already exists; if you replace it, the old version remains in the history";
   if (state === "failed") return problem;
-  if (state === "interrupted") return problem || `interrupted at ${bytes(sent)} of ${bytes(file.size)}; goes on when you choose the file again`;
-  return `${bytes(sent)} of ${bytes(file.size)}${problem ? `, waiting: ${problem}` : ""}`;
+  if (state === "interrupted") return problem || `interrupted at ${bytes(sent)} of ${bytes(file.size)}; choose the file again to resume`;
+  return `${bytes(sent)} of ${bytes(file.size)}${problem ? `, retrying: ${problem}` : ""}`;
 }
 
 /** Return {element, update}. Buttons are replaced only if their meaning changes, so that none disappears under a finger. */

@@ -27,7 +27,7 @@ const forAll = (states, run) => () => { for (const upload of inState(...states))
 const buttons = {
   replace: make("button", {onclick: forAll(["waiting", "sending", "asking"], upload => upload.replaceAny())}, "Replace all"),
   skip: make("button", {onclick: forAll(["asking"], upload => upload.cancel())}, "Skip all"),
-  again: make("button", {onclick: forAll(["failed"], upload => upload.again())}, "Try all again"),
+  again: make("button", {onclick: forAll(["failed"], upload => upload.again())}, "Retry all"),
   cancel: make("button", {onclick() {
     forAll(["waiting", "sending", "asking", "failed", "interrupted"], upload => upload.cancel())();
     stopTogether();
@@ -39,8 +39,8 @@ export const isBusy = () => inState("waiting", "sending", "asking").length > 0;
 
 function headline(asking, failed, moving, interrupted) {
   if (moving) return `Uploading ${filesText(uploads.size)}`;
-  if (asking) return `${filesText(asking)} ${asking === 1 ? "exists" : "exist"} already`;
-  if (failed) return `${filesText(failed)} did not go up`;
+  if (asking) return `${filesText(asking)} already ${asking === 1 ? "exists" : "exist"}`;
+  if (failed) return `${filesText(failed)} failed to upload`;
   if (interrupted) return interrupted === 1 ? "An upload was interrupted" : `${count(interrupted)} uploads were interrupted`;
   return `${filesText(uploads.size)} uploaded`;
 }

@@ -24,9 +24,9 @@ function changed(upload) {
 }
 
 /** Upload a promise of [{file, path}], with paths relative to the open directory. Without a file, it is an empty directory. */
-const upload = found => attempt("Not uploaded", async () => {
+const upload = found => attempt("Could not upload", async () => {
   const directory = openDirectory(); // the user may open another one while folders are read
-  if (!may("writer", directory)) throw new Problem(`you may not write in ${directory}`);
+  if (!may("writer", directory)) throw new Problem(`you do not have write permission for ${directory}`);
   const given = (await found).map(({file, path}) => ({file, path: join(directory, path)}));
   for (const {file, path} of given) if (file) changed(new Upload(file, path, changed));
   await makeDirectories(given.filter(({file}) => !file).map(({path}) => path));

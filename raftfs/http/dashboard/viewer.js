@@ -94,7 +94,7 @@ async function putPicture(image, mine) {
   image.draggable = false;
   if (isKnown) { put("image", image); return; }
   const made = await thumbnailCanvas(entry, true);
-  if (mine === turn) put("none", ...made ? [made] : [], nothing("This browser cannot show it."));
+  if (mine === turn) put("none", ...made ? [made] : [], nothing("This browser cannot display this file."));
 }
 
 async function fill() {
@@ -105,7 +105,7 @@ async function fill() {
     if (mine !== turn) return;
     if (found?.kind === "image") await putPicture(found.element, mine);
     else if (found) put(found.kind, found.element);
-    else put("none", nothing("There is no preview of this kind of file."));
+    else put("none", nothing("No preview is available for this file type."));
     const following = list.files()[place + 1];
     if (mine === turn && following && kindOf(following) === "picture") await prepare(following);
   } catch (error) {
@@ -147,8 +147,8 @@ function hide() {
 async function mayLeave() {
   await editor?.saving;
   if (!editor?.isChanged) return true;
-  const answer = await choose("Save what you have typed?", `The changes of ${entry.name} are not saved yet.`,
-    [["save", "Save"], ["drop", "Do not save"], ["", "Go on writing"]]);
+  const answer = await choose("Save changes?", `${entry.name} has unsaved changes.`,
+    [["save", "Save"], ["drop", "Discard changes"], ["", "Continue editing"]]);
   if (answer === "save" ? !await editor.save() : !answer) return false;
   editor = null;
   return true;
@@ -189,7 +189,7 @@ export async function startEditing() {
     editor.element.focus();
     editor.element.setSelectionRange(0, 0);
   } catch (error) {
-    if (mine === turn) put("none", nothing(`It cannot be edited here: ${error.message}`));
+    if (mine === turn) put("none", nothing(`Cannot edit this file: ${error.message}`));
   }
 }
 
