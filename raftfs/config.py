@@ -45,14 +45,14 @@ _BOUNDS: Final = ("ge", "gt", "le", "min_length", "max_length")
 
 
 class NodeConfig(NodeSettings, frozen=True, kw_only=True):
-    """Configuration of a node, made by a program."""
+    """Configuration of a node, created in Python code instead of a TOML file."""
 
     def __post_init__(self) -> None:
         _convert(self, NodeSettings)
 
 
 class FrontendConfig(FrontendSettings, frozen=True, kw_only=True):
-    """Configuration of a frontend, made by a program."""
+    """Configuration of a frontend, created in Python code instead of a TOML file."""
 
     def __post_init__(self) -> None:
         _convert(self, FrontendSettings)
@@ -130,6 +130,7 @@ def _misplaced_key(error: ValidationError, kind: type[BaseModel]) -> str | None:
         if one["type"] == "extra_forbidden" and rest and rest[-1] in kind.model_fields:
             head = f"[[{table}]]" if isinstance(rest[0], int) else f"[{table}]"
             return (
-                f"{rest[-1]} stands below {head} and is taken for a part of it: move it above the first line with a ["
+                f"{rest[-1]} comes after {head}, so TOML treats it as part of that table: move it above the first "
+                "table header"
             )
     return None

@@ -1,6 +1,6 @@
 """All errors of raftfs, for the server, the client and the command line.
 
-Each error has a stable ``code`` for scripts, the HTTP ``status`` of its answer, and, after a write, the write's
+Each error has a stable ``code`` for scripts, the HTTP ``status`` of its response, and, after a write, the write's
 ``outcome``. The server sends an error as an RFC 9457 problem, and the client raises the same class again from the
 problem's ``code``. Errors also inherit from the matching exception of Python, if there is one, so that ``except
 FileNotFoundError`` works.
@@ -14,13 +14,15 @@ Outcome = Literal["applied", "not_applied", "unknown"]
 
 
 class RaftfsError(Exception):
-    """The base of all errors. ``detail`` says what was wrong, with which file or address, and what to do about it."""
+    """The base class of all errors. ``detail`` describes the problem, names the file or address involved, and says what
+    to do about it."""
 
     code: ClassVar[str] = "internal"
     status: ClassVar[int] = 500
     title: ClassVar[str] = "Internal error"
     way_out = ""
-    """The argument or the call that helps a Python program. The library adds it, as servers write for all clients."""
+    """A hint that names the Python argument or call that avoids the error. The client library adds it, because the
+    server's messages are the same for all clients."""
 
     def __init_subclass__(cls, *, code: str | None = None, status: int | None = None) -> None:
         super().__init_subclass__()
@@ -60,37 +62,37 @@ class InvalidRequest(RaftfsError, ValueError, code="invalid_request", status=400
 
 
 class InvalidPath(InvalidRequest, code="invalid_path"):
-    title = "The path is not allowed"
+    title = "The path is invalid"
 
 
 class TlsRequired(InvalidRequest, code="tls_required"):
-    title = "This port speaks TLS: the URL must begin with https://"
+    title = "This port requires TLS: the URL must begin with https://"
 
 
 class IncompleteBody(InvalidRequest, code="incomplete_body"):
-    title = "The body ended before its announced length"
+    title = "The request body is shorter than its declared length"
 
 
 class DigestMismatch(InvalidRequest, code="digest_mismatch"):
-    """For the upload protocol tus, the status is 460."""
+    """With the tus upload protocol, the status is 460."""
 
-    title = "The body does not match the digest that was sent with it"
+    title = "The request body does not match the digest that was sent with it"
 
 
 class Unauthorized(RaftfsError, PermissionError, code="unauthorized", status=401):
-    """The request has no token or client certificate, or one that is unknown, revoked or expired."""
+    """The request has no access token or client certificate, or one that is unknown, revoked or expired."""
 
-    title = "Authentication is needed"
+    title = "Authentication is required"
 
 
 class Forbidden(RaftfsError, PermissionError, code="forbidden", status=403):
-    """The client does not have this right here, or a web page of another site sent the request."""
+    """The client lacks the required permission, or the request came from a web page of another origin."""
 
-    title = "Not allowed"
+    title = "Permission denied"
 
 
 class NotFound(RaftfsError, FileNotFoundError, code="not_found", status=404):
-    title = "Nothing is at this path"
+    title = "No such file or directory"
 
 
 class NoSuchRoute(RaftfsError, code="no_such_route", status=404):
@@ -98,9 +100,9 @@ class NoSuchRoute(RaftfsError, code="no_such_route", status=404):
 
 
 class MethodNotAllowed(RaftfsError, code="method_not_allowed", status=405):
-    """The header `Allow` lists the methods of this route."""
+    """The `Allow` header lists the methods that the route supports."""
 
-    title = "The method is not answered here"
+    title = "This route does not support the HTTP method"
 
 
 class UploadNotFound(NotFound, code="upload_not_found"):
@@ -112,9 +114,9 @@ class SnapshotNotFound(NotFound, code="snapshot_not_found"):
 
 
 class AlreadyExists(RaftfsError, FileExistsError, code="already_exists", status=409):
-    """After `If-None-Match: *` the status is 412."""
+    """If the request has `If-None-Match: *`, the status is 412."""
 
-    title = "Something is at this path already"
+    title = "The path already exists"
 
 
 class NotADirectory(RaftfsError, NotADirectoryError, code="not_a_directory", status=409):
@@ -130,25 +132,25 @@ class DirectoryNotEmpty(RaftfsError, OSError, code="directory_not_empty", status
 
 
 class Conflict(RaftfsError, code="conflict", status=409):
-    title = "The change conflicts with the present state"
+    title = "The request conflicts with the current state"
 
 
 class LeaseHeld(Conflict, code="lease_held"):
-    title = "Another client has this lease"
+    title = "Another client holds this lease"
 
 
 class Diverged(Conflict, code="diverged"):
-    """A bookmark is not part of this store's history: the store was recovered or restored to an earlier state, or it is
-    a different store."""
+    """A bookmark (a saved position in the history) is not part of this cluster's history: the cluster was recovered or
+    restored to an earlier state, or it is a different cluster."""
 
-    title = "The store's history differs from the remembered one"
+    title = "The cluster's history has diverged from the bookmark"
 
     @classmethod
     def at(cls, remembered: int, present: int) -> Diverged:
         """Return the error for a bookmark of revision ``remembered`` in a store that is at revision ``present``."""
         return cls(
-            f"the remembered revision {remembered} is not part of the history of this store, which is at revision "
-            f"{present}: it was recovered or restored to an earlier state, or it is a different store"
+            f"the bookmarked revision {remembered} is not part of the history of this cluster, which is at revision "
+            f"{present}: the cluster was recovered or restored to an earlier state, or it is a different cluster"
         )
 
 
@@ -159,46 +161,46 @@ class UpgradeUnfinished(RaftfsError, code="upgrade_unfinished", status=409):
 
 
 class PreconditionFailed(RaftfsError, code="precondition_failed", status=412):
-    title = "A precondition does not hold"
+    title = "A precondition failed"
 
 
 class LeaseLost(PreconditionFailed, code="lease_lost"):
     """The lease named in the request has expired, was released, or belongs to another client."""
 
-    title = "The lease is over"
+    title = "The lease is no longer held"
 
 
 class Pruned(RaftfsError, code="pruned", status=410):
-    """The request needs history that the cluster no longer keeps."""
+    """The request needs history that the cluster no longer retains."""
 
     title = "This part of the history was pruned"
 
 
 class TooLarge(RaftfsError, code="too_large", status=413):
-    title = "The request is over a limit"
+    title = "The request exceeds a limit"
 
 
 class QuotaExceeded(TooLarge, OSError, code="quota_exceeded"):
-    """The files or bytes below a directory would exceed its quota."""
+    """The number of files or bytes under a directory would exceed its quota."""
 
-    title = "The change is over a directory's quota"
+    title = "A directory quota would be exceeded"
 
 
 class NoThumbnail(RaftfsError, code="no_thumbnail", status=415):
-    """The file is no picture, or it is damaged or too large; or the node has no Pillow."""
+    """The file is not an image, is corrupt or is too large, or Pillow is not installed on the node."""
 
-    title = "There is no thumbnail of this file"
+    title = "No thumbnail is available for this file"
 
 
 class HeadersTooLarge(TooLarge, code="headers_too_large", status=431):
-    title = "The request line or a header is over a limit"
+    title = "The request line or a header is too large"
 
 
 class RangeNotSatisfiable(RaftfsError, ValueError, code="range_not_satisfiable", status=416):
-    """``size`` is the size of the file, None if it is not known."""
+    """``size`` is the size of the file, or None if it is unknown."""
 
     size: int | None = None
-    title = "The range lies outside the file"
+    title = "The requested range is outside the file"
 
 
 class KeyReused(RaftfsError, code="idempotency_key_reused", status=422):
@@ -206,50 +208,52 @@ class KeyReused(RaftfsError, code="idempotency_key_reused", status=422):
 
 
 class BadAnswer(RaftfsError, code="bad_answer", status=502):
-    """Raised by the client: the answer is not one of raftfs. The URL is wrong, a proxy answered, or the server is
-    broken."""
+    """Raised by the client when a response is not a valid raftfs response: the URL is wrong, a proxy responded instead,
+    or the server is faulty."""
 
-    title = "The server's answer cannot be understood"
+    title = "The server's response is invalid"
 
 
 class Unavailable(RaftfsError, ConnectionError, code="unavailable", status=503):
-    title = "The cluster cannot serve this now"
+    title = "The cluster is temporarily unavailable"
 
 
 class NotTrusted(Unavailable, code="not_trusted"):
-    """The client could not make a TLS connection that both it and the server trust. Nothing was sent."""
+    """The client rejected the server's certificate, or the TLS handshake failed for another reason. The request was not
+    sent."""
 
-    title = "There is no TLS connection that can be trusted"
+    title = "A trusted TLS connection could not be established"
 
 
 class NotLeader(Unavailable, code="not_leader"):
-    """Sent only for requests that another server forwarded. All others are forwarded to the leader."""
+    """Returned only for requests that another server has already forwarded. A node forwards all other requests to the
+    leader."""
 
     title = "This node is not the leader"
 
 
 class Overloaded(Unavailable, code="overloaded"):
-    title = "Too much is waiting already"
+    title = "The server is overloaded"
 
 
 class TooManyRequests(Unavailable, code="too_many_requests", status=429):
-    """The limit of this token or of this IP address. `Retry-After` says when to repeat the request."""
+    """Rate limits apply per access token and per IP address. `Retry-After` says when to retry."""
 
-    title = "More requests than this caller may send"
+    title = "The request rate limit was exceeded"
 
 
 class ChunkUnavailable(Unavailable, code="chunk_unavailable"):
-    title = "No reachable node holds an undamaged copy of this part of the file"
+    title = "No reachable node has an intact replica of this part of the file"
 
 
 class DeadlineExceeded(RaftfsError, TimeoutError, code="deadline_exceeded", status=504):
-    title = "The deadline passed"
+    title = "The request timed out"
 
 
 class UnknownOutcome(RaftfsError, code="unknown_outcome", status=504):
-    """The write may or may not have been applied. It is only repeated automatically if it has an idempotency key."""
+    """The client retries such a write automatically only if it has an idempotency key."""
 
-    title = "Whether the write was applied is not known"
+    title = "The write may or may not have been applied"
 
     def __init__(
         self, detail: str = "", *, outcome: Outcome | None = "unknown", retry_after_s: float | None = None
@@ -262,19 +266,18 @@ class StorageFull(RaftfsError, OSError, code="storage_full", status=507):
 
 
 class CorruptData(RaftfsError, code="corrupt_data"):
-    """Data on this machine's disk are damaged; ``detail`` names the file and the offset. The node refuses to start or
-    to serve them."""
+    """``detail`` names the corrupt file and the offset. The node refuses to start, or to serve the affected data."""
 
-    title = "Data on disk is damaged"
+    title = "Data on disk is corrupt"
 
 
 class ConfigError(RaftfsError, ValueError, code="config_error"):
-    title = "The configuration is wrong"
+    title = "The configuration is invalid"
 
 
 class DataTooNew(RaftfsError, code="data_too_new"):
-    title = "The data was written by a newer raftfs"
+    title = "The data was written by a newer release of raftfs"
 
 
 class DataTooOld(RaftfsError, code="data_too_old"):
-    title = "The data was written by a raftfs that is too old for this one"
+    title = "The data format is too old for this release of raftfs"

@@ -43,7 +43,7 @@ def normalize(
     except UnicodeEncodeError as error:
         raise InvalidPath(f"path {path!r} is not valid UTF-8: {error.reason}") from None
     except AttributeError:
-        raise TypeError(f"a path in the store is a str or a PurePosixPath, not {type(path).__name__}") from None
+        raise TypeError(f"a raftfs path must be a str or a PurePosixPath, not {type(path).__name__}") from None
     if size > path_bytes_max:
         raise InvalidPath(f"path is {size} bytes long, at most {path_bytes_max} are allowed")
     if path in ("", ROOT):

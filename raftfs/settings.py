@@ -82,14 +82,15 @@ class Table(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class MemberConfig(Table, frozen=True):
-    """A member of the cluster. Once the cluster is formed, the list only has to contain this node and some others."""
+    """A member of the cluster. Once the cluster has formed, the list only needs to contain this node and some of the
+    other members."""
 
     id: _Name
     """Name of the member."""
     peer: str
-    """host:port at which the other nodes reach it."""
+    """host:port of the member's peer port, to which the other nodes connect."""
     url: str
-    """URL of its HTTP API."""
+    """URL of the member's HTTP API."""
 
     def _check(self) -> None:
         split_address(self.peer)
@@ -101,106 +102,115 @@ class PeerTLS(Table, frozen=True):
     """PEM files for mutual TLS on the peer port."""
 
     cert: Path
-    """Certificate. It names the member's `id` as a DNS name."""
+    """The node's certificate. It must contain the member's `id` as a DNS name."""
     key: Path
-    """Its key."""
+    """Private key of the certificate."""
     ca: Path
-    """CA of all members."""
+    """CA certificate used to verify the other members."""
 
 
 class ClientTLS(PeerTLS, frozen=True):
     """PEM files for TLS on the client port."""
 
     cert: Path
-    """Certificate. It names the host in this member's `url`."""
+    """The node's certificate. It must be valid for the host in this member's `url`."""
     ca: Path
-    """CA of the other nodes' client ports, and of client certificates."""
+    """CA certificate used to verify client certificates and the client ports of the other nodes."""
     require_client_cert: bool = False
-    """Refuse clients without a certificate of the CA."""
+    """Reject clients that do not present a certificate issued by `ca`."""
 
 
 class FrontendTLS(Table, frozen=True):
     """PEM files for TLS on a frontend's port."""
 
     cert: Path
-    """Certificate. It names the host in the frontend's URL."""
+    """The frontend's certificate. It must be valid for the host in the frontend's URL."""
     key: Path
-    """Its key."""
+    """Private key of the certificate."""
     ca: Path | None = None
-    """CA of client certificates."""
+    """CA certificate used to verify client certificates."""
     require_client_cert: bool = False
-    """Refuse clients without a certificate of the CA."""
+    """Reject clients that do not present a certificate issued by `ca`."""
 
     def _check(self) -> None:
         if self.require_client_cert and self.ca is None:
-            raise ValueError("require_client_cert needs ca, which says which certificates are good")
+            raise ValueError("require_client_cert requires ca, the CA that client certificates are verified against")
 
 
 class NodesTLS(Table, frozen=True):
-    """PEM files with which a frontend connects to nodes."""
+    """PEM files for a frontend's TLS connections to the nodes."""
 
     ca: Path
-    """CA of the nodes."""
+    """CA certificate used to verify the nodes."""
     cert: Path | None = None
-    """The frontend's certificate, if the nodes ask for one."""
+    """The frontend's client certificate, if the nodes require one."""
     key: Path | None = None
-    """Its key."""
+    """Private key of the certificate."""
 
     def _check(self) -> None:
         if (self.cert is None) != (self.key is None):
-            raise ValueError("cert and key go together")
+            raise ValueError("cert and key must be set together")
 
 
 class AuthConfig(Table, frozen=True):
-    """Access control. With this table, which may be empty, the node asks each client for a token or a certificate."""
+    """Access control. If this table is present, even if it is empty, clients must authenticate with an access token or
+    a client certificate."""
 
     root_tokens: list[Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]] = []
-    """SHA-256 of tokens that may do everything. The same on all nodes."""
+    """SHA-256 hashes of the root tokens, which have all permissions. Use the same list on all nodes."""
     frontends: list[str] = []
-    """Names in the certificates of frontends. Nodes believe these frontends whose certificate a client showed, and
-    from which address it came."""
+    """Certificate names of trusted frontends. Nodes trust these frontends to report a client's certificate and IP
+    address."""
     requests_per_s: Annotated[int, Meta(ge=0, le=limits.REQUESTS_PER_S_MAX)] = 0
-    """Limit for one address; 0 is none."""
+    """Rate limit per client IP address, in requests per second; 0 means unlimited."""
 
 
 class RaftTimes(Table, frozen=True):
-    """Timing of elections. Three heartbeats must fit into the shortest timeout. Raise all three values if the nodes are
-    far apart. While machines are overloaded, the timeouts grow by themselves, up to five times."""
+    """Raft heartbeat and election timing. The minimum election timeout must be at least three heartbeat intervals.
+    Raise all three values if the network latency between nodes is high. While machines are overloaded, the timeouts
+    increase automatically, by up to a factor of five."""
 
     heartbeat_ms: Annotated[int, Meta(ge=5, le=5_000)] = 50
-    """Interval of the leader's heartbeats."""
+    """Interval between the leader's heartbeats."""
     election_timeout_ms_min: Annotated[int, Meta(ge=20, le=60_000)] = 400
-    """A follower starts an election after a random time between min and max without a heartbeat."""
+    """Minimum election timeout. A follower starts an election if it receives no heartbeat for a random time between the
+    minimum and the maximum."""
     election_timeout_ms_max: Annotated[int, Meta(ge=30, le=120_000)] = 800
-    """The same. A leader without a quorum for this long steps down."""
+    """Maximum election timeout. A leader that has no quorum for this long steps down."""
 
     def _check(self) -> None:
         if not self.heartbeat_ms * 3 <= self.election_timeout_ms_min < self.election_timeout_ms_max:
-            raise ValueError("need 3 * heartbeat_ms <= election_timeout_ms_min < election_timeout_ms_max")
+            raise ValueError(
+                "the timeouts must satisfy 3 * heartbeat_ms <= election_timeout_ms_min < election_timeout_ms_max"
+            )
 
 
 class PublicSettings(Table, frozen=True, kw_only=True):
     """Keys for a server behind reverse proxies."""
 
     host_names: list[str] = []
-    """Names under which clients reach this server, beside those that the configuration has anyway and those of the
-    machine. Needed only without TLS and access control."""
+    """Additional host names that clients use for this server, besides the machine's own names and those elsewhere in
+    the configuration. Other names are rejected to prevent DNS rebinding. Needed only without TLS and access control."""
     public_url: str | None = None
-    """URL at which a reverse proxy publishes this server, with its folder if it has one."""
+    """External URL of this server behind a reverse proxy, including the path prefix if there is one."""
     trusted_proxies: list[str] = []
-    """IP addresses and networks of reverse proxies that may say for which client they ask."""
+    """IP addresses and networks of reverse proxies that are trusted to report the client's address."""
 
     def _check(self) -> None:
         if self.public_url is not None:
             _check_public_url(self.public_url)
         for name in self.host_names:
             if re.fullmatch(_HOST_NAME, name) is None:
-                raise ValueError(f"host_names: {name!r} is not a name like files.example.org, without scheme and port")
+                raise ValueError(
+                    f"host_names: {name!r} must be a host name such as files.example.org, without a scheme or port"
+                )
         for each in self.trusted_proxies:
             try:
                 ipaddress.ip_network(each)
             except ValueError as error:
-                raise ValueError(f"trusted_proxies: {error}; write an IP address, or a network as 10.0.0.0/8") from None
+                raise ValueError(
+                    f"trusted_proxies: {error}; use an IP address, or a network such as 10.0.0.0/8"
+                ) from None
 
     def _shown_at(self) -> str | None:
         """Return ``public_url``, for a message, if a proxy makes this server reachable for other machines there; else
@@ -213,57 +223,63 @@ class NodeSettings(PublicSettings, frozen=True, kw_only=True):
     """Configuration of a node."""
 
     id: str
-    """Name of this node, one of `members`."""
+    """Name of this node. It must be the `id` of an entry in `members`."""
     cluster_id: _Name
-    """Name of the cluster. Nodes of other clusters are refused."""
+    """Name of the cluster. Connections from nodes of other clusters are rejected."""
     data_dir: Path
     """Directory for the node's data, created if missing."""
     members: Annotated[list[MemberConfig], Meta(min_length=1, max_length=limits.MEMBERS_MAX)]
-    """All members, this node among them."""
+    """The members of the cluster, including this node."""
     client_listen: str | None = None
-    """host:port of the HTTP API, if clients use another address. Default: that of `url`."""
+    """host:port on which the HTTP API listens, if it differs from the address that clients use. Default: the address in
+    this member's `url`."""
     peer_listen: str | None = None
-    """host:port of the peer port, if other nodes use another address. Default: `peer`."""
+    """host:port on which the peer port listens, if it differs from the address that other nodes use. Default: this
+    member's `peer`."""
     peer_tls: PeerTLS | None = None
-    """TLS of the peer port."""
+    """Mutual TLS for the peer port (traffic between nodes)."""
     client_tls: ClientTLS | None = None
-    """TLS of the client port."""
+    """TLS for the client port (the HTTP API)."""
     auth: AuthConfig | None = None
     """Access control."""
     insecure: bool = False
-    """Allow listening and forwarding beyond loopback without TLS and without `auth`."""
+    """Allow listening on and forwarding to non-loopback addresses without TLS and without `auth`."""
     times: RaftTimes = RaftTimes()
-    """Timing of elections."""
+    """Raft heartbeat and election timing."""
     request_deadline_s: _Deadline = limits.REQUEST_DEADLINE_S_DEFAULT
-    """Deadline of a request that sets none."""
+    """Timeout for requests that do not set their own deadline."""
     chunk_grace_s: Annotated[float, Meta(gt=0)] = limits.CHUNK_GRACE_S_DEFAULT
-    """Delay before an unreferenced chunk is deleted. The longest one that a member has counts for all."""
+    """Grace period before an unreferenced chunk is deleted. The longest value among the members applies to the whole
+    cluster."""
     upload_expiry_s: Annotated[float, Meta(gt=0)] = limits.UPLOAD_EXPIRY_S_DEFAULT
-    """An unfinished upload is deleted this long after its last byte."""
+    """An unfinished upload is deleted after it has received no data for this long."""
     collect_period_s: Annotated[float, Meta(gt=0)] = limits.COLLECT_PERIOD_S_DEFAULT
-    """How often to look for unreferenced chunks."""
+    """Interval between garbage collection runs, which delete unreferenced chunks."""
     backfill_period_s: Annotated[float, Meta(gt=0)] = limits.BACKFILL_PERIOD_S_DEFAULT
-    """How often to look for missing chunks."""
+    """Interval between checks for chunks that are missing on this node."""
     backfill_mb_per_s: Annotated[float, Meta(gt=0)] = limits.BACKFILL_MB_PER_S_DEFAULT
-    """Limit for fetching them in the background."""
+    """Throughput limit for fetching missing chunks in the background, in MB/s."""
     chunk_memory_bytes: Annotated[int, Meta(ge=0)] = limits.CHUNK_MEMORY_BYTES_DEFAULT
-    """Memory for chunks that were read from other members and are not kept on this disk."""
+    """Size of the memory cache for chunks that were read from other members and are not stored on this node."""
     scrub_mb_per_s: Annotated[float, Meta(gt=0)] = limits.SCRUB_MB_PER_S_DEFAULT
-    """Limit for reading all data in search of damage."""
+    """Throughput limit for scrubbing (reading all data to detect corruption), in MB/s."""
     scrub_period_days: Annotated[float, Meta(gt=0)] = limits.SCRUB_PERIOD_DAYS_DEFAULT
-    """How often to read all data in search of damage."""
+    """Interval between scrubs, which read all data to detect corruption."""
     journal_segment_bytes: Annotated[int, Meta(ge=4096, le=2**30)] = limits.JOURNAL_SEGMENT_BYTES
-    """Size of one file of the log; on a disk of less than 3 GiB, at most a fiftieth of the disk."""
+    """Size of one Raft log segment file. On a disk smaller than 3 GiB, it is capped at 2% of the disk."""
     verify: Annotated[str, Meta(pattern=r"^(always|once)\Z")] = "always"
-    """Verify chunks at every read (`always`), or `once`, which is faster and less safe."""
+    """When to verify a chunk's checksum: on every read (`always`), or only on the first (`once`), which is faster but
+    can miss later corruption."""
     reserve_bytes: Annotated[int, Meta(ge=0)] | None = None
-    """Space reserved for a full disk. Default: a twentieth of the disk, at most 1 GiB."""
+    """Disk space held in reserve so that the node keeps working when the disk is full. Default: 5% of the disk, at most
+    1 GiB."""
     journal_segments_kept: Annotated[int, Meta(ge=2, le=1000)] = limits.JOURNAL_SEGMENTS_KEPT
-    """Number of old log files kept. A member that was away for longer gets a state snapshot."""
+    """Number of old Raft log segments to retain. A member that falls further behind receives a state snapshot
+    instead."""
     auto_switch: bool = True
-    """As leader, switch to a newer data format as soon as all members support it."""
+    """When this node is the leader, switch to a newer data format as soon as all members support it."""
     log_level: LogLevel = "INFO"
-    """`DEBUG`, `INFO`, `WARNING` or `ERROR`, in any case."""
+    """`DEBUG`, `INFO`, `WARNING` or `ERROR` (case-insensitive)."""
 
     def _check(self) -> None:
         super()._check()
@@ -279,13 +295,16 @@ class NodeSettings(PublicSettings, frozen=True, kw_only=True):
 
     def _check_tls(self) -> None:
         if self.auth is not None and not self.auth.root_tokens and self.client_tls is None:
-            raise ValueError("[auth] without [client_tls] needs root_tokens, or no client could make the first token")
+            raise ValueError(
+                "[auth] without [client_tls] requires root_tokens; otherwise no client could create the first token"
+            )
         https = self.me.url.startswith("https://")
         if self.client_tls is not None and not https:
             raise ValueError(f"url {self.me.url} of {self.id} must begin with https://, because [client_tls] is set")
         if self.client_tls is None and https and self.client_listen is None:
             raise ValueError(
-                f"url {self.me.url} of {self.id} needs [client_tls] (or client_listen, if a proxy in front speaks TLS)"
+                f"url {self.me.url} of {self.id} requires [client_tls] (or client_listen, if a reverse proxy "
+                "terminates TLS)"
             )
         if self.insecure:
             return
@@ -294,18 +313,18 @@ class NodeSettings(PublicSettings, frozen=True, kw_only=True):
                 raise ValueError(f"url {member.url} of {member.id} {NEEDS_BRACKETS}")
         if self.peer_tls is None and not is_loopback(self.peer_address):
             raise ValueError(
-                f"peer address {self.peer_address} is not loopback: set [peer_tls], or insecure = true "
-                "if the network is yours alone"
+                f"peer address {self.peer_address} is not loopback: set [peer_tls], or insecure = true if the network "
+                "is private and trusted"
             )
         if self.client_tls is None and not is_loopback(self.client_address):
             raise ValueError(
-                f"client address {self.client_address} is not loopback: set [client_tls], or insecure = true "
-                "if the network is yours alone"
+                f"client address {self.client_address} is not loopback: set [client_tls], or insecure = true if the "
+                "network is private and trusted"
             )
         if self.auth is None and (away := self._reached_at()) is not None:
             raise ValueError(
-                f"{away} is not loopback, and every client that reaches it could do everything: add the line [auth], "
-                "so that callers need a token or a certificate, or insecure = true if the network is yours alone"
+                f"{away} is not loopback, so any client that can reach it would have full access: add the line [auth] "
+                "to require a token or a certificate, or set insecure = true if the network is private and trusted"
             )
         for member in self.members:
             _check_target(member.url)
@@ -338,21 +357,22 @@ class FrontendSettings(PublicSettings, frozen=True, kw_only=True):
     """Configuration of a frontend."""
 
     listen: str
-    """host:port."""
+    """host:port on which the frontend listens."""
     nodes: Annotated[list[str], Meta(min_length=1)]
-    """URLs of any of the nodes. The frontend finds the leader through them."""
+    """URLs of one or more nodes. The frontend discovers the leader through them."""
     tls: FrontendTLS | None = None
-    """TLS of `listen`."""
+    """TLS for the `listen` address."""
     nodes_tls: NodesTLS | None = None
-    """TLS towards the nodes."""
+    """TLS for connections to the nodes."""
     requests_per_s: Annotated[int, Meta(ge=0, le=limits.REQUESTS_PER_S_MAX)] = 0
-    """Limit for one address; 0 is none."""
+    """Rate limit per client IP address, in requests per second; 0 means unlimited."""
     insecure: bool = False
-    """Allow listening and forwarding beyond loopback without TLS, and nodes without `auth`."""
+    """Allow listening on and forwarding to non-loopback addresses without TLS, and forwarding to nodes without
+    `auth`."""
     request_deadline_s: _Deadline = limits.REQUEST_DEADLINE_S_DEFAULT
-    """Deadline of a request that sets none."""
+    """Timeout for requests that do not set their own deadline."""
     log_level: LogLevel = "INFO"
-    """`DEBUG`, `INFO`, `WARNING` or `ERROR`, in any case."""
+    """`DEBUG`, `INFO`, `WARNING` or `ERROR` (case-insensitive)."""
 
     def _check(self) -> None:
         super()._check()
@@ -363,8 +383,8 @@ class FrontendSettings(PublicSettings, frozen=True, kw_only=True):
             return
         if not is_loopback(self.listen) and self.tls is None:
             raise ValueError(
-                f"listen address {self.listen} is not loopback: set [tls], or insecure = true "
-                "if the network is yours alone"
+                f"listen address {self.listen} is not loopback: set [tls], or insecure = true if the network is "
+                "private and trusted"
             )
         for url in self.nodes:
             _check_target(url)
@@ -383,9 +403,11 @@ def _check_public_url(url: str) -> None:
         raise ValueError(f"public_url {url!r} is not a URL like https://files.example.org/store")
     folders = match[1].split("/")[1:]
     if folders[:1] and folders[0] in _ROUTES:
-        raise ValueError(f"public_url {url!r} cannot have the folder /{folders[0]}: raftfs has a route of that name")
+        raise ValueError(
+            f"the path of public_url {url!r} cannot begin with /{folders[0]}: raftfs has a route of that name"
+        )
     if {".", ".."} & set(folders):
-        raise ValueError(f"public_url {url!r} has a folder that every client would leave out")
+        raise ValueError(f"the path of public_url {url!r} cannot contain '.' or '..'")
 
 
 def _address(url: str) -> str:
@@ -396,4 +418,6 @@ def _address(url: str) -> str:
 def _check_target(url: str) -> None:
     """Raise ValueError if requests that are forwarded to ``url`` would cross a network without TLS."""
     if in_the_clear(url):
-        raise ValueError(f"url {url} is not loopback: use https://, or insecure = true if the network is yours alone")
+        raise ValueError(
+            f"url {url} is not loopback: use https://, or insecure = true if the network is private and trusted"
+        )

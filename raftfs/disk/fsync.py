@@ -165,7 +165,7 @@ def reading(name: str | Path, offset: int) -> Iterator[None]:
     except OSError as error:
         if error.errno != errno.EIO:
             raise
-        raise CorruptData(f"{name}: the disk cannot read it at offset {offset}") from error
+        raise CorruptData(f"{name}: disk read error at offset {offset}") from error
 
 
 def write_durably(path: Path, data: bytes) -> None:
@@ -202,5 +202,7 @@ def make_directory(path: Path, mode: int = 0o700) -> None:
 def failed(name: str | Path, error: Exception, what: str = "fsync of") -> NoReturn:
     """End the process because the disk did not keep ``name``. Also for libraries that call fsync themselves, such as
     SQLite."""
-    message = f"raftfs: {what} {name} failed: {error}. Stopping now: what was written may not be on the disk.\n"
+    message = (
+        f"raftfs: {what} {name} failed: {error}. Stopping now, because written data may not have reached the disk.\n"
+    )
     _kernel.end_process(message)

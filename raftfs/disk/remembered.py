@@ -18,7 +18,7 @@ def remembering(kind: str, *identity: str) -> Iterator[Path]:
     """Give the path of the file for ``identity`` in the folder ``kind``. The file is missing before the first run. Only
     one process can have it; Conflict for others. Raises ConfigError if this machine cannot keep it."""
     if sys.platform == "win32":
-        raise ConfigError("this needs locks of files, as Linux and macOS have them")
+        raise ConfigError("this feature requires POSIX file locks, which are available only on Linux and macOS")
     import fcntl
 
     try:
@@ -27,12 +27,14 @@ def remembering(kind: str, *identity: str) -> Iterator[Path]:
         path = folder / hashlib.sha256(repr(identity).encode("utf-8", "surrogatepass")).hexdigest()
         lock = os.open(path.with_suffix(".lock"), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except (OSError, RuntimeError) as error:
-        raise ConfigError(f"nothing can be remembered until the next run: {error}; set XDG_STATE_HOME") from error
+        raise ConfigError(
+            f"cannot save state for the next run: {error}; set XDG_STATE_HOME to a writable directory"
+        ) from error
     try:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            raise Conflict("another process does the same at the moment", outcome="not_applied") from None
+            raise Conflict("another process is already running the same operation", outcome="not_applied") from None
         yield path
     finally:
         os.close(lock)

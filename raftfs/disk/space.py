@@ -28,7 +28,7 @@ from raftfs.errors import StorageFull
 log = logging.getLogger(__name__)
 
 WAY_OUT: Final = (
-    "Remove files that are not needed and keep less history of them (raftfs cluster settings), or enlarge the disk"
+    "Delete unneeded files and shorten the history retention (raftfs cluster settings), or enlarge the disk"
 )
 
 _NAME: Final = "reserve"
@@ -223,7 +223,13 @@ class Space:
             self._measure()
             if self.full != self._logged_full:
                 self._logged_full = self.full
-                log.log(*((logging.ERROR, self.describe()) if self.full else (logging.INFO, "there is room again")))
+                log.log(
+                    *(
+                        (logging.ERROR, self.describe())
+                        if self.full
+                        else (logging.INFO, "the disk has enough free space again")
+                    )
+                )
             if self._files is not None and not self.full:
                 _create_spare_files(self._folder / _FILES_NAME)
         while self._grow_reserve():
@@ -251,7 +257,7 @@ class Space:
             try:
                 self._volume.reserve(self._file, size)
             except OSError as error:  # without a file, the reserve is only free space that chunks do not use
-                log.debug("cannot hold %d bytes in %s: %s", size, self._file, error)
+                log.debug("cannot reserve %d bytes in %s: %s", size, self._file, error)
                 return False
             self._reserved_bytes = size
             return True
@@ -270,7 +276,9 @@ class Space:
             if self.exhausted:
                 return False
             if self._reserved_bytes == self.reserve_bytes:
-                log.warning("%s is full: log and state live on the reserve from now on", self._folder)
+                log.warning(
+                    "%s is full: the Raft log and the state database are now using the reserved space", self._folder
+                )
             self._volume.reserve(self._file, max(self._reserved_bytes - limits.RESERVE_PIECE_BYTES, 0))
             return True
 
@@ -302,18 +310,21 @@ class Space:
 
     def describe(self) -> str:
         """Return the state of the disk, and what to do if it is full, in words for users."""
-        free = f"{_mib(self.free_bytes)} of {_mib(self.total_bytes)} are free in {self._folder}"
-        free += f", and its reserve is {_mib(self.reserve_bytes)}"
+        free = f"{_mib(self.free_bytes)} of {_mib(self.total_bytes)} free in {self._folder}"
+        free += f", with a reserve of {_mib(self.reserve_bytes)}"
         if not self.full:
             return free
         if self._lacks_files:
             left, total = self._files or (0, 0)
-            few = f"only {left} of {total} files (inodes) can still be made"
-            return f"{free}, but {few}: it takes no new bytes. {WAY_OUT}"
+            few = f"only {left} of {total} inodes are free"
+            return f"{free}, but {few}: the node accepts no new data. {WAY_OUT}"
         if self._refused is not None:
-            return f"{free}, but it refuses to write more, as with a quota: it takes no new bytes. {WAY_OUT}"
+            return (
+                f"{free}, but the file system rejects writes (a disk quota may be exceeded): the node accepts no new "
+                f"data. {WAY_OUT}"
+            )
         enough = _mib(self.reserve_bytes + limits.ROOM_BYTES_MIN)
-        return f"{free}: it takes no new bytes until {enough} are free. {WAY_OUT}"
+        return f"{free}: the node accepts no new data until {enough} are free. {WAY_OUT}"
 
 
 def _mib(size: int) -> str:

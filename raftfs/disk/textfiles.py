@@ -37,14 +37,19 @@ def decode(data: bytes) -> str:
         text = data.decode(encoding)
     except UnicodeDecodeError as error:
         if not encoding.startswith("utf-8"):
-            raise NotText(f"it begins as {encoding[:6].upper()} and goes on as none: save it as UTF-8") from None
+            raise NotText(
+                f"the file starts with a {encoding[:6].upper()} byte order mark but is not valid in that encoding: "
+                "save it as UTF-8"
+            ) from None
         line = data.count(b"\n", 0, error.start) + 1
         raise NotText(
-            f"byte 0x{data[error.start]:02x} in line {line} is no UTF-8, as in files of an old code page (ANSI, "
-            "Windows-1252): save it as UTF-8"
+            f"byte 0x{data[error.start]:02x} in line {line} is not valid UTF-8; the file may use a legacy code page "
+            "(ANSI, Windows-1252): save it as UTF-8"
         ) from None
     if "\0" in text:
-        raise NotText(f"there is a byte 0 in line {text.count(chr(10), 0, text.index(chr(0))) + 1}, as in no text")
+        raise NotText(
+            f"line {text.count(chr(10), 0, text.index(chr(0))) + 1} contains a NUL byte, so this is not a text file"
+        )
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 

@@ -24,12 +24,12 @@ def split_address(address: str) -> tuple[str, int]:
 def wrong_address(address: str) -> str | None:
     """Return what is wrong with an address that should be ``host:port``, in words for users; None if nothing is."""
     if "://" in address:
-        return f"{address} has to be host:port, without {address.split('://')[0]}://"
+        return f"{address} must be host:port, without {address.split('://')[0]}://"
     host, _, port = address.rpartition(":")
     if not host or not port.isdecimal():
-        return f"{address} has to be host:port"
+        return f"{address} must be host:port"
     if ":" in host and not _is_ip(host.strip("[]")):
-        return f"{address} has no port: an IPv6 address is written [{address}]:PORT"
+        return f"{address} has no port: write an IPv6 address as [{address}]:PORT"
     return None
 
 

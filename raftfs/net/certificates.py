@@ -59,7 +59,7 @@ def make_ca(folder: Path, *, subject: str = CA_SUBJECT, days: float = CA_DAYS_DE
     Raises AlreadyExists if one of the files exists, ConfigError for an invalid name or number of days, and OSError.
     """
     if not _SUBJECT.fullmatch(subject):
-        raise ConfigError(f"the name {subject!r} of a CA must be 1 to 64 printable ASCII characters")
+        raise ConfigError(f"the CA name {subject!r} must be 1 to 64 printable ASCII characters")
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)])
     public = key.public_key()
@@ -83,11 +83,14 @@ def issue(
     and OSError.
     """
     if not _NAME.fullmatch(name) or name == CA_NAME:
-        raise ConfigError(f"{name!r} cannot name a certificate: letters, digits, '.', '_' and '-', and not 'ca'")
+        raise ConfigError(
+            f"{name!r} is not a valid certificate name: use letters, digits, '.', '_' and '-'; the name 'ca' is "
+            "reserved"
+        )
     ca, ca_key = _load_ca(folder)
     end = min(_end_after(days), ca.not_valid_after_utc)
     if ca.not_valid_after_utc <= datetime.now(UTC):
-        raise ConfigError(f"the CA in {folder} expired on {ca.not_valid_after_utc:%Y-%m-%d}: make a new one")
+        raise ConfigError(f"the CA in {folder} expired on {ca.not_valid_after_utc:%Y-%m-%d}: create a new one")
     names = list(dict.fromkeys(map(_general_name, (name, *hosts))))
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
@@ -117,7 +120,10 @@ def read_shown(path: Path) -> list[Certificate]:
     belongs to a CA that may only sign others."""
     found = _load(path)
     if is_only_for_signing(found[0]):
-        raise ConfigError(f"{path} holds the certificate of a CA, which is only for signing others: issue one with it")
+        raise ConfigError(
+            f"{path} contains a CA certificate, which is only for signing other certificates: use one that this CA "
+            "has issued"
+        )
     return [_describe(certificate) for certificate in found]
 
 
@@ -133,24 +139,25 @@ def _load_ca(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey
     while one CA is being replaced by another."""
     crt, key_path = folder / f"{CA_NAME}.crt", folder / f"{CA_NAME}.key"
     if not (crt.exists() and key_path.exists()):
-        raise ConfigError(f"there is no CA in {folder}: `raftfs certs ca {folder}` makes one")
+        raise ConfigError(f"there is no CA in {folder}: create one with `raftfs certs ca {folder}`")
     try:
         key = serialization.load_pem_private_key(key_path.read_bytes(), password=None)
     except (ValueError, TypeError) as error:  # TypeError: it has a password
-        raise ConfigError(f"{key_path} is not a private key without a password in PEM: {error}") from None
+        raise ConfigError(f"{key_path} is not an unencrypted private key in PEM format: {error}") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise ConfigError(f"{key_path} is not a key of an elliptic curve")
+        raise ConfigError(f"{key_path} is not an elliptic-curve key")
     for certificate in _load(crt):
         if certificate.public_key() == key.public_key():
             return certificate, key
-    raise ConfigError(f"{key_path} belongs to no certificate in {crt}")
+    raise ConfigError(f"{key_path} does not match any certificate in {crt}")
 
 
 def _end_after(days: float) -> datetime:
     """Return the end of a certificate that is valid for ``days`` from now on. Raises ConfigError."""
     if not 0 < days <= CERTIFICATE_DAYS_MAX:
         raise ConfigError(
-            f"{days:g} days: a certificate is valid for more than 0 and up to {CERTIFICATE_DAYS_MAX} days"
+            f"a validity of {days:g} days is out of range: it must be more than 0 and at most {CERTIFICATE_DAYS_MAX} "
+            "days"
         )
     return datetime.now(UTC) + timedelta(days=days)
 
@@ -191,7 +198,7 @@ def _general_name(name: str) -> x509.GeneralName:
     except ValueError:
         pass
     if not _HOST.fullmatch(name):
-        raise ConfigError(f"{name!r} is neither an IP address nor the name of a host (without a port, in ASCII)")
+        raise ConfigError(f"{name!r} is neither an IP address nor a host name (ASCII, without a port)")
     return x509.DNSName(name)
 
 
@@ -200,7 +207,9 @@ def _write_pair(folder: Path, name: str, key: ec.EllipticCurvePrivateKey, certif
     crt, key_path = folder / f"{name}.crt", folder / f"{name}.key"
     for path in (crt, key_path):
         if path.exists():
-            raise AlreadyExists(f"{path} exists, and is not overwritten: move it away, or choose another folder")
+            raise AlreadyExists(
+                f"{path} already exists and will not be overwritten: move it away, or choose another directory"
+            )
     pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     _create_file(key_path, pem, 0o600)
     try:
@@ -215,7 +224,7 @@ def _create_file(path: Path, data: bytes, mode: int) -> None:
     try:
         path.touch(mode, exist_ok=False)
     except FileExistsError:
-        raise AlreadyExists(f"{path} exists, and is not overwritten") from None
+        raise AlreadyExists(f"{path} already exists and will not be overwritten") from None
     path.write_bytes(data)
 
 

@@ -152,4 +152,4 @@ class SocketPart:
 
 
 def _too_short() -> OSError:
-    return OSError(errno.EIO, "a file of the store is shorter than it was")
+    return OSError(errno.EIO, "a data file was truncated while it was being sent")

@@ -29,7 +29,7 @@ _HANDSHAKE: Final = b"\x16"
 """The first byte of every TLS connection (RFC 8446, 5.1: the content type of a handshake record)."""
 _REFUSAL_LOGGED_S: Final = 60.0
 _PEEKED_BYTES: Final = 16
-_PLAIN: Final = "no TLS"
+_PLAIN: Final = "the client did not use TLS"
 
 
 class TlsListener:
@@ -135,7 +135,7 @@ class TlsListener:
                     return
                 await self._accept_tls(conn)
         except TimeoutError:
-            self._refuse(address, "the handshake took too long")
+            self._refuse(address, "the TLS handshake timed out")
         except ssl.SSLError as error:
             self._refuse(address, error.reason or str(error))
         except OSError as error:
@@ -183,7 +183,7 @@ class TlsListener:
             while len(self._logged) >= TLS_REFUSALS_LOGGED_MAX:
                 del self._logged[next(iter(self._logged))]
             self._logged[(address, reason)] = now_s
-        log.log(level, "%s port: no connection from %s: %s", self._name, address, reason)
+        log.log(level, "%s port: rejected a connection from %s: %s", self._name, address, reason)
 
 
 async def _peek(conn: socket.socket) -> bytes:

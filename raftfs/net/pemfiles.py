@@ -19,10 +19,12 @@ _CERTIFICATE: Final = "a certificate"
 _KEY: Final = "a private key"
 _PASSWORD: Final = (b"-----BEGIN ENCRYPTED PRIVATE KEY-----", b"Proc-Type: 4,ENCRYPTED")
 _OTHERS: Final = {
-    "CERTIFICATE REQUEST": "a request for a certificate", "NEW CERTIFICATE REQUEST": "a request for a certificate",
-    "PUBLIC KEY": "a public key", "X509 CRL": "a list of revoked certificates",
-    "OPENSSH PRIVATE KEY": "a key of SSH",
-}  # fmt: skip
+    "CERTIFICATE REQUEST": "a certificate signing request",
+    "NEW CERTIFICATE REQUEST": "a certificate signing request",
+    "PUBLIC KEY": "a public key",
+    "X509 CRL": "a certificate revocation list",
+    "OPENSSH PRIVATE KEY": "an SSH key",
+}
 _DER: Final = 0x30  # the first byte of a sequence in ASN.1
 _PKCS12: Final = re.compile(rb"\x30(?:[\x00-\x7f]|[\x81-\x84].{1,4}?)\x02\x01\x03", re.DOTALL)
 
@@ -32,25 +34,25 @@ def find_fault(cert: Path | None, key: Path | None = None, ca: Path | None = Non
     found. Without ``key``, the key is in the same file as the certificate. Raises OSError."""
     held = {path: _contents(path.read_bytes()) for path in (cert, key, ca) if path is not None}
     if cert is not None and key is not None and (held[cert], held[key]) == ([_KEY], [_CERTIFICATE]):
-        return f"certificate and key are swapped: {cert} holds {_KEY}, and {key} {_CERTIFICATE}"
+        return f"certificate and key are swapped: {cert} contains {_KEY}, and {key} contains {_CERTIFICATE}"
     for path, needed in ((cert, _CERTIFICATE), (key or cert, _KEY), (ca, _CERTIFICATE)):
         if path is not None and needed not in held[path]:
-            return f"{path} holds {' and '.join(held[path]) or 'nothing in PEM'}, and not {needed}"
+            return f"{path} should contain {needed}, but contains {' and '.join(held[path]) or 'no PEM data'}"
     return None if cert is None else _find_mismatch(cert, key or cert, ca)
 
 
 def _contents(data: bytes) -> Sequence[str]:
     """Return what a file contains, in words."""
     if textfiles.encoding_of(data) != "utf-8":
-        return ["text with a byte order mark or in UTF-16 (save it as UTF-8 without a mark)"]
+        return ["text with a byte order mark or in UTF-16 (save it as UTF-8 without a byte order mark)"]
     found = [label.decode() for label in _BEGINNING.findall(data)]
     if found:
         return list(dict.fromkeys(map(_label_text, found)))
     if _PKCS12.match(data):
-        return ["PKCS #12 (`openssl pkcs12 -nodes -in FILE` makes PEM of it)"]
+        return ["PKCS #12 data (convert it to PEM with `openssl pkcs12 -nodes -in FILE`)"]
     if data[:1] == bytes([_DER]):
         kind, program = (_CERTIFICATE, "x509") if _is_certificate(data) else (_KEY, "pkey")
-        return [f"{kind} in DER (`openssl {program} -inform der -in FILE` makes PEM of it)"]
+        return [f"{kind} in DER format (convert it to PEM with `openssl {program} -inform der -in FILE`)"]
     return [] if data.strip() else ["nothing at all"]
 
 
@@ -74,7 +76,8 @@ def _find_mismatch(cert: Path, key: Path, ca: Path | None) -> str | None:
     data = key.read_bytes()
     if any(mark in data for mark in _PASSWORD):
         return (
-            f"the key in {key} has a password, which raftfs never asks for: `openssl pkey -in {key}` prints it without"
+            f"the key in {key} is protected by a password, which raftfs does not support: decrypt it with `openssl "
+            f"pkey -in {key}`"
         )
     try:
         public = serialization.load_pem_private_key(data, password=None).public_key()
@@ -88,16 +91,16 @@ def _find_mismatch(cert: Path, key: Path, ca: Path | None) -> str | None:
     if first.public_key() == public:
         return None
     if any(one.public_key() == public for one in others):
-        return f"the certificate to which the key in {key} belongs has to be the first one in {cert}"
+        return f"the certificate that matches the key in {key} must be the first one in {cert}"
     if any(one.public_key() == public for one in of_ca):
-        return f"certificate and CA are swapped: the key in {key} belongs to {ca}, and not to {cert}"
-    return f"the key in {key} is that of another certificate than {_describe(first)} in {cert}"
+        return f"certificate and CA are swapped: the key in {key} matches {ca} instead of {cert}"
+    return f"the key in {key} does not match {_describe(first)} in {cert}"
 
 
 def _describe(certificate: x509.Certificate) -> str:
     names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     name = names[0].value if names else certificate.subject.rfc4514_string()
-    return f"that of the CA {name!r}" if _is_ca(certificate) else f"that of {name!r}"
+    return f"the certificate of the CA {name!r}" if _is_ca(certificate) else f"the certificate of {name!r}"
 
 
 def _is_ca(certificate: x509.Certificate) -> bool:

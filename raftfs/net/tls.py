@@ -34,7 +34,8 @@ _NO_PASSWORD: Final = ""
 wait."""
 
 _RESTART: Final = (
-    "systemd hands them over at a start alone. Renew those that LoadCredential= names, and restart this server"
+    "systemd passes credentials to a service only when it starts. Renew the files named in LoadCredential=, and "
+    "restart this server"
 )
 
 # Alerts about a certificate (RFC 8446, 6.2); they come in a handshake only.
@@ -112,14 +113,14 @@ def explain(error: BaseException) -> str | None:
     causes = list(_causes(error))
     for cause in reversed(causes):  # the original error of OpenSSL says more than those raised from it
         if isinstance(cause, ssl.SSLCertVerificationError):
-            return f"its certificate is not accepted: {getattr(cause, 'verify_message', None) or cause}"
+            return f"its certificate failed verification: {getattr(cause, 'verify_message', None) or cause}"
     text = " ".join(map(str, causes))
     if (alert := _alert(text)) is not None:
-        return f"it does not accept our certificate, or wants one: {alert}"
+        return f"it rejected our client certificate, or requires one: {alert}"
     if any(word in text for word in _NO_TLS):
-        return "it does not speak TLS there (http:// instead of https://?)"
+        return "it does not use TLS on that port (try http:// instead of https://)"
     reasons = [getattr(cause, "reason", None) or str(cause) for cause in causes if isinstance(cause, ssl.SSLError)]
-    return f"no TLS connection: {reasons[-1]}" if reasons else None
+    return f"the TLS connection failed: {reasons[-1]}" if reasons else None
 
 
 def refused_by_server(error: BaseException) -> bool:
@@ -243,7 +244,7 @@ class Credentials:
         if left_s < CERTIFICATE_WARNING_S:
             self._warned_s = now_s
             when = "has expired" if left_s < 0 else f"expires in {left_s / 86_400:.1f} days"
-            way = _RESTART if self._is_handed_over else "put a new one in its place"
+            way = _RESTART if self._is_handed_over else "replace it with a new one"
             log.warning("%s: the certificate in %s %s: %s", self.table, self._files[0], when, way)
 
     def reload(self) -> bool:
@@ -255,13 +256,13 @@ class Credentials:
                 self._made = self._load()
             except ConfigError as error:
                 self.failures += 1
-                log.error("%s; the old ones stay in use", error)
+                log.error("%s; the previous certificates remain in use", error)
                 return False
             self._warned_s = float("-inf")
             if self._is_handed_over and self._tried == before:
-                log.warning("%s: the certificate files are the old ones: %s", self.table, _RESTART)
+                log.warning("%s: the certificate files have not changed: %s", self.table, _RESTART)
             else:
-                log.info("%s: new handshakes use the certificate files as they are now", self.table)
+                log.info("%s: reloaded the certificate files; new connections will use them", self.table)
             return True
 
     def _fingerprint(self) -> bytes:
@@ -293,9 +294,9 @@ def name_fault(error: OSError, cert: Path | None, key: Path | None, ca: Path | N
         if (fault := find_fault(cert, key, ca)) is not None:
             return fault
     except FileNotFoundError as missing:
-        return f"there is no {missing.filename}"
+        return f"{missing.filename} does not exist"
     except PermissionError as refused:
-        return f"{refused.filename} must not be read by this user"
+        return f"this user has no permission to read {refused.filename}"
     except OSError as unread:
         return f"{unread.filename} cannot be read: {unread.strerror}"
     files = ", ".join(str(path) for path in (cert, key, ca) if path is not None)
@@ -357,7 +358,7 @@ async def watching(credentials: Sequence[Credentials], *, period_s: float = TLS_
                 try:
                     await each.reload_changed()
                 except Exception:
-                    log.exception("%s: cannot look at the certificate files", each.table)
+                    log.exception("%s: cannot check the certificate files for changes", each.table)
 
     task = asyncio.create_task(look_for_ever(), name="certificates")
     try:

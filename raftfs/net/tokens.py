@@ -122,7 +122,9 @@ def read_token(given: str) -> str:
         except OSError as error:
             raise ConfigError(f"the token cannot be read from {where}: {error.strerror}") from None
     if digest_of(found) is None:
-        raise ConfigError(f"{where} holds no token of raftfs: one begins with raftfs_ and has 50 characters")
+        raise ConfigError(
+            f"{where} does not contain a raftfs access token: a token begins with raftfs_ and has 50 characters"
+        )
     return found
 
 

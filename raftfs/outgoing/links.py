@@ -219,7 +219,7 @@ class Links:
             if self._on_made is not None:
                 self._on_made(transport.get_extra_info("socket"))
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:  # TimeoutError is an OSError
-            log.debug("%s takes no frames: %s", node, error)
+            log.debug("%s does not accept a multiplexed connection: %s", node, error)
             return
         old = self._links.get(node)
         self._links[node] = link = Link(node, tls, self._lost, takes_whole=protocol == PROTOCOLS[0])
@@ -240,7 +240,7 @@ async def _connect(node: str, tls: Tls, ip: str) -> tuple[asyncio.Transport, str
     for protocol in PROTOCOLS:
         if (transport := await _upgrade(node, tls, ip, protocol)) is not None:
             return transport, protocol
-    raise ConnectionError("it answered something else")
+    raise ConnectionError("unexpected response to the protocol upgrade")
 
 
 async def _upgrade(node: str, tls: Tls, ip: str, protocol: str) -> asyncio.Transport | None:
@@ -345,9 +345,9 @@ class Link:
         try:
             answer = _decode(raw)
             if answer.whole and b"\r\n\r\n" not in answer.body:
-                raise ValueError("a response without the end of its head")
+                raise ValueError("a response with incomplete headers")
         except UNDECODABLE as error:
-            log.warning("closed a connection to %s: not an answer: %s", self.node, error)
+            log.warning("closed a connection to %s: invalid response: %s", self.node, error)
             self.connection.abort()
             return
         tell = self._waiting.pop(answer.number, None)

@@ -81,7 +81,7 @@ class Connector(aiohttp.TCPConnector):
         if getattr(connection.protocol, "should_close", False):
             # Something has arrived since the last answer. By itself, aiohttp takes it for the next one.
             connection.close()
-            raise ConnectFailed("the node sent something without a request")
+            raise ConnectFailed("the node sent unsolicited data")
         return connection
 
 
@@ -130,7 +130,7 @@ async def read_body(answer: Answer, bytes_max: int, too_long: type[RaftfsError])
     while piece := await next_piece(answer):
         size += len(piece)
         if size > bytes_max:
-            raise too_long(f"{answer.host} answered with more than {bytes_max} bytes")
+            raise too_long(f"the response from {answer.host} is larger than {bytes_max} bytes")
         pieces.append(piece)
     return b"".join(pieces)
 

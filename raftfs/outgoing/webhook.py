@@ -36,7 +36,7 @@ class Webhook:
         except ValueError:
             self._url = URL()
         if self._url.scheme not in ("http", "https") or not self._url.host:
-            raise ConfigError("a URL to post to begins with http:// or https://")
+            raise ConfigError("a webhook URL must begin with http:// or https://")
         self._key = _read_key(secret)
 
     async def __aenter__(self) -> Self:
@@ -53,7 +53,7 @@ class Webhook:
         message about ``what`` for each failure, which names only the URL's host, as its path may be a secret."""
         pause_s = limits.WEBHOOK_PAUSE_S_MIN
         while (why := await self._send(id.replace(".", "_"), body)) is not None:  # dots divide the signed text
-            say(f"{self._url.host} has not taken {what}: {why}. Again in {pause_s:g} s")
+            say(f"could not deliver {what} to {self._url.host}: {why}. Retrying in {pause_s:g} s")
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, limits.WEBHOOK_PAUSE_S_MAX)
 
@@ -69,7 +69,7 @@ class Webhook:
             async with self._session.post(self._url, data=body, headers=headers, allow_redirects=False) as answer:
                 return None if answer.status // 100 == 2 else f"status {answer.status}"
         except TimeoutError:
-            return f"no answer in {_ANSWER_S_MAX:g} s"
+            return f"no response within {_ANSWER_S_MAX:g} s"
         except (aiohttp.ClientError, OSError) as error:
             return error.message if isinstance(error, aiohttp.ClientResponseError) else str(error)
 
@@ -82,17 +82,22 @@ def _read_key(path: Path) -> bytes:
     try:
         text = textfiles.read(path).strip()
     except (OSError, textfiles.NotText) as error:
-        raise ConfigError(f"no secret can be read from {path}: {error}") from None
+        raise ConfigError(f"cannot read the secret from {path}: {error}") from None
     key = _decode(text.removeprefix(_ENCODED)) if text.startswith(_ENCODED) else text.encode()
     if key is None:
-        raise ConfigError(f"no secret can be read from {path}: the text after {_ENCODED} is not base64; {_SECRET_HINT}")
+        raise ConfigError(
+            f"cannot read the secret from {path}: the text after {_ENCODED} is not base64; {_SECRET_HINT}"
+        )
     if len(key) < _SECRET_BYTES_MIN:
-        raise ConfigError(f"the secret in {path} has under {_SECRET_BYTES_MIN} bytes; {_SECRET_HINT}")
+        raise ConfigError(f"the secret in {path} is shorter than {_SECRET_BYTES_MIN} bytes; {_SECRET_HINT}")
     if not text.startswith(_ENCODED):
         log.warning(
-            "the secret in %s does not start with %s, so its text is the key. For a Standard Webhooks library, encode "
-            "that text in base64, or %s", path, _ENCODED, _SECRET_HINT,
-        )  # fmt: skip
+            "the secret in %s does not start with %s, so its text is used as the signing key. To verify signatures "
+            "with a Standard Webhooks library, encode that text in base64, or %s",
+            path,
+            _ENCODED,
+            _SECRET_HINT,
+        )
     return key
 
 

@@ -82,15 +82,17 @@ def read_identity(data_dir: Path) -> Identity | None:
     path = data_dir / _IDENTITY
     if not path.exists():
         if any((data_dir / "journal").glob("*.segment")):
-            raise CorruptData(f"{path} is missing, and there is a log: it may belong to any node")
+            raise CorruptData(
+                f"{path} is missing, so it is unknown which node the Raft log in this directory belongs to"
+            )
         return None
     try:
         stored = msgspec.json.decode(path.read_bytes(), type=_Stored)
     except UNDECODABLE as error:
-        raise CorruptData(f"{path} is damaged: {error}") from error
+        raise CorruptData(f"{path} is corrupt: {error}") from error
     identity = Identity(stored.uuid, stored.id, stored.cluster_id)
     if stored != _Stored.of(identity):
-        raise CorruptData(f"{path} is damaged: its checksum differs")
+        raise CorruptData(f"{path} is corrupt: checksum mismatch")
     return identity
 
 

@@ -31,7 +31,7 @@ def disagreement(me: str, mine: Versions, other: str, theirs: Versions) -> str |
     """
     if mine.protocol_min > theirs.protocol_max or theirs.protocol_min > mine.protocol_max:
         return (
-            f"{me} speaks peer protocol {_range(mine.protocol_min, mine.protocol_max)}, {other} "
+            f"{me} supports peer protocol {_range(mine.protocol_min, mine.protocol_max)}, but {other} supports "
             f"{_range(theirs.protocol_min, theirs.protocol_max)}: upgrade {_older(me, mine, other, theirs)}"
         )
     active = max(mine.format, theirs.format)
@@ -39,17 +39,17 @@ def disagreement(me: str, mine: Versions, other: str, theirs: Versions) -> str |
         understood = _range(versions.format_min, versions.format_max)
         if active > versions.format_max:
             return (
-                f"the cluster has switched to format {active}, and the raftfs of {name} understands {understood}: "
-                f"install one there that understands format {active}"
+                f"the cluster has switched to data format {active}, but the release on {name} supports format "
+                f"{understood}: install a release there that supports format {active}"
             )
         if active != UNDECIDED and active < versions.format_min:
             return (
-                f"the cluster has format {active}, and the raftfs of {name} understands {understood}: "
+                f"the cluster uses data format {active}, but the release on {name} supports format {understood}: "
                 f"upgrade the cluster to format {versions.format_min} first"
             )
     if mine.format_min > theirs.format_max or theirs.format_min > mine.format_max:
         return (
-            f"{me} understands format {_range(mine.format_min, mine.format_max)}, {other} "
+            f"{me} supports data format {_range(mine.format_min, mine.format_max)}, but {other} supports "
             f"{_range(theirs.format_min, theirs.format_max)}: upgrade {_older(me, mine, other, theirs)}"
         )
     return None

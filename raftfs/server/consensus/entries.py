@@ -68,22 +68,28 @@ def check_entries(message: m.Append) -> None:
     """Check the entries of a received append: their terms must not fall nor exceed the leader's, and each must have a
     type that raftfs writes. Raises ProtocolViolation."""
     if message.prev_index < 1 or message.commit_index < 0:
-        raise m.ProtocolViolation(f"append with prev index {message.prev_index}, commit {message.commit_index}")
+        raise m.ProtocolViolation(
+            f"invalid append request: previous index {message.prev_index}, commit index {message.commit_index}"
+        )
     term = message.prev_term
     for entry in message.entries:
         if not term <= entry.term <= message.term:
-            raise m.ProtocolViolation(f"entry of term {entry.term} after {term} from a leader of {message.term}")
+            raise m.ProtocolViolation(
+                f"an entry of term {entry.term} follows one of term {term}, sent by the leader of term {message.term}"
+            )
         term = entry.term
         _check_data(entry.data)
 
 
 def _check_data(data: bytes) -> None:
     if len(data) > DATA_BYTES_MAX:
-        raise m.ProtocolViolation(f"entry of {len(data)} bytes: it could not be read back")
+        raise m.ProtocolViolation(
+            f"an entry of {len(data)} bytes has an invalid size and could not be read back from the Raft log"
+        )
     try:  # an entry that cannot be decoded would stop every member when it is applied
         if data[:1] == _COMMANDS:
             _batch_checker.decode(memoryview(data)[1:])
         elif data != NO_OP:
             decode_configuration(data)
     except (ValueError, *UNDECODABLE) as error:
-        raise m.ProtocolViolation(f"not an entry: {error}") from None
+        raise m.ProtocolViolation(f"invalid Raft log entry: {error}") from None

@@ -197,7 +197,7 @@ class Journal:
         record = segments.read_record(self._fd(number), number, offset)
         if record is None or record.index != index:
             path = segments.segment_path(self._directory, number)
-            raise CorruptData(f"{path}: the record at offset {offset} (index {index}) is damaged")
+            raise CorruptData(f"{path}: the record at offset {offset} (index {index}) is corrupt")
         return bytes(record.data)
 
     def py_entry(self, index: int) -> PyEntry:
@@ -525,20 +525,20 @@ class Journal:
             self._mark_begun()
         if self._has_begun and not len(self._offsets):
             raise CorruptData(
-                f"{self._directory}: the log is empty, from index 1 on, although this member took part before: it "
-                "would vote without what it has acknowledged"
+                f"{self._directory}: the Raft log is empty (from index 1 on), although this member has run before. It "
+                "refuses to start, because it could vote without the entries that it has acknowledged"
             )
         if self._commit_floor is None:
             return
         if self._first > max(1, self._commit_floor):  # raft.py relies on the first entry being applied
             raise CorruptData(
-                f"{self._directory}: the log begins at index {self._first}, but the state has applied only "
-                f"{self._commit_floor}; what lies between was lost"
+                f"{self._directory}: the Raft log begins at index {self._first}, but the state database has applied "
+                f"only up to index {self._commit_floor}; the entries in between were lost"
             )
         if self.last_index < self._commit_floor:
             raise CorruptData(
-                f"{self._directory}: the log ends at index {self.last_index}, but the state has applied "
-                f"{self._commit_floor}; the end of the log was lost"
+                f"{self._directory}: the Raft log ends at index {self.last_index}, but the state database has applied "
+                f"index {self._commit_floor}; the end of the log was lost"
             )
 
     def _current_segments(self) -> list[Path]:

@@ -32,7 +32,7 @@ class LeaderWatch:
             self._lost_s = self._clock()
         change, self._change = self._change, asyncio.Event()
         change.set()
-        log.info("term %d: %s", term, f"{leader} leads" if leader else "no leader")
+        log.info("term %d: %s", term, f"{leader} is the leader" if leader else "no leader")
 
     def leaderless_s(self) -> float:
         """Seconds since the last leader was lost; 0 while there is one."""

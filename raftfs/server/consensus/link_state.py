@@ -73,9 +73,9 @@ class Outage:
 def _explain(address: tuple[str, int], error: BaseException) -> str:
     host, port = address
     if isinstance(error, socket.gaierror):
-        return f"the name {host} cannot be resolved ({error.strerror}); check the name and the name server"
+        return f"the name {host} cannot be resolved ({error.strerror}); check the host name and DNS"
     if isinstance(error, ConnectionRefusedError):
-        return f"{host}:{port} refuses connections; check that the node runs and listens there"
+        return f"{host}:{port} refuses connections; check that the node is running and listens on that address"
     if isinstance(error, TimeoutError):
         return f"{host}:{port} does not respond; check its machine, the network and the firewalls"
     return f"{host}:{port}: {error}"

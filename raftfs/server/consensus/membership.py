@@ -76,12 +76,12 @@ def decode_configuration(data: bytes) -> Configuration:
     """Return the configuration in the data of a log entry. Raises ValueError if there is none, or one that no leader
     may propose."""
     if data[:1] != bytes([CONFIGURATION]):
-        raise ValueError(f"an entry of type {data[:1]!r} holds no configuration")
+        raise ValueError(f"an entry of type {data[:1]!r} is not a membership configuration")
     try:
         found = _decoder.decode(data[1:])
         _check(found)
     except (ValueError, *UNDECODABLE) as error:
-        raise ValueError(f"not a configuration: {error}") from None
+        raise ValueError(f"invalid membership configuration: {error}") from None
     return found
 
 
@@ -89,7 +89,7 @@ def _check(configuration: Configuration) -> None:
     if len(configuration.ids) != len(configuration.members):
         raise ValueError("two members have the same id")
     if len(configuration.members) > MEMBERS_MAX:
-        raise ValueError(f"a cluster has at most {MEMBERS_MAX} members")
+        raise ValueError(f"a cluster can have at most {MEMBERS_MAX} members")
     if not configuration.voters:
         raise ValueError("a cluster needs a voting member")
 
@@ -99,11 +99,13 @@ def check_step(old: Configuration, new: Configuration) -> None:
     _check(new)
     changed = old.voters ^ new.voters
     if len(changed) > 1:
-        raise ValueError(f"one voting member may come or go at a time, not {', '.join(sorted(changed))}")
+        raise ValueError(
+            f"only one voter can be added or removed at a time, but this change affects {', '.join(sorted(changed))}"
+        )
     for name in old.voters & new.voters:
         before, after = old.get(name), new.get(name)
         assert before is not None
         assert after is not None
         if before.uuid and before.uuid != after.uuid:
             # Another data directory does not know the votes and acknowledgements that this member has given.
-            raise ValueError(f"{name} votes, so its data directory cannot become another one")
+            raise ValueError(f"{name} is a voter, so its data directory cannot be changed")

@@ -357,7 +357,9 @@ class PeerTransport:
         try:
             hello = msgspec.msgpack.decode(frame, type=Hello)
         except UNDECODABLE:
-            log.warning("closed a connection to the peer port from %s: no greeting", connection.extra("peername"))
+            log.warning(
+                "closed a connection to the peer port from %s: no valid peer handshake", connection.extra("peername")
+            )
             connection.abort()
             return
         if (refused := self._check_hello(hello, connection)) is not None:
@@ -415,7 +417,7 @@ class PeerTransport:
         if len(self._refusals) > PEER_REFUSALS_NOTED_MAX:
             del self._refusals[next(iter(self._refusals))]
         level = logging.DEBUG if known else logging.WARNING
-        log.log(level, "refused %s on the peer port: %s", connection.extra("peername"), reason)
+        log.log(level, "rejected %s on the peer port: %s", connection.extra("peername"), reason)
 
     def _welcome(self, connection: PacedConnection, peer: _Peer, channel: Channel) -> None:
         """Accept the connection as the member's, and close its older one for this channel. That one must be dead, even
@@ -440,7 +442,7 @@ class PeerTransport:
     def _check_hello(self, hello: Hello, connection: Connection) -> str | None:
         """Return why this greeting is refused, or None."""
         if self._tls is not None and hello.sender not in dns_names(connection.extra("peercert")):
-            return f"the certificate does not name {hello.sender!r}"
+            return f"the certificate is not issued for {hello.sender!r}"
         if hello.cluster_id != self._cluster_id:
             return f"this is cluster {self._cluster_id!r}, not {hello.cluster_id!r}"
         if hello.receiver != self._me:
@@ -472,7 +474,7 @@ class PeerTransport:
         try:
             message = m.decode(raw)
         except UNDECODABLE as error:
-            log.warning("closed the connection from %s: not a Raft message: %s", peer, error)
+            log.warning("closed the connection from %s: invalid Raft message: %s", peer, error)
             connection.abort()
             return
         try:
@@ -559,11 +561,11 @@ class PeerTransport:
         if refused is None and welcome.versions is not None:
             refused = disagreement(self._me, self._versions(), peer.id, welcome.versions)
         if refused is not None:
-            return refused, "refused this node"
+            return refused, "rejected this node"
         refused, host = self._roster.admit(peer.id, welcome.uuid, welcome.fresh), _host(connection)
         if refused is None and await peer.guard.is_clone(welcome.instance, host):
             refused = clones.describe_clone(peer.id, host)
-        return refused, "is refused"
+        return refused, "was rejected by this node"
 
     async def _connect(self, peer: _Peer, address: tuple[str, int], frames: _Frames) -> PacedConnection:
         """Return a connection to ``address``, whose frames go to ``frames``. Raises OSError or ValueError."""
@@ -588,7 +590,7 @@ class PeerTransport:
         OSError or one of UNDECODABLE."""
         # TLS libraries accept *.example for n1.example, and N1 for n1; a member's certificate must have its exact name.
         if self._tls is not None and peer.id not in dns_names(connection.extra("peercert")):
-            raise ssl.SSLCertVerificationError(f"its certificate does not name {peer.id!r}")
+            raise ssl.SSLCertVerificationError(f"its certificate is not issued for {peer.id!r}")
         _limit_unacked(connection)
         roster = self._roster
         hello = Hello(
@@ -598,7 +600,7 @@ class PeerTransport:
         )  # fmt: skip
         connection.send(msgspec.msgpack.encode(hello))
         if (raw := await frames.get()) is None:
-            raise ConnectionError("the connection was closed during the greeting")
+            raise ConnectionError("the connection was closed during the peer handshake")
         return msgspec.msgpack.decode(raw, type=Welcome)
 
     def _log_unreachable(self, peer: _Peer, error: BaseException, begun_s: float) -> None:
@@ -610,7 +612,7 @@ class PeerTransport:
             peer.outage.failed(peer.id, peer.address, error, begun_s)
         else:
             if peer.refused != reason:
-                log.error("no connection to member %s at %s:%d: %s", peer.id, host, port, reason)
+                log.error("cannot connect to member %s at %s:%d: %s", peer.id, host, port, reason)
             peer.refused = reason
 
     def _made(self, peer: _Peer, channel: Channel, connection: PacedConnection) -> None:

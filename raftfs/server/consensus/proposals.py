@@ -82,9 +82,10 @@ class Proposals:
             or (self._open_count and self._backlog.is_too_long(timeout_s, now_s))
         ):
             raise Overloaded(
-                "too many writes are waiting; try again later",
-                outcome="not_applied", retry_after_s=limits.BACKLOG_S_MIN,
-            )  # fmt: skip
+                "too many writes are queued; try again later",
+                outcome="not_applied",
+                retry_after_s=limits.BACKLOG_S_MIN,
+            )
         future, ends_s = loop.create_future(), now_s + timeout_s
         self._waiting.append(_Proposal(command, future, now_s, ends_s))
         self._waiting_bytes += len(command)
@@ -122,7 +123,7 @@ class Proposals:
                 continue
             place = self._append(encode_batch([proposal.command for proposal in batch]))
             if place is None:
-                _fail(batch, NotLeader, "this node stopped leading before the write was proposed", "not_applied")
+                _fail(batch, NotLeader, "this node lost the leadership before the write was proposed", "not_applied")
                 self.refuse_waiting()
                 return
             self._note_proposed(batch, place)
@@ -161,7 +162,12 @@ class Proposals:
         for proposed_term, batch in self._open.pop(index, ()):
             self._open_count -= len(batch)
             if proposed_term != term:
-                _fail(batch, Unavailable, "another leader's entry took the place of this write", "not_applied")
+                _fail(
+                    batch,
+                    Unavailable,
+                    "the write was not committed: a new leader replaced its entry in the Raft log",
+                    "not_applied",
+                )
                 continue
             self._backlog.note(batch[-1].since_s, asyncio.get_running_loop().time())
             for proposal, result in zip(batch, results, strict=True):
@@ -188,7 +194,7 @@ class Proposals:
         committed."""
         for entries in self._open.values():
             for _, batch in entries:
-                _fail(batch, UnknownOutcome, f"{why} before the write was decided", "unknown")
+                _fail(batch, UnknownOutcome, f"{why} before the outcome of the write was known", "unknown")
         self._open.clear()
         self._open_count = 0
 
@@ -219,7 +225,7 @@ class Proposals:
 def _past_deadline(proposal: _Proposal) -> RaftfsError:
     timeout_s = proposal.ends_s - proposal.since_s
     if proposal.proposed:
-        return UnknownOutcome(f"the write was proposed but not decided within {timeout_s:g} s")
+        return UnknownOutcome(f"the write was proposed, but its outcome was not known within {timeout_s:g} s")
     return Unavailable(f"the write could not be proposed within {timeout_s:g} s", outcome="not_applied")
 
 

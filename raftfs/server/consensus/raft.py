@@ -299,11 +299,11 @@ class Raft:
         """
         check_step(self.configuration, new)
         if not self.state.leads_with_committed_term:
-            raise ValueError("this leader is too new to change the members; try again")
+            raise ValueError("the leader was just elected and cannot change the membership yet; try again")
         if self.configuration_index > self.state.commit_index:
-            raise ValueError("the last change of the members is not finished yet; try again")
+            raise ValueError("the previous membership change is still in progress; try again")
         if self.state.me not in new.voters:
-            raise ValueError("a leader cannot end its own membership; let another member lead first")
+            raise ValueError("the leader cannot remove itself; transfer the leadership to another member first")
 
     def update_configuration(self) -> None:
         """Switch to the newest configuration in the log, or to ``base`` if the log has none after it. To be called
@@ -409,7 +409,11 @@ class Raft:
             self._handed_over_s = self._clock()
             # Entries that wait for a disk that hangs may be on no other member, so the successor need not have them.
             if able := self.successors(state.commit_index if self.disk.should_yield else state.last_index):
-                log.warning("the disk here is full, or slower than the others': handing over to %s", able[0])
+                log.warning(
+                    "this node's disk is full, or slower than those of the other members: transferring the "
+                    "leadership to %s",
+                    able[0],
+                )
                 self.hand_over(able[0])
 
     def _durable_on_others(self) -> int:
@@ -491,7 +495,7 @@ class Raft:
 
     def _receive_append(self, peer: str, message: m.Append) -> None:
         if message.term == self.state.term and self.state.is_leader:
-            raise SafetyViolation(f"{peer} leads term {message.term}, and so does this node")
+            raise SafetyViolation(f"both {peer} and this node are the leader of term {message.term}")
         self._check_entries(message)
         self.elections.heard_leader(peer, message.term)
         self.hooks.commit_index_heard(message.term, message.commit_index)
@@ -521,7 +525,8 @@ class Raft:
             return True
         if index <= self.state.commit_index:
             raise SafetyViolation(
-                f"the leader's entry {index} is of term {term}, ours of {self.journal.term(index)} is committed"
+                f"the leader's entry {index} has term {term}, but this node has committed one with term "
+                f"{self.journal.term(index)}"
             )
         return False
 
@@ -568,7 +573,7 @@ class Raft:
     def _acknowledge(self, peer: str, append: m.Append, verified: int) -> None:
         """Rules 1 and 3: acknowledge entries that are verified against this leader, once they are durable here."""
         if self.journal.last_index < verified:
-            raise SafetyViolation(f"PySyncObj did not take the entries up to {verified}")
+            raise SafetyViolation(f"PySyncObj did not accept the entries up to index {verified}")
         known_in, known = self._verified
         self._verified = (append.term, max(known, verified) if known_in == append.term else verified)
         durable = self._cap_at_durable(verified)

@@ -69,6 +69,7 @@ class Reads:
 
 def _no_quorum() -> Unavailable:
     return Unavailable(
-        "no leader with a majority of the members can be reached; ask with consistency=stale for this node's own state",
+        "no leader with a quorum can be reached; use consistency=stale to read this node's local state, which may be "
+        "out of date",
         retry_after_s=1.0,
     )

@@ -129,8 +129,8 @@ class Rejoin:
     def begin_after_rollback(self, detail: str) -> None:
         """Begin a rejoin, as the data directory is an older copy. Raises OSError if the mark cannot be written."""
         log.error(
-            "this member runs on an older copy of its data directory (a restored snapshot or image): %s. It neither "
-            "votes nor serves reads until it has caught up; keep all other members running",
+            "this member is running on an older copy of its data directory (a restored snapshot or image): %s. It "
+            "neither votes nor serves reads until it has caught up; keep all other members running",
             detail,
         )
         self._state.takes_part, self._vote_floor = False, None
@@ -163,13 +163,15 @@ class Rejoin:
     def _describe_stage(self) -> str:
         if self.stage == "terms":
             cause = "" if self._mark.rolled_back else "the term file was lost; "
-            return f"{cause}waiting to hear the term of {', '.join(sorted(self._unheard()))}"
+            return f"{cause}waiting for {', '.join(sorted(self._unheard()))} to report the current Raft term"
         target = self._current_target()
         if target is None:
             return "waiting for a leader"
         if self.stage == "log":
-            return f"the log is verified up to index {self._verified_index()} of {target.last_index}"
-        return f"the state has applied index {self._applied_index} of {target.commit_index or 'an unknown one'}"
+            return f"the Raft log is verified up to index {self._verified_index()} of {target.last_index}"
+        return (
+            f"the state database has applied index {self._applied_index} of {target.commit_index or 'an unknown total'}"
+        )
 
     @property
     def due_s(self) -> float:
@@ -234,10 +236,11 @@ class Rejoin:
             return
         if self._vote_floor is None:
             log.warning(
-                "the members that were not rolled back are no majority: continuing from the newest log of all voters, "
-                "which ends at index %d of term %d. Writes after it, if there were any, are lost",
-                newest[1], newest[0],
-            )  # fmt: skip
+                "the members that were not rolled back do not form a majority: continuing from the most recent Raft "
+                "log among the voters, which ends at index %d of term %d. Any later writes are lost",
+                newest[1],
+                newest[0],
+            )
         self._vote_floor = min(newest, self._vote_floor or newest)
         self._state.takes_part = True
 

@@ -25,10 +25,10 @@ log = logging.getLogger(__name__)
 
 NAME: Final = "rejoin.json"
 _NEXT: Final[dict[Stage | None, str]] = {
-    "terms": "the terms of the others are needed",
-    "log": "the log is to be got back",
-    "state": "the log is whole, and this member takes part again; its state is to follow",
-    None: "done, this member is whole again",
+    "terms": "waiting for the other members to report their Raft terms",
+    "log": "fetching the Raft log from the leader",
+    "state": "the Raft log is complete and this member votes again; its state database is still catching up",
+    None: "finished; this member has all of its data again",
 }
 _ROLLBACK: Final = "the data directory is an older copy (a restored snapshot or image)"
 """Prefix of an item in ``Content.damaged``. A field of its own would make older releases reject the file."""
@@ -66,9 +66,9 @@ class RejoinFile(RejoinMark):
             try:
                 stored = msgspec.json.decode(self._path.read_bytes(), type=_Stored)
             except UNDECODABLE as error:
-                raise CorruptData(f"{self._path} is damaged at offset 0: {error}") from error
+                raise CorruptData(f"{self._path} is corrupt at offset 0: {error}") from error
             if stored != _Stored.of(stored.content):
-                raise CorruptData(f"{self._path} is damaged at offset 0: its checksum differs")
+                raise CorruptData(f"{self._path} is corrupt at offset 0: checksum mismatch")
             self.content = stored.content
         super().__init__(None if self.content is None else self.content.stage)
 

@@ -74,8 +74,8 @@ class RollbackDetector:
             rejoin.note_term(position.term)  # the rejoin that is under way restores the log
             return False
         rejoin.begin_after_rollback(
-            f"it had reached log index {max(position.index, position.committed)} in term {position.term}, and is at "
-            f"index {state.last_index} in term {state.term}"
+            f"it had reached log index {max(position.index, position.committed)} in term {position.term}, but is now "
+            f"at index {state.last_index} in term {state.term}"
         )
         rejoin.note_term(position.term)
         self._detected = position

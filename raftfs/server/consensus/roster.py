@@ -131,9 +131,9 @@ class Roster:
         if index <= max(self.index, self._learned[0], self._committed):
             return None
         return (
-            f"{self.me} was away while the members changed, and does not know {name} with its present data directory. "
-            f"If {self.me} does not catch up by itself, list the present members (raftfs cluster status, on {name}) "
-            f"in its configuration file, and restart it"
+            f"{self.me} was offline while the membership changed, and does not recognize {name} with its current data "
+            f"directory. If {self.me} does not catch up by itself, list the current members (raftfs cluster status, "
+            f"on {name}) in its configuration file, and restart it"
         )
 
     def admit(self, name: str, uuid: str, fresh: bool) -> str | None:
@@ -141,7 +141,7 @@ class Roster:
         why it is refused, None if it is admitted."""
         record = self.other_members.get(name)
         if record is None:
-            return f"{name!r} is not a member of this cluster; on one of its members: raftfs cluster add {name}"
+            return f"{name!r} is not a member of this cluster; to add it, run on a member: raftfs cluster add {name}"
         if not self.checks:
             return None
         known = record.uuid or self._seen.get(name)
@@ -149,11 +149,15 @@ class Roster:
             if uuid and record.uuid and not record.voter and (fresh or uuid == record.former_uuid):
                 self._newcomers[name] = uuid
             return (
-                f"{name!r} comes with another data directory (uuid {uuid or 'none'}) than the member of that name "
-                f"({known}); bring that directory back, or, if it is lost: raftfs cluster replace {name}"
+                f"{name!r} has a different data directory (uuid {uuid or 'none'}) from the one registered for that "
+                f"member ({known}); restore the original directory or, if it is lost, run: raftfs cluster replace "
+                f"{name}"
             )
         if known is None and not record.voter and not fresh:
-            return f"{name!r} is to join with data of another time; start it with an empty data directory"
+            return (
+                f"{name!r} is joining as a new member but has data from an earlier membership; start it with an empty "
+                "data directory"
+            )
         self._seen[name] = uuid
         self._newcomers.pop(name, None)
         if fresh:

@@ -67,19 +67,21 @@ class BulkClient:
             async with stall_timeout(timeout_s, lambda: max(connection.advanced_s(frame), connection.received_s)):
                 return await answer
         except TimeoutError:
-            raise errors.Unavailable(f"member {self._peer} did not answer {kind} within {timeout_s:g} s") from None
+            raise errors.Unavailable(
+                f"member {self._peer} did not respond to a {kind} request within {timeout_s:g} s"
+            ) from None
         finally:
             connection.withdraw(frame)
             self._answers.forget(number)
 
     def close(self) -> None:
-        self._answers.fail(errors.Unavailable, f"the connection to member {self._peer} broke")
+        self._answers.fail(errors.Unavailable, f"the connection to member {self._peer} was lost")
 
     def _frame(self, connection: Connection, raw: memoryview) -> None:
         try:
             answer, payload = _split(raw, _Answer)
         except (*UNDECODABLE, ValueError):
-            log.warning("closed the bulk connection to %s: not an answer", self._peer)
+            log.warning("closed the bulk connection to %s: invalid response", self._peer)
             connection.abort()
             return
         if self._latency is not None and self._timed is not None and answer.number >= self._timed[0]:
@@ -102,7 +104,7 @@ class BulkServer:
         try:
             ask, payload = _split(raw, _Ask)
         except (*UNDECODABLE, ValueError):
-            log.warning("closed the bulk connection from %s: not a request", peer)
+            log.warning("closed the bulk connection from %s: invalid request", peer)
             connection.abort()
             return
         self._busy[connection] = self._busy.get(connection, 0) + 1
@@ -121,7 +123,7 @@ class BulkServer:
         try:
             handler = self.handlers.get(ask.kind)
             if handler is None:
-                raise errors.InvalidRequest(f"requests of kind {ask.kind!r} are not known here")
+                raise errors.InvalidRequest(f"this node does not support requests of kind {ask.kind!r}")
             answer, body = _Answer(ask.number), await handler(peer, payload)
         except errors.RaftfsError as error:
             answer, body = _Answer(ask.number, error.code, error.detail), b""

@@ -63,7 +63,7 @@ def segment_path(directory: Path, number: int) -> Path:
 def segment_number(path: Path) -> int:
     """Return the number in a segment's file name. Raises CorruptData if the file is not a segment."""
     if not path.stem.isdecimal():
-        raise CorruptData(f"{path} is not a journal segment; move it out of the journal's folder")
+        raise CorruptData(f"{path} is not a Raft log segment; move it out of the journal directory")
     return int(path.stem)
 
 
@@ -128,7 +128,7 @@ def read_segment(path: Path, take: Callable[[Record], None], *, last: bool) -> i
         # A crash right after the file was created leaves an unfinished header and no durable record.
         if last and not any(record.synced > 0 for record in _scan(number, raw, 0)):
             return 0
-        raise CorruptData(f"{path}: damaged segment header at offset 0")
+        raise CorruptData(f"{path}: corrupt segment header at offset 0")
     offset = SEGMENT_HEADER_BYTES
     while offset < len(raw):
         record = decode_record(number, offset, raw, offset)
@@ -151,7 +151,7 @@ def write_again(fd: int, path: Path, begin: int, end: int) -> None:
     while at < end:  # the kernel may have dropped such pages from its cache since the segment was read
         record = decode_record(number, at, raw, at - begin)
         if record is None:
-            raise CorruptData(f"{path}: the record at offset {at} was there only until now: the disk has lost it")
+            raise CorruptData(f"{path}: the record at offset {at} has disappeared from the disk since it was written")
         at = record.end
     with writing(path):
         write_all(fd, raw, begin)
@@ -171,13 +171,13 @@ def verify_segment(path: Path, last: int | None) -> int:
             last = os.fstat(file.fileno()).st_size - 1
         number, offset = segment_number(path), SEGMENT_HEADER_BYTES
         if _take(path, file, offset) not in (encode_header(number), encode_header(number, base=True)):
-            raise CorruptData(f"{path}: damaged segment header at offset 0")
+            raise CorruptData(f"{path}: corrupt segment header at offset 0")
         while offset <= last:
             head = _take(path, file, RECORD_HEADER_BYTES)
             length = int.from_bytes(head[:4], "little")
             record = decode_record(number, offset, head + _take(path, file, min(length, DATA_BYTES_MAX)))
             if record is None:
-                raise CorruptData(f"{path}: damaged record at offset {offset}")
+                raise CorruptData(f"{path}: corrupt record at offset {offset}")
             offset = record.end
     return offset
 
@@ -191,12 +191,13 @@ def _take(path: Path, file: BinaryIO, size: int) -> bytes:
 def _refuse_damage(path: Path, raw: bytes, offset: int, *, last: bool) -> None:
     """Raise CorruptData if there is proof that the bad record at ``offset`` had been durable."""
     if not last:
-        raise CorruptData(f"{path}: damaged record at offset {offset}, and newer segments exist")
+        raise CorruptData(f"{path}: corrupt record at offset {offset}, and newer segments exist")
     proof = next((record for record in _scan(segment_number(path), raw, offset + 1) if record.synced > offset), None)
     if proof is not None:
         raise CorruptData(
-            f"{path}: damaged record at offset {offset}; the record at offset {proof.offset} was written when "
-            f"everything up to offset {proof.synced} was durable, so this is damage and no unfinished write"
+            f"{path}: corrupt record at offset {offset}; the record at offset {proof.offset} was written after "
+            f"everything up to offset {proof.synced} had been synced, so this is corruption and not an interrupted "
+            "write"
         )
 
 

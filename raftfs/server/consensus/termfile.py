@@ -55,8 +55,8 @@ class TermFile:
         fresh = not path.exists() or path.stat().st_size == 0
         if fresh and not may_begin:
             raise CorruptData(
-                f"{path}: the term and vote are missing from offset 0 on, although this node ran before. It could vote "
-                "twice, so it refuses to start"
+                f"{path}: the Raft term and vote are missing (from offset 0 on), although this node has run before. "
+                "It refuses to start, because it could vote twice in one term"
             )
         self._vote = Vote(0, 0, None)
         if fresh and read_only:
@@ -117,8 +117,8 @@ class TermFile:
         good = [vote for vote in slots if vote is not None]
         if not good:
             raise CorruptData(
-                f"{self._path}: both copies of the term and vote are damaged (offsets 0 and {_SLOT_BYTES}). "
-                "This node could vote twice, so it refuses to start"
+                f"{self._path}: both copies of the Raft term and vote are corrupt (offsets 0 and {_SLOT_BYTES}). This "
+                "node refuses to start, because it could vote twice in one term"
             )
         self._vote = max(good, key=lambda vote: vote.sequence)
         self.damaged_offsets = [at * _SLOT_BYTES for at, vote in enumerate(slots) if vote is None]

@@ -66,10 +66,12 @@ class FrontendApp:
                 return refusal
         match request.route:
             case "livez":
-                return health_response([("process", True, "the process answers")], verbose=request.query.get("verbose"))
+                return health_response(
+                    [("process", True, "the process is running")], verbose=request.query.get("verbose")
+                )
             case "readyz":
                 leader = await self._forwarder.directory.find()  # the leader that was known may have gone
-                found = "no node knows a leader" if leader is None else f"{leader} leads"
+                found = "no node reports a leader" if leader is None else f"{leader} is the leader"
                 return health_response(
                     [("leader", leader is not None, found)], verbose=request.query.get("verbose"),
                     transferring=self._forwarder.upstream.liveness.is_transferring,
@@ -162,7 +164,7 @@ class Frontend:
 
     def describe(self) -> str:
         """Return the address and the known leader, in one line for logs."""
-        return f"frontend {self.url}: leader {self._directory.leader() or 'not known'}"
+        return f"frontend {self.url}: leader {self._directory.leader() or 'unknown'}"
 
     def reload(self) -> None:
         """Read the certificate files again, for new connections. Files that cannot be used change nothing."""

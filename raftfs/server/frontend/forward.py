@@ -82,7 +82,7 @@ class Forwarder:
                 raise
             except ATTEMPT_ERRORS as error:
                 self.directory.failed(node)
-                reason = f"{node}: {str(error) or 'no answer in time'}"
+                reason = f"{node}: {str(error) or 'timed out'}"
                 continue
             if answer.status == errors.DeadlineExceeded.status:
                 self.directory.failed(node)  # its disk may hang: the client's retry should go to another node
@@ -95,7 +95,7 @@ class Forwarder:
                 best = more_telling(best, last)
         if best is not None:
             return best
-        raise errors.Unavailable(f"no node answered in time; the last try failed with {reason}")
+        raise errors.Unavailable(f"no node responded in time; the last attempt failed with {reason}")
 
     async def _ask(self, request: Request, node: str, try_s: float, left_s: float, begun: Begun | None) -> Answer:
         """Try a read at one node, until that node has shown no sign of life for ``try_s``. Raises ATTEMPT_ERRORS, and
@@ -159,7 +159,7 @@ async def _pieces(
                 yield SocketPart(socket, left_bytes - len(arrived))
                 return
     except TimeoutError:
-        raise errors.Unavailable(f"{answer.host} said nothing for {silence_s:g} s") from None
+        raise errors.Unavailable(f"{answer.host} sent no data for {silence_s:g} s") from None
     except aiohttp.ClientPayloadError as error:
         raise _broken_off(answer, error) from error
     finally:
@@ -167,10 +167,11 @@ async def _pieces(
 
 
 def _broken_off(answer: Answer, error: aiohttp.ClientPayloadError) -> errors.Unavailable:
-    return errors.Unavailable(f"{answer.host} broke off in the middle of its answer: {error}")
+    return errors.Unavailable(f"the response from {answer.host} was interrupted: {error}")
 
 
 def _check_hops(request: Request) -> None:
     if request.hops() >= names.HOPS_MAX:
-        raise errors.Unavailable("the request went through too many forwarders: they forward to each other in a circle",
-                          outcome="not_applied")  # fmt: skip
+        raise errors.Unavailable(
+            "the request was forwarded too many times: the servers are forwarding it in a loop", outcome="not_applied"
+        )

@@ -264,7 +264,7 @@ class NodeDirectory:
         try:
             answer = _decode(await self._upstream.ask(url, "/v1/cluster/leader", timeout_s=_MEASURED_S_MAX))
         except (*ATTEMPT_ERRORS, Unavailable, *UNDECODABLE) as error:
-            log.debug("%s did not name the leader: %s", url, error)
+            log.debug("%s did not report a leader: %s", url, error)
             return None
         self._nodes[url].response_s = min(time.monotonic() - begun_s, _RESPONSE_S_MAX)
         for member in answer.members:

@@ -66,7 +66,7 @@ class ResumablePut(NamedUpload):
             # The node answers when it has finished with the bytes of the last attempt.
             async with await self._ask(leader, "HEAD") as answer:
                 if answer.status >= 500:
-                    raise ConnectFailed(f"it does not know how much it has: {explanation(answer.headers)}")
+                    raise ConnectFailed(f"it could not report the offset of the upload: {explanation(answer.headers)}")
                 self._note(answer)
         while (answer := await self._send_part(leader, headers.copy())).status == 204:
             self._note(answer)
@@ -105,7 +105,7 @@ class ResumablePut(NamedUpload):
         while at < end:
             async with self._reading:  # an attempt that is being cancelled may still read
                 if (begin := at - self.offset) < 0:
-                    raise IncompleteBody("this attempt was given up, and the next one has come further")
+                    raise IncompleteBody("this attempt was abandoned, and a later attempt has already sent more data")
                 piece = bytes(self._kept[begin : begin + limits.CLIENT_BLOCK_BYTES])
                 if not piece and not body.complete:
                     piece = await body.pull()

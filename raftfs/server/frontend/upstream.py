@@ -131,9 +131,11 @@ class Upstream:
                 finally:
                     self._backlog.note(since_s, loop.time())
         raise Overloaded(
-            f"this server waits for {self._at_once} answers of nodes at a time, and other requests have all places",
-            outcome="not_applied", retry_after_s=limits.BACKLOG_S_MIN,
-        )  # fmt: skip
+            f"this server is already waiting for {self._at_once} responses from nodes, which is the limit; try again "
+            "later",
+            outcome="not_applied",
+            retry_after_s=limits.BACKLOG_S_MIN,
+        )
 
     def link(self, node: str) -> Link | None:
         """Return the link to a node for ``begin``; None if there is none that takes whole answers, or no place."""
@@ -188,7 +190,7 @@ class Upstream:
             is_known = self._distrusted.get(node) == reason or len(self._distrusted) >= limits.NODES_KNOWN_MAX
             if reason is not None and not is_known:
                 self._distrusted[node] = reason
-                log.error("no connection to %s: %s", node, reason)
+                log.error("cannot connect to %s: %s", node, reason)
             raise
         self._distrusted.pop(node, None)
 
@@ -203,7 +205,7 @@ class Upstream:
             response = await self.send(node, "GET", target, CIMultiDict(), None)
             try:
                 if response.status != 200:
-                    raise aiohttp.ClientConnectionError(f"{node} answered {response.status}")
+                    raise aiohttp.ClientConnectionError(f"{node} responded with status {response.status}")
                 return await read_answer(response)
             finally:
                 response.close()

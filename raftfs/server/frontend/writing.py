@@ -160,7 +160,7 @@ class Write:
         # Without a body to send again, this ended before the deadline, and there may be a new leader soon.
         wait_s = 1.0 if self._repeatable else limits.FAILOVER_S
         if reason != self._explanation:
-            reason = f"no leader took the write: {reason}"
+            reason = f"no leader accepted the write: {reason}"
         return errors.Unavailable(reason, outcome="not_applied", retry_after_s=wait_s)
 
     def _is_hopeless(self, wait_s: float) -> bool:
@@ -215,7 +215,7 @@ class Write:
         except ATTEMPT_ERRORS as error:
             if self._request.body.broken is None:
                 self._directory.failed(leader)
-            attempt, reason = self._lost(), f"the connection to {leader} broke: {str(error) or type(error).__name__}"
+            attempt, reason = self._lost(), f"the connection to {leader} was lost: {str(error) or type(error).__name__}"
         else:
             self._directory.worked(leader)
             if self._stream is not None and self._stream.is_refused_by_older(response):
@@ -291,10 +291,10 @@ class Write:
                 if self._data is None and body.complete and whole_s is None:
                     whole_s = now_s  # the deadline of a streamed write begins when its body is whole
                 if self._is_over(now_s, moved_s, whole_s):
-                    raise _NoAnswer(f"{leader} did not answer in time", late=whole_s is not None)
+                    raise _NoAnswer(f"{leader} did not respond in time", late=whole_s is not None)
                 pause_s = patient(limits.FAILOVER_S)
                 if await self._has_moved(leader, task):
-                    raise _NoAnswer(f"{leader} does not lead any more")
+                    raise _NoAnswer(f"{leader} is no longer the leader")
         finally:
             if not task.done():
                 task.cancel()

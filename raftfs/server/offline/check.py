@@ -52,7 +52,7 @@ def _missing(table: str, cert: Path, name: str, *, exact: bool = False) -> list[
     wild = not exact and any(each.startswith("*.") and each[1:] == name[name.find(".") :] for each in names)
     if name in names or wild:
         return []
-    return [f"{table}: the certificate {cert} does not name {name}, but {', '.join(names)}"]
+    return [f"{table}: the certificate {cert} is not issued for {name}, but for {', '.join(names)}"]
 
 
 def _check_data_dir(config: NodeSettings) -> list[str]:
@@ -60,21 +60,26 @@ def _check_data_dir(config: NodeSettings) -> list[str]:
     try:
         if not folder.exists():
             near = next(parent for parent in folder.parents if parent.exists())
-            return [f"{folder} is not there yet; the first start makes it, if {near} lets it"]
+            return [
+                f"{folder} does not exist yet; the node creates it at its first start, which requires write access to "
+                f"{near}"
+            ]
         if not folder.is_dir():
             raise ConfigError(f"data_dir {folder} is not a directory")
         return _check_data(config, folder)
     except PermissionError as error:
-        raise ConfigError(f"cannot look into data_dir {folder}: {error.strerror}; run this as its owner") from error
+        raise ConfigError(
+            f"cannot read data_dir {folder}: {error.strerror}; run this command as the directory's owner"
+        ) from error
 
 
 def _check_data(config: NodeSettings, folder: Path) -> list[str]:
     if (identity := read_identity(folder)) is not None:
         identity.require(config)
-    notes = [] if identity is not None else [f"{folder} holds no data yet"]
+    notes = [] if identity is not None else [f"{folder} contains no data yet"]
     mark = RejoinFile(folder)
     if mark.content is not None:
-        notes.append(f"this member rejoins since it lost data: {'; '.join(mark.content.damaged)}")
+        notes.append(f"this member lost data and is rejoining the cluster: {'; '.join(mark.content.damaged)}")
     _check_format(folder / "state.db")
     space = Space(folder, config.reserve_bytes)
     if space.full:
@@ -93,5 +98,5 @@ def _check_format(path: Path) -> None:
     if not head:
         return  # a first start that was interrupted: the tables are still in the write-ahead log
     if not head.startswith(_SQLITE_MAGIC):
-        raise CorruptData(f"{path} is damaged at offset 0: it is not a SQLite database")
+        raise CorruptData(f"{path} is corrupt at offset 0: it is not a SQLite database")
     refuse_newer(path, int.from_bytes(head[_USER_VERSION], "big"))

@@ -56,9 +56,11 @@ def joiner(data_dir: Path) -> Iterator[Joiner]:
     try:
         identity = read_identity(data_dir)
         if identity is None:
-            raise NotFound(f"{data_dir} has no log and no state of a node: it can join as it is")
+            raise NotFound(f"{data_dir} contains no Raft log or state database: the node can join as it is")
         if _is_alone(data_dir, identity):
-            raise Conflict(f"{identity.id} is a cluster by itself, and would lose all its data. Nothing was changed")
+            raise Conflict(
+                f"{identity.id} is the only member of its cluster and would lose all of its data. Nothing was changed"
+            )
         yield Joiner(data_dir, identity)
     finally:
         os.close(fd)

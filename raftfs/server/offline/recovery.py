@@ -96,10 +96,12 @@ class Survivor:
         """Make this node a cluster of one, durably; ``survey`` describes its present state. Raises Conflict if it is
         one already, ConfigError if neither the log nor a configuration says where the node listens."""
         if survey.is_alone:
-            raise Conflict(f"{survey.id} is the only voting member of its cluster already: start it")
+            raise Conflict(f"{survey.id} is already the only voting member of its cluster: start it")
         mine = survey.mine if self._config is None else self._config.me
         if mine is None:
-            raise ConfigError(f"the log does not say where {survey.id} listens: give its configuration file")
+            raise ConfigError(
+                f"the Raft log does not contain the addresses of {survey.id}: pass its configuration file"
+            )
         decided = Recovery(
             time_ms=int(time.time() * 1000),
             id=survey.id,
@@ -132,14 +134,14 @@ def survivor(data_dir: Path, config: NodeSettings | None = None) -> Iterator[Sur
     Conflict (the node lacks data that it has to get from other members), CorruptData.
     """
     if not data_dir.is_dir() or not (data_dir / "journal").is_dir():
-        raise NotFound(f"no node was ever started on {data_dir}")
+        raise NotFound(f"no node has ever been started on {data_dir}")
     fd = lock(data_dir)
     try:
         yield _open(data_dir, config)
     except CorruptData as error:
         raise CorruptData(
-            f"{error.detail.rstrip('.')}. Damaged data are not made the history of a cluster: `raftfs fsck` says what "
-            f"else is wrong in {data_dir}; recover another survivor if there is one"
+            f"{error.detail.rstrip('.')}. A cluster cannot be recovered from corrupt data: run `raftfs fsck` to list "
+            f"all corruption in {data_dir}, and recover from another surviving node if there is one"
         ) from error
     finally:
         os.close(fd)
@@ -151,13 +153,13 @@ def _open(data_dir: Path, config: NodeSettings | None) -> Survivor:
     identity = read_identity(data_dir)
     for name in ("node.json", "state.db", "journal/term"):
         if not (data_dir / name).exists():
-            raise CorruptData(f"{data_dir / name} is missing from offset 0 on")
+            raise CorruptData(f"{data_dir / name} is missing (from offset 0 on)")
     assert identity is not None
     if _is_damaged(data_dir):
         raise Conflict(
-            f"{data_dir / REJOIN} says that this node lost a part of its data and has not got it back from the others: "
-            "it may lack what was acknowledged. Recover another survivor; if all are like this one, see 'Damage on all "
-            "members' in the manual's page on operations"
+            f"{data_dir / REJOIN} shows that this node lost data and has not yet fetched it from the other members, "
+            "so it may lack acknowledged writes. Recover from another surviving node; if all are in this state, see "
+            "'Corruption on all members' in the operations manual"
         )
     if not (data_dir / _MARK).exists():
         install(data_dir)
@@ -200,8 +202,8 @@ def _append(journal: Journal, recovery: Recovery, mark: Path) -> None:
         return
     if (journal.last_index, journal.last_term) != (recovery.index - 1, recovery.last_term):
         raise CorruptData(
-            f"{mark} is for a log that ends at index {recovery.index - 1} of term {recovery.last_term}, this one ends "
-            f"at index {journal.last_index} of term {journal.last_term}"
+            f"{mark} expects the Raft log to end at index {recovery.index - 1} of term {recovery.last_term}, but it "
+            f"ends at index {journal.last_index} of term {journal.last_term}"
         )
     # The entry counts as one of this term's leader. Only this node can be that, as it has voted for itself.
     journal.setCurrentTerm(recovery.term, recovery.id)
@@ -215,7 +217,7 @@ def _read(path: Path) -> Recovery | None:
     except FileNotFoundError:
         return None
     except UNDECODABLE as error:
-        raise CorruptData(f"{path} is damaged at offset 0: {error}") from error
+        raise CorruptData(f"{path} is corrupt at offset 0: {error}") from error
     if stored != _Stored.of(stored.recovery):
-        raise CorruptData(f"{path} is damaged at offset 0: its checksum differs")
+        raise CorruptData(f"{path} is corrupt at offset 0: checksum mismatch")
     return stored.recovery

@@ -176,8 +176,8 @@ def newest_configuration(data_dir: Path, journal: Journal) -> tuple[int, Configu
     found = max((c for c in (applied, journal.configuration) if c is not None), default=None, key=lambda c: c[0])
     if found is None:
         raise ConfigError(
-            f"{data_dir} names no members, so no write was ever acknowledged with it, and there is nothing to "
-            "recover. Start a new cluster, with empty data directories"
+            f"{data_dir} contains no cluster membership, so this node never acknowledged a write and there is nothing "
+            "to recover. Start a new cluster with empty data directories"
         )
     return found[0], decode_configuration(found[1])
 
@@ -209,13 +209,15 @@ def _apply(state: StateMachine, entry: Entry) -> list[OpenChange]:
         state.tidy()
     if entry.configuration is not None:
         names = ", ".join(member.id for member in decode_configuration(entry.configuration).members)
-        return [OpenChange(entry.index, entry.term, "Configuration", [], f"the members are {names}", None, "ok")]
+        return [OpenChange(entry.index, entry.term, "Configuration", [], f"set the members to {names}", None, "ok")]
     pairs = zip(entry.commands, results, strict=True)
     return [_describe_change(entry, command, result) for command, result in pairs]
 
 
 def _describe_change(entry: Entry, command: bytes, result: Result) -> OpenChange:
-    outcome = "repeated, changes nothing" if result.replayed else result.code.name.lower().replace("_", " ")
+    outcome = (
+        "retry of an earlier write; changes nothing" if result.replayed else result.code.name.lower().replace("_", " ")
+    )
     try:
         envelope = decode_envelope(command)
     except (msgspec.MsgspecError, ValueError, RecursionError):
@@ -227,17 +229,17 @@ def _describe_change(entry: Entry, command: bytes, result: Result) -> OpenChange
 
 _DESCRIPTIONS: Final[dict[type, str]] = {
     commands.CommitFile: "write {0.path} ({0.size} bytes)",
-    commands.MakeDirectory: "make directory {0.path}",
-    commands.Remove: "remove {0.path}",
+    commands.MakeDirectory: "create directory {0.path}",
+    commands.Remove: "delete {0.path}",
     commands.Rename: "rename {0.source} to {0.target}",
     commands.Copy: "copy {0.source} to {0.target}",
     commands.SetMetadata: "change the metadata of {0.path}",
     commands.UploadBegin: "begin an upload to {0.path}",
     commands.UploadChunk: "{0.chunk.length} bytes at offset {0.offset} of upload {0.upload}",
-    commands.UploadAbort: "end an upload",
-    commands.UploadExpire: "forget expired uploads",
+    commands.UploadAbort: "abort an upload",
+    commands.UploadExpire: "delete expired uploads",
     commands.SetClock: "set the cluster's time back",
-    commands.SwitchVersion: "switch to format {0.version}",
+    commands.SwitchVersion: "switch to data format {0.version}",
 }
 
 
@@ -303,17 +305,19 @@ def choose(surveys: Sequence[Survey]) -> Survey:
     first = surveys[0]
     for other in surveys[1:]:
         if other.cluster_id != first.cluster_id:
-            raise ConfigError(f"{other.id} is of cluster {other.cluster_id!r}, {first.id} of {first.cluster_id!r}")
+            raise ConfigError(
+                f"{other.id} belongs to cluster {other.cluster_id!r}, but {first.id} belongs to {first.cluster_id!r}"
+            )
     for kind in ("id", "uuid"):
         if len({getattr(survey, kind) for survey in surveys}) < len(surveys):
-            raise ConfigError(f"two of the surveys that are compared have the same {kind}")
+            raise ConfigError(f"two of the surveys being compared have the same {kind}")
     able = [survey for survey in surveys if all(map(survey.has_applied, surveys))]
     best = max(able, key=lambda survey: (survey.rank, -survey.missing_bytes))
     bound = {member.uuid for member in best.members if member.voter}
     here = [survey.id for survey in surveys if survey.uuid in bound]
     if len(surveys) > 1 and len(here) > len(best.voters) // 2:
         raise Conflict(
-            f"{', '.join(sorted(here))} are a majority of {', '.join(best.voters)}: start them, and nothing is lost. "
-            "There is nothing to recover"
+            f"{', '.join(sorted(here))} form a majority of {', '.join(best.voters)}, so no recovery is needed: start "
+            "them, and no data will be lost"
         )
     return best

@@ -31,7 +31,7 @@ from raftfs.server.state.tokens import allows
 T = TypeVar("T")
 _Needed = tuple[str, str] | tuple[str, str, str]
 """Arguments of ``Caller.require``: a role, a path and perhaps the words that stand for the path."""
-_UPLOAD: Final = "where the upload goes"
+_UPLOAD: Final = "at the upload's destination"
 _TOKENS_KEPT: Final = 1024
 EVERYTHING: Final = (Grant("admin", paths.ROOT),)
 
@@ -67,9 +67,11 @@ class Caller(msgspec.Struct):
         message if the caller has not named the path itself and may not learn it."""
         self.note(path)
         if not self.may(role, path):
-            has = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "nothing below any path"
-            needed = f"to be {role} {where}" if where else f"{role}:{path}"
-            raise Forbidden(f"this needs {needed}; {self.name} has {has}", outcome="not_applied")
+            has = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
+            needed = f"the role {role} {where}" if where else f"{role}:{path}"
+            raise Forbidden(
+                f"permission denied: this request requires {needed}, but {self.name} has {has}", outcome="not_applied"
+            )
 
 
 _caller: ContextVar[Caller | None] = ContextVar("caller", default=None)
@@ -201,7 +203,7 @@ class Access:
         found = await self._find_new(lambda: self._find(digest, name), timeout_s, "your token or certificate")
         if found is None:
             what = "the token" if digest is not None else f"a certificate for {name!r}"
-            raise Unauthorized(f"{what} is not known here, was revoked, or has expired")
+            raise Unauthorized(f"{what} is unknown, was revoked, or has expired")
         return _caller_of(found)
 
     def known(self, digest: bytes) -> Caller | None:
@@ -212,7 +214,9 @@ class Access:
     async def find_link(self, digest: bytes, timeout_s: float) -> Share | None:
         """Return the share whose link has a secret with this SHA-256 digest, None if there is none (any more). Raises
         Unavailable if there is no quorum to ask whether it is new."""
-        return await self._find_new(lambda: self._holding(self._reader.share(digest=digest)), timeout_s, "this link")
+        return await self._find_new(
+            lambda: self._holding(self._reader.share(digest=digest)), timeout_s, "this share link"
+        )
 
     async def admit_to_open(self, path: str, caller: Caller | None, timeout_s: float) -> Caller | None:
         """Return the caller with the right to read a path, if everybody has that right; otherwise unchanged. None
@@ -241,7 +245,7 @@ class Access:
         path."""
         found, asking = await self.admit_to_open(path, None, timeout_s), _caller.get()
         if found is None:
-            raise Forbidden(f"not everybody may read {path}")
+            raise Forbidden(f"{path} is not publicly readable")
         if asking is not None:
             found.touched = asking.touched
         return self.acting(found)
@@ -270,9 +274,11 @@ class Access:
             await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
         except RaftfsError as error:
             raise Unavailable(
-                f"this node does not know {what}, and cannot find out whether it is new: {error.detail}",
-                outcome="not_applied", retry_after_s=1.0,
-            ) from None  # fmt: skip
+                f"this node does not recognize {what}, and cannot check with the leader whether it was just created: "
+                f"{error.detail}",
+                outcome="not_applied",
+                retry_after_s=1.0,
+            ) from None
         return find()
 
     def _find(self, digest: bytes | None, name: str | None) -> Token | None:
@@ -303,9 +309,9 @@ class Access:
         if caller.token and not reader.is_token_valid(caller.token, self._consensus.clocks.time_ms()):
             raise Unauthorized("the token or certificate was revoked, or has expired")
         if caller.member and caller.member not in self.members:
-            raise Unauthorized(f"{caller.member} is not a member any more")
+            raise Unauthorized(f"{caller.member} is no longer a member")
         if (share := caller.share) is not None and not reader.is_share_valid(share, self._consensus.clocks.time_ms()):
-            raise Unauthorized(f"the share of {share.path} was revoked, or has ended")
+            raise Unauthorized(f"the share of {share.path} was revoked, or has expired")
 
     def allow(self, command: Command) -> int:
         """Return the id of the present caller's token, for the command's envelope. Raises Forbidden unless the caller
@@ -358,7 +364,7 @@ class Access:
                 yield "writer", command.path
             case commands.ShareRevoke():
                 shared = self._reader.share(name=command.name)
-                yield "writer", paths.ROOT if shared is None else shared.path, "where the share is"
+                yield "writer", paths.ROOT if shared is None else shared.path, "at the shared path"
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]
             case commands.Transaction(conditions=[], operations=[], marker=None):
@@ -401,7 +407,7 @@ class Access:
                     yield "writer", share.path
                     return
         for role, path in _rights_to_grant([] if found is None else found.grants):
-            yield role, path, "wherever the token holds"
+            yield role, path, "at every path that the token has access to"
 
     def _is_backup_hold(self, command: commands.SnapshotCreate | commands.SnapshotDelete) -> bool:
         """Return True if the command makes or deletes a snapshot for a running backup: it has a name reserved for that

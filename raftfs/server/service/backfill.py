@@ -163,7 +163,7 @@ class Backfill:
         if self._seq is None or self._unlisted.chunks or seq > self._seq or not self._is_current:
             return  # the next search will find it
         if not any(digest in known for known in (self._still_missing, self._newly_missing, self._lost, self._damaged)):
-            _log.error("chunk %s is gone from the disk", digest.hex())
+            _log.error("chunk %s has disappeared from the disk", digest.hex())
             self._replicas.note_damage(digest)
 
     def search_again(self) -> None:
@@ -307,7 +307,9 @@ class Backfill:
                 break
         if len(self._still_missing) < before:
             _log.info(
-                "backfill: %d chunks came, %d are missing", before - len(self._still_missing), len(self._still_missing)
+                "backfill: fetched %d chunks, %d are still missing",
+                before - len(self._still_missing),
+                len(self._still_missing),
             )
         await self._note_lost(nowhere)
         for digest in again.keys() & self._lost.keys():
@@ -399,8 +401,12 @@ class Backfill:
         if more:
             files = [f"{each.path} ({each.kind} of revision {each.revision})" for each in self.lost_files]
             shown = "; ".join(files[: limits.LOST_FILES_LOGGED_MAX])
-            _log.error("no member has an undamaged copy of %d chunks. Not whole are %d files: %s", len(digests),
-                       len(files), shown)  # fmt: skip
+            _log.error(
+                "no member has an intact replica of %d chunks. %d files are affected: %s",
+                len(digests),
+                len(files),
+                shown,
+            )
 
 
 def _compare_all(

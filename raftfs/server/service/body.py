@@ -42,7 +42,10 @@ class Body:
         """Lower the limit for the file's size. Raises TooLarge if the body is known to exceed it."""
         self.size_max = size_max
         if (size := max(self.size or 0, self.total)) > size_max:
-            raise TooLarge(f"with this body there were {size} bytes, at most {size_max} fit", outcome="not_applied")
+            raise TooLarge(
+                f"this request would make the file {size} bytes long, at most {size_max} are allowed",
+                outcome="not_applied",
+            )
 
     async def head(self, most: int) -> bytes:
         """Return the first bytes: the whole body if it has at most ``most`` bytes, else one more than that. Raises as
@@ -100,7 +103,7 @@ class Body:
             except TimeoutError:
                 taken = self.total + self.filled - self.start
                 raise IncompleteBody(
-                    f"another request goes on with this upload, after {taken} bytes", outcome="not_applied"
+                    f"another request took over this upload after {taken} bytes", outcome="not_applied"
                 ) from None
             finally:
                 self._reading = None
@@ -113,11 +116,12 @@ class Body:
         self.bound(self.size_max)
         if self.size is not None and self.total > self.size:
             raise InvalidRequest(
-                f"the body goes on after its announced {self.size - self.start} bytes", outcome="not_applied"
+                f"the request body is longer than its declared {self.size - self.start} bytes", outcome="not_applied"
             )
         if self.ended and self.size is not None and self.total < self.size:
             raise IncompleteBody(
-                f"the body ended after {self.total - self.start} of its announced {self.size - self.start} bytes",
+                f"the request body ended after {self.total - self.start} of its declared {self.size - self.start} "
+                "bytes",
                 outcome="not_applied",
             )
 

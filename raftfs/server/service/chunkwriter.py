@@ -383,7 +383,7 @@ def ended_early(error: errors.RaftfsError) -> errors.Unavailable:
     """Return the error for an upload that expired, or a step of which has an unknown outcome. Its file was not
     committed in either case."""
     return errors.Unavailable(
-        f"the upload was broken off: {error.detail}",
+        f"the upload was interrupted: {error.detail}",
         outcome="not_applied",
         retry_after_s=error.retry_after_s or limits.FAILOVER_S,
     )

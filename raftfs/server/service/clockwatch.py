@@ -41,19 +41,20 @@ class ClockWatch:
         ahead_ms = self._consensus.clocks.ahead_ms()
         if abs(ahead_ms) <= limits.CLOCK_WRONG_MS:
             if self._rounds_wrong >= limits.CLOCK_LOOKS:
-                log.info("the clock of this node is right again")
+                log.info("this node's clock agrees with the cluster's time again")
             self._rounds_wrong = 0
             return
         self._rounds_wrong += 1
         if self._rounds_wrong == limits.CLOCK_LOOKS:
             side = "ahead of" if ahead_ms > 0 else "behind"
             log.error(
-                "the clock of this node is %s %s the cluster's time: see to its time synchronisation",
-                timedelta(seconds=abs(ahead_ms) // 1000), side,
-            )  # fmt: skip
+                "this node's clock is %s %s the cluster's time: check its time synchronization (NTP)",
+                timedelta(seconds=abs(ahead_ms) // 1000),
+                side,
+            )
         due = self._rounds_wrong >= limits.CLOCK_LOOKS and self._clock.monotonic() >= self._pause_until_s
         if due and self._consensus.is_leader and (to := await self._successor()) is not None:
-            log.warning("handing the leadership over to %s, whose clock is right", to)
+            log.warning("transferring the leadership to %s, whose clock is correct", to)
             if not await self._consensus.transfer(timeout_s=limits.CLOCK_HAND_OVER_S_MAX, to=to):
                 self._pause_until_s = self._clock.monotonic() + limits.CLOCK_HAND_OVER_PAUSE_S
 
@@ -88,7 +89,11 @@ class ClockWatch:
         if self._proposer.ahead_time is None or self._proposer.ahead_time.term != self._consensus.term:
             self._proposer.ahead_time = AheadTime(self._consensus.term, time_ms + ahead_ms, self._clock.monotonic())
         if self._rounds_ahead == limits.CLOCK_LOOKS:
-            log.error("the time of the data is %s ahead of the members' clocks: nothing ends by age meanwhile", ahead)
+            log.error(
+                "the cluster's stored time is %s ahead of the members' clocks: age-based expiry is paused until this "
+                "is corrected",
+                ahead,
+            )
             self._needed_steady_s = await self._find_steady_s(time_ms, ahead_ms)
         can = self._reader.applied().version >= CLOCKS_SINCE and time_ms >= limits.CLOCK_MS_MIN
         if (
@@ -96,7 +101,7 @@ class ClockWatch:
             and self._rounds_ahead >= limits.CLOCK_LOOKS
             and self._consensus.clocks.steady_s >= self._needed_steady_s
         ):
-            log.warning("setting the time of the data back by %s", ahead)
+            log.warning("setting the cluster's stored time back by %s", ahead)
             self._proposer.ahead_time = None
             await self._proposer.propose(SetClock(self._consensus.clocks.time_ms()))
 

@@ -241,9 +241,13 @@ class Cluster:
             ("leader", status.leader_id is not None, f"leader: {status.leader_id or self._describe_election()}"),
             ("quorum", *self._check_contact(status.quorum)),
             ("lag", lag <= limits.READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
-            ("format", formed, f"format {version}" if formed else "the members have not agreed on a format yet"),
+            (
+                "format",
+                formed,
+                f"data format {version}" if formed else "the members have not agreed on a data format yet",
+            ),
             ("disk", not self._space.exhausted, self._space.describe()),
-            ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data are missing"),
+            ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data is missing"),
             ("chunks", True, self._describe_chunks()),  # a node serves without them: it gets them from the others
             *([("members", False, status.outdated)] if status.outdated else []),
         ]
@@ -251,24 +255,32 @@ class Cluster:
     def _describe_chunks(self) -> str:
         missing, lost = self._backfill.missing, self._backfill.lost
         if missing is None:
-            return "not all were looked for yet"
-        text = f"{missing.chunks} chunks of {missing.bytes} bytes are still to come from the others"
-        return f"{text}; of {lost} no member has an undamaged copy" if lost else text
+            return "the check for missing chunks has not finished yet"
+        text = f"{missing.chunks} chunks ({missing.bytes} bytes) remain to be fetched from other members"
+        return f"{text}; no member has an intact replica of {lost} of them" if lost else text
 
     def _describe_election(self) -> str:
         awaited = self._consensus.awaited
         if not awaited:
             return "none known"
-        return f"none; without data, this node votes only when it has heard {', '.join(awaited)}, without data, too"
+        return (
+            f"none; this node has no data, so it votes only after confirming that {', '.join(awaited)} have no data "
+            "either"
+        )
 
     def _check_contact(self, quorum: bool) -> tuple[bool, str]:
         """Return the check "quorum" as (passed, explanation)."""
         contact_s = self._consensus.last_contact_s()
         most_s = 2 * self._config.times.election_timeout_ms_max / 1000
-        heard = "never heard" if contact_s is None else f"heard {contact_s:.1f} s ago"
+        heard = "never" if contact_s is None else f"{contact_s:.1f} s ago"
         if self.is_leader:
-            return quorum, "a majority answers this leader" if quorum else "no majority answers this leader"
-        return contact_s is not None and contact_s <= most_s, f"a leader with a quorum: {heard}"
+            return (
+                quorum,
+                "this leader is in contact with a majority of the voters"
+                if quorum
+                else "this leader has no contact with a majority of the voters",
+            )
+        return contact_s is not None and contact_s <= most_s, f"last contact with a leader that has a quorum: {heard}"
 
 
 def _differs(hashes: Mapping[int, bytes], answer: NodeStatus) -> bool | None:

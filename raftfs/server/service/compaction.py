@@ -55,7 +55,11 @@ class AppendCompactor:
             try:
                 await self._replace(found)
             except RaftfsError as error:
-                _log.info("%d appended bytes stay in the database for now: %s", len(found.data), error.detail)
+                _log.info(
+                    "could not move %d appended bytes from the state database into a chunk yet: %s",
+                    len(found.data),
+                    error.detail,
+                )
                 return
 
     async def _replace(self, found: InlineRun) -> None:

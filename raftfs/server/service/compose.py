@@ -146,7 +146,10 @@ class Composer:
         }
         size = sum(one.stop - one.start for one in ranges)
         if size > limits.FILE_BYTES_MAX:
-            raise TooLarge(f"a file has at most {limits.FILE_BYTES_MAX} bytes, not {size}", outcome="not_applied")
+            raise TooLarge(
+                f"a file can have at most {limits.FILE_BYTES_MAX} bytes, but this one would have {size}",
+                outcome="not_applied",
+            )
         command = msgspec.structs.replace(command, size=size, sources=[*sources])
         if size <= limits.INLINE_BYTES_MAX:
             pieces = [piece for one in ranges async for piece in self._filling.read(one, one.start, one.stop)]
@@ -202,12 +205,13 @@ class Composer:
         require("reader", part.path)
         version = self._reader.open(part.path, part.revision)
         if version is None:
-            raise NotFound(f"nothing is at {part.path}", outcome="not_applied")
+            raise NotFound(f"{part.path} does not exist", outcome="not_applied")
         size = version.stat.size
         stop = size if part.length is None else part.offset + part.length
         if not part.offset <= stop <= size:
             raise InvalidRequest(
-                f"{part.path} has {size} bytes, not those from {part.offset} to {stop}", outcome="not_applied"
+                f"the range from {part.offset} to {stop} is outside {part.path}, which has {size} bytes",
+                outcome="not_applied",
             )
         return Range(version, part.offset, stop)
 

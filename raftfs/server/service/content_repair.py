@@ -92,17 +92,18 @@ class ContentRepair:
                 damage = found
             if damage.content in tried:
                 raise ChunkUnavailable(
-                    f"{what} cannot be read on this member: {damage.detail}, and no other member has sent an undamaged "
-                    "copy yet. Start the members that are down, or read from another member",
-                    outcome="not_applied", retry_after_s=1.0,
-                )  # fmt: skip
+                    f"{what} cannot be read on this member: {damage.detail}, and no other member has sent an intact "
+                    "replica yet. Start the members that are down, or read from another member",
+                    outcome="not_applied",
+                    retry_after_s=1.0,
+                )
             tried.add(damage.content)
             nowhere = await asyncio.shield(self._start(damage.content))
             if lost is not None:
                 lost |= nowhere
             elif damage.content in nowhere:
                 raise CorruptData(
-                    f"{what} is damaged, and no member has an undamaged copy ({damage.detail}). Restore it from a "
+                    f"{what} is corrupt, and no member has an intact replica ({damage.detail}). Restore it from a "
                     "backup, overwrite it or delete it",
                     outcome="not_applied",
                 )
@@ -213,8 +214,8 @@ class ContentRepair:
         if stored:
             self.repaired += len(stored)
             first = next(damage for damage in damages if damage.content in stored)
-            more = f", with {len(stored) - 1} more small contents" if len(stored) > 1 else ""
-            _log.warning("%s: the damage is repaired from %s%s", first.detail, found[first.content][1], more)
+            more = f", along with {len(stored) - 1} more small files" if len(stored) > 1 else ""
+            _log.warning("%s: repaired the corruption from %s%s", first.detail, found[first.content][1], more)
         return lost
 
     async def _store(self, contents: dict[int, bytes]) -> set[int]:
@@ -249,12 +250,16 @@ class ContentRepair:
         for content, one in new.items():
             one.files = describe_uses(uses, content)
         for is_lost, verdict in (
-            (True, "no member has an undamaged copy. Restore the files from a backup, overwrite them or delete them"),
-            (False, "the repair needs another member with an undamaged copy, and free space here. It is retried"),
+            (True, "no member has an intact replica. Restore the files from a backup, overwrite them or delete them"),
+            (
+                False,
+                "the repair requires another member with an intact replica, and free space on this node. It will be "
+                "retried",
+            ),
         ):
             if files := [one.files or "" for one in new.values() if one.is_lost == is_lost]:
                 shown = "; ".join(files[: limits.LOST_FILES_LOGGED_MAX])
-                _log.error("%d small contents are damaged: %s. Affected: %s", len(files), verdict, shown)
+                _log.error("the contents of %d small files are corrupt: %s. Affected: %s", len(files), verdict, shown)
 
     @property
     def unrepaired(self) -> int:

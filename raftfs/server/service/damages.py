@@ -51,4 +51,4 @@ class Damages:
         else:
             self.damages[digest] = source
             self.counters.repaired += 1
-            _log.warning("chunk %s, which was damaged here, is repaired from %s", digest.hex(), source)
+            _log.warning("repaired the corrupt chunk %s from %s", digest.hex(), source)

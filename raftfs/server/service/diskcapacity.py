@@ -116,14 +116,14 @@ class DiskCapacity:
         the reserve, without which history cannot be pruned."""
         if not (critical := self._critical_majority()):
             return
-        where = f"the reserve of {', '.join(sorted(critical))} is nearly exhausted"
+        where = f"the reserved disk space on {', '.join(sorted(critical))} is nearly exhausted"
         if self._reader.prune_is_due(self._consensus.clocks.time_ms()):
             detail = f"{where}; deletions resume when old history has been pruned"
             raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.SPACE_POLL_S)
         if self._reader.settings()["history_age_s"]:
             raise StorageFull(
-                f"{where}, and deleted files stay in the history. Keep less history first (raftfs cluster settings "
-                "history_age_s=0 deletes all of it permanently), or enlarge the disks",
+                f"{where}, and deleted files stay in the history. Shorten the history retention first (raftfs cluster "
+                "settings history_age_s=0 deletes all history permanently), or enlarge the disks",
                 outcome="not_applied",
             )
 
@@ -155,9 +155,10 @@ class DiskCapacity:
         if me not in self._without_log_room(table):
             return None
         return Unavailable(
-            f"the disk of {me}, which leads, is full: a member that has room takes over",
-            outcome="not_applied", retry_after_s=limits.FAILOVER_S,
-        )  # fmt: skip
+            f"the disk of the leader {me} is full: the leadership is being transferred to a member with free space",
+            outcome="not_applied",
+            retry_after_s=limits.FAILOVER_S,
+        )
 
     def _full_members(self) -> set[str]:
         return self._full | {self._cluster.node_id} if self._space.full else self._full
@@ -206,7 +207,7 @@ class DiskCapacity:
         if not fit:
             return
         best = max(fit, key=lambda name: fit[name])
-        log.warning("the disk is full: handing the leadership over to %s", best)
+        log.warning("the disk is full: transferring the leadership to %s", best)
         if not await self._consensus.transfer(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=best):
             self._pause_until_s = self._clock.monotonic() + limits.SPACE_HAND_OVER_PAUSE_S
 

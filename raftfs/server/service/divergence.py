@@ -71,25 +71,30 @@ class DivergenceMonitor:
         verdict = judge(self._me, hashes, self._consensus.configuration.voters)
         if verdict.right and self._consensus.rejoining is None:
             others = ", ".join(verdict.right)
-            error = CorruptData(f"the state here differs from that of {others} at entry {verdict.entry}")
+            error = CorruptData(
+                f"this member's state database differs from that of {others} at log entry {verdict.entry}"
+            )
             self._consensus.withdraw(error.detail)
             self._background.spawn(self._renew(error), "another state")
         if verdict.doubt and verdict.doubt != self.doubt:
             log.critical(
-                "the state here differs from that of %s at entry %d, and no majority says which is right: start the "
-                "members that are down",
-                ", ".join(verdict.doubt), verdict.entry,
-            )  # fmt: skip
+                "this member's state database differs from that of %s at log entry %d, and there is no majority to "
+                "decide which is correct: start the members that are down",
+                ", ".join(verdict.doubt),
+                verdict.entry,
+            )
         self.doubt = verdict.doubt
 
     async def require_agreement(self) -> None:
         """Check the state before another member gets a copy of it. Raises Unavailable if it may be wrong."""
         await self.round()
         if self._consensus.rejoining is not None:
-            raise Unavailable(f"this member has no state to give: {self._consensus.rejoining}", retry_after_s=1.0)
+            raise Unavailable(
+                f"this member cannot provide a state snapshot: {self._consensus.rejoining}", retry_after_s=1.0
+            )
         if self.doubt:
             raise Unavailable(
-                f"the state of this member differs from that of {', '.join(self.doubt)}, and no majority says which is "
-                "right",
+                f"this member's state database differs from that of {', '.join(self.doubt)}, and there is no majority "
+                "to decide which is correct",
                 retry_after_s=1.0,
             )

@@ -76,10 +76,10 @@ def draw(picture: bytes, side: int, pixels_max: int) -> bytes:
     try:
         image: Image.Image = Image.open(io.BytesIO(picture), formats=formats)
     except UnidentifiedImageError:
-        raise ValueError("it is no picture of a known format") from None
+        raise ValueError("it is not an image in a supported format") from None
     image.draft(None, (2 * side, 2 * side))  # a JPEG is decoded at an eighth, a quarter or a half of its size
     if image.width * image.height > pixels_max:
-        raise ValueError(f"it has {image.width} × {image.height} pixels")
+        raise ValueError(f"it is too large ({image.width} × {image.height} pixels)")
     profile = image.info.get("icc_profile", b"") if image.mode in ("RGB", "RGBA") else b""
     if image.mode == "P":
         image = image.convert("RGBA")
@@ -106,7 +106,7 @@ def main(side: int, pixels_max: int, memory_bytes: int, seconds: int) -> None:
     except ValueError as error:
         sys.exit(str(error))
     except Exception as error:
-        sys.exit(f"it is damaged: {error}")
+        sys.exit(f"it is corrupt: {error}")
 
 
 if __name__ == "__main__":

@@ -71,8 +71,10 @@ class Eraser:
         try:
             await self._remove_hidden_bytes(batch)
         except RaftfsError as error:
-            self._erasure.batch_problem = f"cannot rewrite files that share bytes with forgotten ones: {error.detail}"
-            _log.warning("erasure of forgotten versions: %s", self._erasure.batch_problem)
+            self._erasure.batch_problem = (
+                f"cannot rewrite files that share data with permanently deleted versions: {error.detail}"
+            )
+            _log.warning("erasure of permanently deleted versions: %s", self._erasure.batch_problem)
             if batch != self._unfinished:
                 await self._seal([])
                 self._unfinished = batch

@@ -10,7 +10,7 @@ import msgspec
 from raftfs.server.state import Applied
 from raftfs.server.state.erasure import ERASURE_SINCE, ErasureIndexes
 
-IN_HISTORY: Final = "waiting for the leader to delete the versions, once running reads have ended"
+IN_HISTORY: Final = "waiting for the leader to delete the versions after the reads in progress have finished"
 
 
 class ErasureReport(msgspec.Struct, frozen=True, array_like=True):
@@ -62,7 +62,7 @@ class ErasureStatus:
         erasing, is_blocked = None, False
         if (0 if report is None else report.erased_index) < due_index:
             if report is None or not is_reachable:
-                erasing = "unknown, as it does not report; it continues when it is back"
+                erasing = "unknown, because the member does not respond; erasure continues when it is back"
             else:
                 erasing, is_blocked = report.activity, report.is_blocked
         return {"erased_index": report and report.erased_index, "erasing": erasing, "erasure_blocked": is_blocked}

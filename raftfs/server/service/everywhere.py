@@ -33,9 +33,10 @@ class Everywhere:
         peers, voters = self._consensus.status().peers, self._consensus.configuration.voters
         if away := [name for name in sorted(voters & peers.keys()) if not peers[name].connected]:
             raise errors.Unavailable(
-                f"ack=all wants every member, but {', '.join(away)} cannot be reached",
-                outcome="not_applied", retry_after_s=1.0,
-            )  # fmt: skip
+                f"ack=all requires every member, but {', '.join(away)} cannot be reached",
+                outcome="not_applied",
+                retry_after_s=1.0,
+            )
 
     async def wait(self, result: Result, timeout_s: float) -> None:
         """Return when every member that votes has what was committed by now, and the chunks of this write. Raises
@@ -54,7 +55,7 @@ class Everywhere:
                     await self._pause(behind, ends_s, limits.MEMBERS_POLL_S)
         except errors.Pruned:  # a repetition that comes very late
             raise errors.Unavailable(
-                "the write was done so long ago that its chunks are not known any more", outcome="applied"
+                "the write was applied, but too long ago to check that every member has its chunks", outcome="applied"
             ) from None
 
     def _lacking_entries(self, index: int) -> list[str]:
@@ -80,7 +81,9 @@ class Everywhere:
         is_late = asyncio.get_running_loop().time() >= ends_s
         if not self._consensus.is_leader or (is_late and not all(map(links.is_busy, behind))):
             raise errors.Unavailable(
-                f"the write is done, but {', '.join(behind)} did not confirm it", outcome="applied", retry_after_s=1.0
+                f"the write was applied, but {', '.join(behind)} did not confirm it",
+                outcome="applied",
+                retry_after_s=1.0,
             )
         with links.waiting_for(lambda: behind):
             await asyncio.sleep(poll_s)

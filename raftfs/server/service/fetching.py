@@ -102,7 +102,7 @@ class ChunkFetcher:
                         for slow in filter(self._fitness.is_silent, asked.values()):
                             self._fitness.note_late(slow)
                         return data, peer
-                    reasons.append(f"{peer}: {'damaged' if data else 'does not have it'}")
+                    reasons.append(f"{peer}: {'corrupt' if data else 'does not have it'}")
         finally:
             for task in asked:
                 task.cancel()

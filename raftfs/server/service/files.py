@@ -64,7 +64,7 @@ class Files:
         The caller's right to read the path must have been checked."""
         version = self._reader.open(path)
         if version is None:
-            raise NotFound(f"nothing is at {path}")
+            raise NotFound(f"{path} does not exist")
         return self._opened(version, info, None)
 
     def _opened(self, version: FileVersion, info: ReadInfo, revision: int | None) -> OpenFile:
@@ -83,7 +83,7 @@ class Files:
                 require_present(self._reader, path, read.revision)
             found = get(path, read.revision)
         if found is None or (only_leads and not (isinstance(found, Stat) and found.is_directory)):
-            raise NotFound(f"nothing is at {path}")
+            raise NotFound(f"{path} does not exist")
         return found, info
 
     async def query(
@@ -109,7 +109,9 @@ class Files:
             async with asyncio.timeout_at(ends_s):
                 found, info = await self._lists.call(work)
         except TimeoutError:
-            raise DeadlineExceeded(f"the list of {path or 'all'} was not ready in time; others are before it") from None
+            raise DeadlineExceeded(
+                f"listing {path or 'all files'} timed out, because other listings are queued before it"
+            ) from None
         if begun is not None and isinstance(found, Page | ExportPage):
             self.holds.note_page(begun, is_last=found.next is None)
         return found, info
@@ -145,7 +147,7 @@ class Files:
         then their errors are added to ``waiting``, as their holders may return."""
         version = self._reader.open(entry.stat.path, revision)
         if version is None:
-            raise NotFound(f"nothing is at {entry.stat.path}")
+            raise NotFound(f"{entry.stat.path} does not exist")
         opened, recipes = self._opened(version, info, revision), iter(entry.recipes)
         chunks, at = [], entry.offset
         for chunk in entry.chunks:

@@ -115,8 +115,8 @@ class _Filler:
         self._written += len(data)
         if self._written > self._written_max:
             raise TooLarge(
-                f"more than {self._written_max} bytes of this are in small pieces and would have to be "
-                "written anew: compose fewer files at once",
+                f"more than {self._written_max} bytes of the sources are in small pieces that would have to be "
+                "rewritten: compose fewer files at once",
                 outcome="not_applied",
             )
         sender = self._sender

@@ -70,7 +70,8 @@ class Folder:
         folding = self._start(patched)
         if not (await asyncio.wait([folding], timeout=timeout_s))[0]:
             raise DeadlineExceeded(
-                "earlier small changes of the file are being written into its chunks: try again", outcome="not_applied"
+                "earlier patches of the file are still being compacted into its chunks: try again",
+                outcome="not_applied",
             )
         if isinstance(error := folding.exception(), UnknownOutcome):
             raise Unavailable(error.detail, outcome="not_applied", retry_after_s=limits.FAILOVER_S)
@@ -93,7 +94,7 @@ class Folder:
                 await self._sender.wait_for_copies([upload])
                 await self._proposer.propose(FoldPatches(patched.content, upload))
         except RaftfsError as error:
-            _log.info("%d bytes of patches stay as they are for now: %s", patched.bytes, error.detail)
+            _log.info("could not compact %d bytes of patches yet: %s", patched.bytes, error.detail)
             self._failed_s = self._clock.monotonic()
             if upload is not None:
                 self._uploads.abort(upload)

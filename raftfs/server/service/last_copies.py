@@ -58,7 +58,7 @@ class LastCopies:
         await asyncio.wait((audit.task,), timeout=wait_s)
         if not audit.task.done() or audit.task.cancelled():
             running = (
-                f"checking whether {member} holds the last copy of a chunk ({self._checked_percents[member]}% done)"
+                f"checking whether {member} holds the last replica of a chunk ({self._checked_percents[member]}% done)"
             )
             earlier = self._objections.get(member)
             return f"{running}; the last check found: {earlier}" if earlier else running
@@ -83,9 +83,9 @@ class LastCopies:
                 after = page[-1]
                 self._checked_percents[member] = after[0] * 100 // 256
         except RaftfsError as error:
-            objection = f"cannot check whether {member} holds the last copy of a chunk: {error.detail}"
+            objection = f"cannot check whether {member} holds the last replica of a chunk: {error.detail}"
         if count:
-            objection = f"{member} holds the only copy of {count} chunks, which the other members now fetch"
+            objection = f"{member} holds the only replica of {count} chunks, which the other members are now fetching"
             await asyncio.gather(*map(self._request_search, others))
         return objection, self._clock.monotonic()
 

@@ -97,7 +97,8 @@ class Locking:
             if loop.time() >= ends_s:
                 holder = found.holder if may("reader", paths.ROOT) else "another client"
                 raise DeadlineExceeded(
-                    f"{holder} decides the locks of {path}, and has not given them back yet: try again",
+                    f"the locks of {path} are delegated to {holder}, which has not returned the delegation yet: try "
+                    "again",
                     outcome="not_applied",
                 )
             with suppress(RaftfsError):
@@ -119,7 +120,7 @@ class Locking:
         try:
             token, number = _ASKED.decode(payload)
         except UNDECODABLE:
-            raise InvalidRequest("this is no question about recalls") from None
+            raise InvalidRequest("invalid request for delegation recalls") from None
         return msgspec.msgpack.encode(self._note(token, number))
 
     def _note(self, token: int, number: int | None) -> list[int]:

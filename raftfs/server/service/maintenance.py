@@ -37,7 +37,7 @@ async def periodically(period_s: float, work: Callable[[], Awaitable[object]], n
         except RaftfsError as error:
             _log.info("%s: %s", name, error.detail)
         except Exception:
-            _log.exception("%s failed; the next round tries again", name)
+            _log.exception("background task '%s' failed and will be retried", name)
         await asyncio.sleep(due_s - loop.time())
 
 
@@ -61,10 +61,12 @@ class GarbageCollector:
         await self._consensus.barrier(timeout_s=self._timeout_s)
         answers = await self._cluster.ask_all()
         if answers.get(self._consensus.leader_id or "") is None:
-            raise Unavailable("the leader did not tell its grace period")
+            raise Unavailable("the leader did not report its grace period (chunk_grace_s)")
         due_s = began_s - max(answer.chunk_grace_s for answer in answers.values() if answer is not None)
         if self._consensus.rejoining is not None:
-            raise Unavailable(f"which chunks are needed is not known here: {self._consensus.rejoining}")
+            raise Unavailable(
+                f"this member cannot determine which chunks are still referenced: {self._consensus.rejoining}"
+            )
         return await self._reader.call(lambda reader: self._collect(reader, due_s))
 
     def _collect(self, reader: Reader, due_s: float) -> CollectReport:

@@ -72,12 +72,12 @@ class Members:
         for member in present.members:
             if member.id == record.id or member.peer == record.peer or member.url == record.url:
                 raise Conflict(
-                    f"{member.id} is a member already, at {member.peer} and {member.url}; to put another machine in "
-                    f"its place: raftfs cluster replace {member.id}",
+                    f"{member.id} is already a member, at {member.peer} and {member.url}; to replace it with another "
+                    f"machine, run: raftfs cluster replace {member.id}",
                     outcome="not_applied",
                 )
         await self._change(record.id, None, record, ends_s)
-        log.info("added %s at %s; it votes when it has caught up", record.id, record.peer)
+        log.info("added %s at %s as a learner; it becomes a voter when it has caught up", record.id, record.peer)
         return True
 
     async def remove(
@@ -103,7 +103,7 @@ class Members:
             raise _other_directory(record, meant)
         rest = self._consensus.configuration.without(name)
         if not rest.voters:
-            raise Conflict(f"{name} is the only member that votes", outcome="not_applied")
+            raise Conflict(f"{name} is the only voting member", outcome="not_applied")
         has_data = bool(record.uuid or record.voter)
         if has_data and not force:
             await self._catch_up(ends_s)
@@ -111,10 +111,10 @@ class Members:
         if name == self._cluster.node_id:
             await self._consensus.transfer(timeout_s=_remaining_s(ends_s))
             self._proposer.require_leader()
-            raise Unavailable("no member can take the leadership over", outcome="not_applied", retry_after_s=1.0)
+            raise Unavailable("no other member can take over the leadership", outcome="not_applied", retry_after_s=1.0)
         checked = await self._require_chunks(name, force, ends_s, drained=True) if has_data else None
         await self._change(name, record, None, ends_s, checked)
-        log.info("removed %s", name)
+        log.info("removed member %s", name)
 
     async def replace(
         self, name: str, peer: str | None = None, url: str | None = None, *, uuid: str | None = None,
@@ -145,13 +145,15 @@ class Members:
             raise _other_directory(old, meant)
         if alive:
             # A busy member may not answer in time. To replace it would exclude its data directory for good.
-            raise Conflict(f"{name} is alive; stop it first, or remove it", outcome="not_applied")
+            raise Conflict(f"{name} is still running; stop it first, or remove it", outcome="not_applied")
         checked = None
         if old.uuid or old.voter:
             await self._catch_up(ends_s)
             checked = await self._require_chunks(name, force, ends_s, drained=False)
         await self._change(name, old, new, ends_s, checked)
-        log.info("%s gets a new data directory, at %s; it votes when it has caught up", name, new.peer)
+        log.info(
+            "replacing %s with a new data directory at %s; it becomes a voter when it has caught up", name, new.peer
+        )
 
     async def move(
         self, name: str, peer: str | None = None, url: str | None = None, *, uuid: str | None = None,
@@ -176,17 +178,17 @@ class Members:
         answer = (await self._cluster.ask_all())[name]
         if answer is not None and answer.peer == old.peer != new.peer:
             raise Conflict(
-                f"{name} runs, and has {old.peer} in its configuration: start it with its new address first",
+                f"{name} is still running with {old.peer} in its configuration: restart it with its new address first",
                 outcome="not_applied",
             )
         await self._change(name, old, msgspec.structs.replace(old, peer=new.peer, url=new.url), ends_s)
-        log.info("%s is at %s and %s from now on", name, new.peer, new.url)
+        log.info("the addresses of %s are now %s and %s", name, new.peer, new.url)
 
     def _require_free(self, new: MemberRecord) -> None:
         """Raise Conflict if another member has one of these addresses."""
         for member in self._consensus.configuration.members:
             if member.id != new.id and (member.peer == new.peer or member.url == new.url):
-                raise Conflict(f"{member.id} has that address", outcome="not_applied")
+                raise Conflict(f"member {member.id} already uses that address", outcome="not_applied")
 
     async def transfer(self, to: str | None = None, *, timeout_s: float | None = None) -> None:
         """Transfer the leadership to the member ``to``, or to the one with the newest log. Raises NotFound, Conflict,
@@ -195,14 +197,15 @@ class Members:
         if to == self._cluster.node_id:
             return
         if to is not None and not self._get_member(to).voter:
-            raise Conflict(f"{to} does not vote yet, so it cannot lead", outcome="not_applied")
+            raise Conflict(f"{to} is not a voter yet, so it cannot become the leader", outcome="not_applied")
         if not self._consensus.configuration.voters - {self._cluster.node_id}:
-            raise Conflict("there is no other member that votes", outcome="not_applied")
+            raise Conflict("there is no other voting member", outcome="not_applied")
         if not await self._consensus.transfer(timeout_s=self._proposer.timeout_s(timeout_s), to=to):
             raise Unavailable(
-                f"{to or 'no other member'} did not take the leadership over in time", outcome="not_applied",
+                f"the leadership transfer to {to or 'another member'} timed out",
+                outcome="not_applied",
                 retry_after_s=1.0,
-            )  # fmt: skip
+            )
 
     async def round(self) -> None:
         """As leader, make a learner a voter if it has caught up with log, state and the chunks that it should have."""
@@ -226,7 +229,7 @@ class Members:
         voter = msgspec.structs.replace(listener, voter=True)
         with suppress(_Overtaken):
             await self._change(listener.id, listener, voter, _now_s() + self._proposer.timeout_s(None))
-            log.info("%s has caught up, and votes from now on", listener.id)
+            log.info("%s has caught up and is now a voter", listener.id)
 
     async def _catch_up(self, ends_s: float) -> None:
         """If there is a table of holders, wait until the state here has the newest one: a new leader may not have
@@ -297,9 +300,9 @@ class Members:
 
         def overtaken(now: Configuration) -> str:
             if now.get(name) != known:
-                return f"{name} became another member meanwhile"
+                return f"member {name} was changed by another request in the meantime"
             if checked is not None and not _directories(checked) <= _directories(now):
-                return "another member was removed or replaced meanwhile"
+                return "another member was removed or replaced in the meantime"
             return ""
 
         def change(now: Configuration) -> Configuration:
@@ -321,7 +324,7 @@ class Members:
         record = self._consensus.configuration.get(name)
         if record is None:
             members = ", ".join(sorted(self._consensus.configuration.ids))
-            raise NotFound(f"{name!r} is not a member; members are {members}", outcome="not_applied")
+            raise NotFound(f"{name!r} is not a member; the members are {members}", outcome="not_applied")
         return record
 
 
@@ -336,8 +339,8 @@ def _remaining_s(ends_s: float) -> float:
 
 def _other_directory(record: MemberRecord, meant: str) -> Conflict:
     return Conflict(
-        f"the data directory of {record.id} is another one now (uuid {record.uuid or 'none yet'}) than the one that is "
-        f"meant ({meant or 'none yet'}); look at the members again: raftfs cluster status",
+        f"{record.id} now has a different data directory (uuid {record.uuid or 'none yet'}) from the one that this "
+        f"request refers to ({meant or 'none yet'}); check the members again: raftfs cluster status",
         outcome="not_applied",
     )
 
@@ -350,8 +353,8 @@ def _require_drained(name: str, table: Placement) -> None:
     """Raise Conflict if chunks are on some of the members only, and a member is not leaving."""
     if table.slots and name not in table.leaving:
         raise Conflict(
-            f"{name} may have chunks that too few others have. First let them take these over: raftfs cluster place "
-            f"--without {name}",
+            f"{name} may hold chunks that have too few replicas on other members. Drain it first: raftfs cluster "
+            f"place --without {name}",
             outcome="not_applied",
         )
 
@@ -365,7 +368,7 @@ def _describe_quorum(rest: Configuration, answers: Mapping[str, NodeStatus | Non
     need, alive = len(rest.voters) // 2 + 1, {one for one in rest.voters if answers.get(one) is not None}
     if len(alive) >= need:
         return ""
-    return f"{need} of the members that would remain have to run; reachable are {_names(alive)}. Start the others"
+    return f"{need} of the remaining members must be running; reachable: {_names(alive)}. Start the others"
 
 
 def _describe_lack(
@@ -383,18 +386,24 @@ def _describe_lack(
     if table.slots:
         need = table.copies if drained else min(table.copies_min, table.copies - 1)
         short = sum(count < need for count in count_copies(table, whole))
-        lack = f"{short} of {len(table.slots)} slots are not complete on {need} other members" if short else ""
+        lack = (
+            f"{short} of {len(table.slots)} placement slots are not fully replicated on {need} other members"
+            if short
+            else ""
+        )
     else:
         need = len(rest.voters) // 2 + 1
-        lack = f"{need} of the members that would remain must have every chunk" if len(whole) < need else ""
+        lack = f"{need} of the remaining members must have every chunk" if len(whole) < need else ""
     if not lack:
         return ""
     behind = [_describe_member(one, answers.get(one)) for one in sorted(counted - whole)]
-    sentences = ["; ".join([lack, *behind, f"complete {_names(whole)}"])]
+    sentences = ["; ".join([lack, *behind, f"fully replicated: {_names(whole)}"])]
     absent = sorted({one for holders in table.slots for one in holders if answers.get(one) is None})
     if set(absent) - {name}:
         flags = " ".join(f"--without {one}" for one in absent if one == name or one in rest.ids)
-        sentences.append(f"Give the slots of members that are gone to others: raftfs cluster place {flags}".strip())
+        sentences.append(
+            f"Reassign the slots of members that are permanently lost: raftfs cluster place {flags}".strip()
+        )
     if answers.get(name) is None and any(said and said.missing_chunks for said in answers.values()):
         sentences.append(f"If only {name} had the missing chunks, start it, or pass --force to accept their loss")
     return ". ".join([*sentences, "Try again when the others have caught up"])
@@ -420,6 +429,6 @@ def _record(name: str, peer: str, url: str) -> MemberRecord:
     found = checked(
         MemberConfig,
         {"id": name, "peer": peer, "url": url},
-        lambda wrong: InvalidRequest(f"not a member: {wrong}", outcome="not_applied"),
+        lambda wrong: InvalidRequest(f"invalid member: {wrong}", outcome="not_applied"),
     )
     return MemberRecord(found.id, found.peer, found.url.rstrip("/"), voter=False)

@@ -85,7 +85,7 @@ class PackEviction:
         if not await self._would_help(size):
             if (estimate := await self._request(leader)) is not None:
                 self._ratio = size / max(estimate.size, 1)
-            raise StorageFull(f"it needs {size} bytes. {self._space.describe()}")
+            raise StorageFull(f"the state snapshot needs {size} bytes. {self._space.describe()}")
         _log.warning("deleting the local replicas of small files, to make space for a state snapshot from %s", leader)
         self.has_evicted = True
         self._consensus.withdraw("its disk was full; it is fetching a state snapshot")

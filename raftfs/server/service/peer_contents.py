@@ -92,19 +92,19 @@ class PeerContents:
             raw = await self._transport.request(peer, "content.get", request, timeout_s=limits.REPAIR_FETCH_S_MAX)
             return peer, _decode_response(raw)
         except (RaftfsError, *UNDECODABLE) as error:  # InvalidRequest from a release that lacks the request
-            _log.debug("%s sent no contents: %s", peer, error)
+            _log.debug("%s did not send the requested file contents: %s", peer, error)
             return peer, _Response({}, set())
 
     async def _on_get(self, peer: str, payload: memoryview) -> bytes:
         try:
             request = _decode_request(payload)
         except UNDECODABLE as error:
-            raise InvalidRequest(f"this is not a request for contents: {error}") from None
+            raise InvalidRequest(f"invalid request for file contents: {error}") from None
         if sum(request.lengths.values()) > limits.REPAIR_BATCH_BYTES + PLACE_BYTES_MAX:
             raise InvalidRequest("too many contents were requested at once")
         here = dict(self._hashes())
         if any(here.get(index, theirs) != theirs for index, theirs in request.hashes):
-            raise Unavailable(f"the states of {self._me} and {peer} differ")
+            raise Unavailable(f"the state databases of {self._me} and {peer} differ")
         # In a damaged database, only contents with a checksum of their own can be trusted.
         only_packed = self._consensus.rejoining is not None
         found, damages = await self._thread.call(partial(_read, request.lengths, only_packed))

@@ -56,7 +56,9 @@ class Placing:
         self._used_until_s = 0.0  # a member's size includes its chunks, so a stale sum would distort the plan
         table, used, answers = self._reader.placement(), await self._used_bytes(), await self._cluster.ask_all()
         if present not in (None, table.number):
-            raise PreconditionFailed(f"the table has the number {table.number} by now, not {present}")
+            raise PreconditionFailed(
+                f"the placement table has changed: its number is now {table.number}, not {present}"
+            )
         sizes = _disk_sizes(table, used, answers)
         wanted = await self.plan(wish, table, sizes)
         if (wanted.copies, wanted.slots, wanted.leaving) != (table.copies, table.slots, table.leaving):
@@ -68,22 +70,25 @@ class Placing:
         """Return the table that a wish leads to. Raises InvalidRequest for members that do not exist, Unavailable if a
         member does not say how large its disk is, and Conflict if the disks have no room for all copies."""
         if self._reader.applied().version < PLACEMENT_SINCE:
-            raise Conflict("not all members run a release that can do this, see `raftfs cluster status`")
+            raise Conflict("not all members run a release that supports placement; see `raftfs cluster status`")
         copies = wish.copies if wish.copies is not None else table.copies or limits.COPIES_DEFAULT
         leaving = _leaving(wish, table, sizes.keys())
         if copies == 1:
-            raise InvalidRequest("one copy would be lost with its disk: 2 is the least, and 0 means all members")
+            raise InvalidRequest(
+                "a replication factor of 1 would lose data when a disk fails: use at least 2, or 0 for a replica on "
+                "every member"
+            )
         if copies == 0:
             if {*leaving} & sizes.keys():
                 raise InvalidRequest(
-                    "with all chunks on all members, none can leave before it is removed; to cancel the drain of "
+                    "a member cannot be drained while every member holds a full replica; to cancel the drain of "
                     f"{', '.join(sorted({*leaving} & sizes.keys()))}, pass --with-all"
                 )
             return Placement(table.number + 1)
         rest = {name: size for name, size in sizes.items() if name not in leaving}
         if silent := sorted(name for name, size in rest.items() if size is None):
             raise Unavailable(
-                f"{', '.join(silent)} does not say how large its disk is: start it, or pass "
+                f"the disk size of {', '.join(silent)} is unknown: start the node, or pass "
                 f"{' '.join(f'--without {name}' for name in silent)}",
                 outcome="not_applied",
             )
@@ -92,7 +97,7 @@ class Placing:
             slots = await self._workers.run(planning.plan, known, copies, table)
         except ValueError as error:
             draining = ", ".join(name for name in table.leaving if name in sizes and name in leaving)
-            hint = f"; {draining} is draining, which --with cancels" if draining else ""
+            hint = f"; {draining} is draining (use --with to cancel the drain)" if draining else ""
             raise Conflict(f"{error}{hint}", outcome="not_applied") from None
         return Placement(table.number + 1, copies, slots, leaving)
 
@@ -108,9 +113,9 @@ def _leaving(wish: Wish, table: Placement, members: Set[str]) -> list[str]:
     """Return the members that leave by the new table. Raises InvalidRequest."""
     drained, kept = {*(wish.without or ())}, {*wish.with_members}
     if unknown := sorted((drained | kept) - members - {*table.leaving}):
-        raise InvalidRequest(f"{', '.join(unknown)} is no member; members are {', '.join(sorted(members))}")
+        raise InvalidRequest(f"not a member: {', '.join(unknown)}; the members are {', '.join(sorted(members))}")
     if both := sorted(drained & kept):
-        raise InvalidRequest(f"{', '.join(both)} is named both with --with and with --without")
+        raise InvalidRequest(f"{', '.join(both)} cannot be given to both --with and --without")
     if wish.without is None or wish.without:
         drained |= {*table.leaving} - kept
     # Members that were removed stay in the list, as an upload that is under way may count their copies.

@@ -49,7 +49,8 @@ def plan(sizes: Mapping[str, int], copies: int, present: Placement) -> list[list
     Raises ValueError if these are too few, or too few of them have room."""
     if usable_bytes(sizes, copies) <= 0:
         raise ValueError(
-            f"{copies} copies need {copies} members with room; there are {', '.join(sorted(sizes)) or 'none'}"
+            f"a replication factor of {copies} requires {copies} members with free space; available members: "
+            f"{', '.join(sorted(sizes)) or 'none'}"
         )
     shares = _shares(sizes, copies)
     if not present.slots:  # all members have all chunks, so each choice moves none

@@ -167,9 +167,9 @@ class ChunkPutter:
     def _error(self, put: _Put) -> RaftfsError:
         if not put.spread.fits(put.full):
             full = ", ".join(sorted(put.full))
-            return StorageFull(f"too many members have no room: {full}. {WAY_OUT}", outcome="not_applied")
+            return StorageFull(f"too many members are out of disk space: {full}. {WAY_OUT}", outcome="not_applied")
         reasons = [f"{member}: {reason}" for member, reason in put.refusals.items()]
-        reasons += [f"{member}: no answer yet" for member in sorted(put.awaited())]
+        reasons += [f"{member}: no response yet" for member in sorted(put.awaited())]
         return Unavailable(f"{put.spread.describe()} ({'; '.join(reasons)})", outcome="not_applied", retry_after_s=1.0)
 
     def _continue_or_cancel(self, enough: bool, count: int, member: str, size: int, task: asyncio.Task[None]) -> None:

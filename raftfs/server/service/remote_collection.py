@@ -61,5 +61,5 @@ class RemoteCollector:
         await self._consensus.barrier(timeout_s=self._timeout_s)
         digests = await self._thread.call(lambda reader: b"".join(reader.chunks_under(first)))
         if self._consensus.rejoining is not None:
-            raise Unavailable(f"the state of this member cannot be trusted: {self._consensus.rejoining}")
+            raise Unavailable(f"the state database of this member cannot be trusted: {self._consensus.rejoining}")
         return digests

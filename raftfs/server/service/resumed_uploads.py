@@ -47,7 +47,9 @@ class ResumedUploads:
             if await self._has_all_chunks(upload):
                 self.note_intact(upload.id)
             else:
-                _log.warning("aborting the upload to %s, because no member has some of its chunks", upload.path)
+                _log.warning(
+                    "aborting the upload to %s, because some of its chunks are missing on all members", upload.path
+                )
                 await self._proposer.propose(UploadAbort(upload.id), timeout_s=write.timeout_s)
 
     async def _has_all_chunks(self, upload: UploadState) -> bool:

@@ -161,7 +161,7 @@ class Scrub:
             await self._read_folder(first)
         done.part, done.last_ms, done.hurried = "done", self._clock.wall_ms(), False
         await self._store_pass()
-        _log.info("scrub: read %d bytes of log, state and chunks", done.bytes)
+        _log.info("scrub: verified %d bytes of the Raft log, the state database and chunks", done.bytes)
         return None
 
     async def _read_log(self) -> None:
@@ -169,7 +169,9 @@ class Scrub:
             try:
                 await self._verify(partial(self._workers.run, verify_segment, path, last))
             except CorruptData as error:
-                _log.error("%s: it goes when the state stands for what is in it", error.detail)
+                _log.error(
+                    "%s: the segment will be deleted once the state database contains all of its entries", error.detail
+                )
                 self._pass.damages.append((error.detail, self._me))
                 self._pass.found += 1
                 self._consensus.discard_log(path)
@@ -224,8 +226,11 @@ class Scrub:
         before_ms, now_ms = self._pass.differed_ms, self._clock.wall_ms()
         if before_ms is not None and 0 <= now_ms - before_ms < limits.STATE_REST_S * 1000:
             rest_s = limits.STATE_REST_S - (now_ms - before_ms) / 1000
-            again = f"{error.detail}, again: no reads here for {rest_s / 60:.0f} minutes, then a copy is fetched"
-            _log.critical("%s. See which releases the members run, and test the memory", again)
+            again = (
+                f"{error.detail}, for the second time: this member serves no reads for {rest_s / 60:.0f} minutes, "
+                "then fetches a state snapshot"
+            )
+            _log.critical("%s. Check which releases the members run, and test this machine's RAM", again)
             self._consensus.withdraw(again)
             await asyncio.sleep(rest_s)
         self._pass.differed_ms = self._clock.wall_ms()
@@ -238,7 +243,7 @@ class Scrub:
         damages = self._pass.damages
         damages.append((error.detail, None))
         self._pass.found += 1
-        self._consensus.withdraw(f"{error.detail}; a copy of another member's is to come")
+        self._consensus.withdraw(f"{error.detail}; waiting for a state snapshot from another member")
         if self._is_alone and not await self._correct(error):
             return self._consensus.fail(error)
         source = self._me if self._is_alone else await self._copy_or_correct(error)
@@ -259,8 +264,8 @@ class Scrub:
                 if await self._correct(error):
                     return self._me
                 _log.critical(
-                    "no reachable member has an undamaged database to copy. Start the members that are down; if all "
-                    "are damaged, see 'Damage on all members' in the manual's page on operations"
+                    "no reachable member has an intact state database to copy. Start the members that are down; if "
+                    "all are corrupt, see 'Corruption on all members' in the operations manual"
                 )
             return await copying
         finally:
@@ -308,7 +313,7 @@ class Scrub:
             except ChunkCorrupt:
                 return 0  # the store has moved it aside, and backfill fetches it
             except (OSError, MemoryError) as error:
-                _log.warning("scrub: cannot read now, and tries again: %s", error)
+                _log.warning("scrub: a read failed and will be retried: %s", error)
                 await asyncio.sleep(self.retry_s)
         self._pass.bytes += size
         self.bytes_read += size

@@ -70,7 +70,7 @@ class ShortChunks:
             except RaftfsError as error:
                 if isinstance(error, StorageFull):
                     self._fitness.note_full(member)
-                _log.debug("a chunk has too few copies for now: %s", error.detail)
+                _log.debug("a chunk is still under-replicated: %s", error.detail)
             else:
                 spread.note(member, [digest], 0.0)
         return not spread.short()

@@ -126,7 +126,7 @@ class SnapshotSource:
                 self._used_s = self._clock.monotonic()
                 return self._copy
             number = 1 if self._copy is None else self._copy.number + 1
-            log.info("copying the database for %s", peer)
+            log.info("creating a state snapshot for %s", peer)
             # After installing the copy, the member also needs the log entries that come after it.
             self._consensus.retain_log(self._consensus.status().applied_index)
             self._copy = None
@@ -175,9 +175,9 @@ class SnapshotSource:
         try:
             piece = _decode_piece(payload)
         except UNDECODABLE:
-            raise InvalidRequest("this does not say which piece of a copy") from None
+            raise InvalidRequest("invalid request for a part of a state snapshot") from None
         if self._copy is None or self._copy.number != piece.number or self._consensus.rejoining is not None:
-            raise NotFound("this copy of the database is gone; ask for a new one")
+            raise NotFound("this state snapshot is no longer available; request a new one")
         self._used_s = self._clock.monotonic()
         self._unfinished.pop(peer, None)
         if piece.offset + limits.SNAPSHOT_PIECE_BYTES < self._copy.size:
@@ -283,10 +283,10 @@ class SnapshotFetcher:
                 await asyncio.sleep(limits.SNAPSHOT_RETRY_S)
                 return False
             while not (copy := await self._open(leader)).number:
-                log.info("%s is still copying its state for this node", leader)
+                log.info("%s is still creating a state snapshot for this node", leader)
             if copy.index < self._least_index:
                 return False
-            log.info("fetching a snapshot of %d bytes at index %d from %s", copy.size, copy.index, leader)
+            log.info("fetching a state snapshot of %d bytes at index %d from %s", copy.size, copy.index, leader)
             self._lacked_space = copy.size > self._space.free_bytes
             if self._lacked_space:
                 await self._eviction.make_space(leader, copy.size)
@@ -305,7 +305,7 @@ class SnapshotFetcher:
         except (RaftfsError, OSError, *UNDECODABLE) as error:
             # The leader will report again that this node is behind, so the next try begins then.
             await self._workers.run(shutil.rmtree, self._folder, ignore_errors=True)
-            log.warning("could not fetch a snapshot from %s: %s", leader, error)
+            log.warning("could not fetch a state snapshot from %s: %s", leader, error)
             await asyncio.sleep(limits.SNAPSHOT_RETRY_S)
             return False
         return True
@@ -329,10 +329,12 @@ class SnapshotFetcher:
     def _announce(self, path: Path, copy: _Copy) -> None:
         """Check the whole copy, make it durable, and store durably that it is ready."""
         if path.stat().st_size != copy.size or _digest(path) != copy.digest:
-            raise CorruptData(f"the snapshot in {path} is not what was sent; it is fetched again")
+            raise CorruptData(f"the state snapshot in {path} does not match what was sent; it will be fetched again")
         applied = check_copy(path)
         if (applied.index, applied.term) != (copy.index, copy.term):
-            raise CorruptData(f"the snapshot in {path} holds index {applied.index}, announced was {copy.index}")
+            raise CorruptData(
+                f"the state snapshot in {path} is at index {applied.index}, but index {copy.index} was expected"
+            )
         with path.open("rb") as file:
             fsync.sync_data(file.fileno(), path)
         fsync.sync_directory(self._folder)
@@ -361,7 +363,7 @@ def install(data_dir: Path) -> bool:
     incoming, state = folder / "incoming.db", data_dir / "state.db"
     (folder / _SLACK).unlink(missing_ok=True)
     if incoming.exists() and not _is_undamaged(incoming, ready):
-        log.error("the snapshot in %s was damaged after it was fetched; dropped it", folder)
+        log.error("the state snapshot in %s became corrupt after it was fetched; discarded it", folder)
     elif incoming.exists() and not _is_superseded(data_dir, ready):
         log.info("installing the snapshot at index %d", ready.index)
         if not (ready.renews and _log_has(data_dir, ready)):
@@ -388,7 +390,10 @@ def check_fetched(data_dir: Path) -> bool:
     if ready is None or not incoming.exists():
         return False
     if not _is_undamaged(incoming, ready):
-        raise CorruptData(f"{incoming} is not what was fetched (from offset 0 to {incoming.stat().st_size})")
+        raise CorruptData(
+            f"{incoming} does not match the state snapshot that was fetched (from offset 0 to "
+            f"{incoming.stat().st_size})"
+        )
     return True
 
 
@@ -399,7 +404,7 @@ def _read_ready(folder: Path) -> _Ready | None:
     except FileNotFoundError:
         return None
     except UNDECODABLE as error:
-        raise CorruptData(f"{path} is damaged at offset 0: {error}; delete the folder {folder}") from error
+        raise CorruptData(f"{path} is corrupt at offset 0: {error}; delete the directory {folder}") from error
 
 
 def _is_undamaged(incoming: Path, ready: _Ready) -> bool:

@@ -127,7 +127,7 @@ class Spread:
     def describe(self) -> str:
         """Return how many copies the rarest chunk has."""
         chunk = min(self._chunks.values(), key=lambda chunk: chunk.copies_now - chunk.need)
-        return f"a chunk is durable on {chunk.copies_now} members, {chunk.need} are needed"
+        return f"a chunk is stored durably on {chunk.copies_now} members, but {chunk.need} are required"
 
 
 def _on_all(table: Placement, members: Configuration, me: str, digest: bytes, goal: Goal) -> _Chunk:

@@ -42,7 +42,7 @@ class Thumbnails:
         found = self._find(key)
         if found is None:
             if self._waiting >= limits.THUMBNAILS_WAITING_MAX:
-                raise Overloaded("too many thumbnails are asked for at once", retry_after_s=1.0)
+                raise Overloaded("too many thumbnails were requested at once", retry_after_s=1.0)
             self._waiting += 1
             try:
                 async with asyncio.timeout(timeout_s), self._turns:
@@ -51,11 +51,11 @@ class Thumbnails:
                         found = await _make(opened)
                         self._keep(key, found)
             except TimeoutError:
-                raise Overloaded("other thumbnails are before this one", retry_after_s=1.0) from None
+                raise Overloaded("timed out waiting for other thumbnails to be generated", retry_after_s=1.0) from None
             finally:
                 self._waiting -= 1
         if isinstance(found, str):
-            raise NoThumbnail(f"there is no thumbnail of {stat.path}: {found}")
+            raise NoThumbnail(f"cannot create a thumbnail of {stat.path}: {found}")
         return found
 
     def _find(self, key: tuple[int, int]) -> bytes | str | None:
@@ -78,7 +78,7 @@ async def _make(opened: OpenFile) -> bytes | str:
     """Return the thumbnail, or the reason why there will never be one. Raises NoThumbnail for other reasons, and
     Overloaded."""
     if opened.stat.size > limits.THUMBNAIL_PICTURE_BYTES_MAX:
-        return f"it has {opened.stat.size:,} bytes, and {limits.THUMBNAIL_PICTURE_BYTES_MAX:,} are the most"
+        return f"it has {opened.stat.size:,} bytes, and the limit is {limits.THUMBNAIL_PICTURE_BYTES_MAX:,}"
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-I", _PROGRAM, *map(str, _ARGUMENTS), stdin=PIPE, stdout=PIPE, stderr=PIPE
     )
@@ -94,7 +94,7 @@ async def _make(opened: OpenFile) -> bytes | str:
             process.kill()
             await process.wait()
     if process.returncode == _NO_PILLOW:
-        raise NoThumbnail("this node makes no thumbnails, as Pillow is not installed")
+        raise NoThumbnail("this node cannot create thumbnails, because Pillow is not installed")
     if process.returncode == 0 and picture:
         return picture
     return problem.decode("utf-8", "replace").strip()[-300:] or "it needs too much memory or time"

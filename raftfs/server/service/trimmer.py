@@ -91,7 +91,7 @@ class Trimmer:
             )  # fmt: skip
 
         gone = await self._thread.call(lambda reader: self._store.give_up(digests, partial(may_go, reader)))
-        _log.debug("slot %d: %d of %d copies are given up", slot, len(gone), len(digests))
+        _log.debug("slot %d: evicted %d of %d replicas", slot, len(gone), len(digests))
 
     async def _ask(self, peer: str, digests: Sequence[bytes]) -> bytes:
         """Return for each chunk whether the peer vouches for its copy: 1 or 0. One that does not answer, or does not
@@ -132,7 +132,7 @@ class Trimmer:
         try:
             return self._store.confirm(digest)
         except (OSError, MemoryError) as error:
-            _log.warning("cannot vouch for a chunk now: %s", error)
+            _log.warning("cannot verify a chunk at the moment: %s", error)
             return False
 
 

@@ -120,7 +120,7 @@ class Uploads:
             try:
                 await self._proposer.propose(UploadAbort(upload if isinstance(upload, int) else await upload))
             except errors.RaftfsError as error:
-                _log.debug("an upload was not aborted and will expire: %s", error)
+                _log.debug("could not abort an upload, which will expire instead: %s", error)
 
         self._background.spawn(work(), "abort of an upload")
 
@@ -454,9 +454,11 @@ class Uploads:
                     await self.slots.acquire(1)
         except TimeoutError:
             raise errors.Overloaded(
-                f"{limits.UPLOADS_AT_ONCE_MAX} uploads are running, no place came free in {timeout_s:g} s",
-                outcome="not_applied", retry_after_s=1.0,
-            ) from None  # fmt: skip
+                f"{limits.UPLOADS_AT_ONCE_MAX} uploads are in progress, which is the limit, and none finished within "
+                f"{timeout_s:g} s",
+                outcome="not_applied",
+                retry_after_s=1.0,
+            ) from None
         finally:
             self._waiting -= 1
         try:
@@ -475,7 +477,8 @@ def require_offset(upload: UploadState | Progress | None, body: Body) -> None:
     held = 0 if upload is None else upload.offset
     if held != body.start:
         raise errors.Conflict(
-            f"the upload holds {held} bytes, what was sent begins at {body.start}", outcome="not_applied"
+            f"the upload is at offset {held}, but the data that was sent begins at offset {body.start}",
+            outcome="not_applied",
         )
 
 
@@ -483,7 +486,8 @@ def check_digest(algorithm: str, actual: bytes, announced: bytes) -> None:
     """Raise DigestMismatch (not applied) unless the digests are equal."""
     if actual != announced:
         raise errors.DigestMismatch(
-            f"the body's {algorithm} is {actual.hex()}, not the announced {announced.hex()}", outcome="not_applied"
+            f"the {algorithm} of the request body is {actual.hex()}, but the request declared {announced.hex()}",
+            outcome="not_applied",
         )
 
 

@@ -52,9 +52,9 @@ class FormatSwitcher:
                 present = self._reader.applied().version
                 await self.round(present)
             except RaftfsError as error:
-                log.info("format version: %s", error.detail)
+                log.info("data format check: %s", error.detail)
             except Exception:
-                log.exception("looking after the format version failed; the next round tries again")
+                log.exception("the data format check failed and will be retried")
             await asyncio.sleep(limits.FORMING_POLL_S if present == UNDECIDED else limits.UPGRADE_POLL_S)
 
     async def round(self, present: int) -> None:
@@ -72,5 +72,5 @@ class FormatSwitcher:
         patient = now_s - self._asked_since_s < limits.FORMING_S_MAX
         version = next_version(present, answers.values(), patient=patient)
         if version is not None:
-            log.info("switching from format %d to %d", present, version)
+            log.info("switching from data format %d to %d", present, version)
             await self._proposer.propose(SwitchVersion(present, version, secrets.token_bytes(16)))

@@ -54,12 +54,15 @@ class Watches:
         prefix = normalize(prefix)
         watch = Watch(self, tops_below(prefix) or [prefix], current_caller(), progress=progress)
         if len(self.open) >= limits.WATCHERS_MAX:
-            raise Overloaded(f"{len(self.open)} watchers are here already", retry_after_s=1.0)
+            raise Overloaded(
+                f"this node already has {len(self.open)} open watches, which is the limit", retry_after_s=1.0
+            )
         if (caller := watch.caller) is not None and not caller.may("admin", ROOT):
             held = sum(one.caller is not None and one.caller.token == caller.token for one in self.open)
             if held >= limits.WATCHERS_MAX - len(self.open):
                 raise Overloaded(
-                    f"this token has {held} watches on this node, and the rest is reserved for others",
+                    f"this token has {held} watches on this node, and the remaining capacity is reserved for other "
+                    "tokens",
                     retry_after_s=1.0,
                 )
         self.open.add(watch)

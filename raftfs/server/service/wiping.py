@@ -74,7 +74,7 @@ class Wiper:
         if not any(self._reader.erasure_indexes()):
             return
         if self._consensus.rejoining is not None:
-            self._status.activity = "waiting for the end of its rejoin"
+            self._status.activity = "waiting until it has rejoined the cluster"
             return
         progress = await self._housekeeping.call(lambda reader: reader.run(load_progress))
         sealed = progress.sealed
@@ -116,7 +116,7 @@ class Wiper:
             await self._run(steps)
         except (StorageFull, CorruptData, OSError) as error:
             self._problem = f"cannot wipe its database and packs: {error}"
-            _log.warning("erasure of forgotten versions: %s", self._problem)
+            _log.warning("erasure of permanently deleted versions: %s", self._problem)
             if isinstance(error, CorruptData):
                 self._on_damage()
         else:
@@ -135,7 +135,9 @@ class Wiper:
                 backoff_s, self._status.activity = limits.RECLAIM_RETRY_S, activity
                 await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - began_s))
             else:
-                self._status.activity = "waiting for a long read of its database to end, or for space to checkpoint it"
+                self._status.activity = (
+                    "waiting for a long read of its state database to finish, or for disk space to checkpoint it"
+                )
                 await asyncio.sleep(backoff_s)
                 backoff_s = min(2 * backoff_s, limits.SPACE_POLL_S)
 
@@ -158,7 +160,7 @@ class Wiper:
                 raise
         self._finished, self._status.erased_index = index, self._covered[index]
         self._covered = {seal: covered for seal, covered in self._covered.items() if seal > index}
-        _log.info("erased the versions that were forgotten up to index %d", self._status.erased_index)
+        _log.info("erased the versions that were permanently deleted up to log index %d", self._status.erased_index)
 
     def _kept_folders(self) -> list[str]:
         """Return the folders that repairs and recoveries left. They may hold the last copy of something, so only the
@@ -173,8 +175,13 @@ class Wiper:
         elif self._state_index < sealed:
             status.activity = "wiping its database and packs"
         elif self._consensus.log_start < sealed:
-            status.activity = "waiting to cut its log until the other members have the entries or a snapshot"
+            status.activity = (
+                "waiting to compact its Raft log until the other members have the entries or a state snapshot"
+            )
         elif self._chunks_index < sealed:
             status.activity = "waiting for the grace period of unreferenced chunks (chunk_grace_s)"
         elif folders := self._kept_folders():
-            status.wipe_problem = f"{', '.join(folders)} may hold forgotten bytes: delete that to finish"
+            status.wipe_problem = (
+                f"{', '.join(folders)} may still contain permanently deleted data: delete it manually to finish the "
+                "erasure"
+            )

@@ -58,7 +58,7 @@ class Appends:
         rules = self._meta.rules
         check_path(command.path, rules)
         self._tree.check_content(command)
-        check_range("size of what is appended", command.size, 0, rules.append_bytes_max)
+        check_range("size of the appended data", command.size, 0, rules.append_bytes_max)
         if command.path == paths.ROOT:
             raise Refused(Code.IS_A_DIRECTORY, "/ is a directory")
         resolved = self._tree.resolve(command.path, command.parents)
@@ -68,10 +68,12 @@ class Appends:
         if command.if_match is not None:
             check_match(command.path, old, command.if_match)
         if old is None and not command.create:
-            raise Refused(Code.NOT_FOUND, f"nothing is at {command.path}")
+            raise Refused(Code.NOT_FOUND, f"{command.path} does not exist")
         size = 0 if old is None else old.size
         if command.offset not in (None, size):
-            raise Refused(Code.PRECONDITION_FAILED, f"{command.path} has {size} bytes, {command.offset} were expected")
+            raise Refused(
+                Code.PRECONDITION_FAILED, f"{command.path} has {size} bytes, but {command.offset} were expected"
+            )
         check_range("size of the file", size + command.size, 0, rules.file_bytes_max)
         self._tree.quotas.check(command.path, resolved.chain, Amount(old is None, command.size))
         if command.upload is not None:
@@ -95,9 +97,10 @@ class Appends:
             (old.content, old.size, most + 1),
         ).fetchone()[0]
         self._tree.count_copied(
-            pieces, f"the file has over {most} chunks, and shares them with one that has grown since: write it anew "
-            "instead of appending to it",
-        )  # fmt: skip
+            pieces,
+            f"the file has more than {most} chunks and shares them with a copy that has since been appended to: "
+            "rewrite the file instead of appending to it",
+        )
 
     def _grow(self, old: Version, command: Append) -> int:
         """Return a content that has the old bytes and the new ones after them."""
@@ -159,7 +162,7 @@ class Appends:
             raise Refused(Code.NOT_FOUND, f"content {command.content} has no inline bytes from {start} to {stop}")
         # Damaged bytes cannot be compared. The leader has hashed its own copy, so the other members find them equal.
         if not damages and blake3(data[: chunk.length]).digest() != chunk.digest:
-            raise Refused(Code.INVALID, f"chunk {chunk.digest.hex()} does not hold the bytes that it would replace")
+            raise Refused(Code.INVALID, f"chunk {chunk.digest.hex()} does not match the bytes that it would replace")
         if start == 0:
             self._tree.contents.drop_first(command.content)
             if damages and damages[0].length > stop:

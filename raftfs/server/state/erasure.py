@@ -120,7 +120,7 @@ class Erasure:
         check_range("content", content, 1, self._meta.last_content)
         check_range("size", command.size, 1, self._meta.rules.file_bytes_max)
         if not self._db.execute("SELECT 1 FROM erasure_queue WHERE content = ?", (content,)).fetchone():
-            raise Refused(Code.NOT_FOUND, f"content {content} belongs to no forgotten version")
+            raise Refused(Code.NOT_FOUND, f"content {content} does not belong to a permanently deleted version")
         beyond = self._db.execute(
             "SELECT offset FROM content_chunk WHERE content = :id AND offset >= :size UNION ALL"
             " SELECT offset FROM content_appended WHERE content = :id AND offset >= :size"
@@ -161,7 +161,7 @@ class Erasure:
         most = self._meta.rules.prune_rows_max
         check_range("number of rows", len(command.outcomes) + len(command.versions), 0, most)
         for number in (*command.outcomes, *command.versions):
-            check_range("number of a row", number, 1, INTEGER_MAX)
+            check_range("row number", number, 1, INTEGER_MAX)
         for seq in command.outcomes:
             if (row := self._db.execute("SELECT result FROM outcome WHERE seq = ?", (seq,)).fetchone()) is not None:
                 stored = encode(without_metadata(decode_result(row[0])))

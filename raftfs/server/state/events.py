@@ -148,7 +148,7 @@ def read_events(db: sqlite3.Connection, since: int, current: int) -> list[Event]
     InvalidRequest if ``since`` is higher than the present revision.
     """
     if since > current:
-        raise InvalidRequest(f"revision {since} is still to come: this node has revisions 0 to {current}")
+        raise InvalidRequest(f"revision {since} does not exist yet: this node has revisions 0 to {current}")
     events: list[Event] = []
     size = 0
     query = "SELECT revision, since, time_ms, changes FROM event WHERE revision > ? ORDER BY revision LIMIT ?"
@@ -160,7 +160,8 @@ def read_events(db: sqlite3.Connection, since: int, current: int) -> list[Event]
                 break
     if events[0].since > since if events else current > since:
         raise Pruned(
-            f"what changed right after revision {since} is not kept any more: look at what is there, and go on"
+            f"the events after revision {since} are no longer retained: list the current files, then watch from the "
+            "current revision"
         )
     return events
 

@@ -120,7 +120,7 @@ class Export(msgspec.Struct, frozen=True):
         elif place.offset:
             version = namespace.find(db, self._path(place.last), self.at)
             if version is None or version.is_directory:
-                raise InvalidRequest("the cursor names a file that is not there")
+                raise InvalidRequest("the cursor refers to a file that does not exist")
             yield place.last, version, place.offset
         if top.is_directory:
             walk = Walk(Tree(db, self.at), Query(self.path, True, None))
@@ -176,7 +176,7 @@ class Export(msgspec.Struct, frozen=True):
         place = decode_place(text, _decoder)
         ours = place.query == self._digest() and place.revision == self.shown
         if not ours or not 0 <= place.offset <= limits.FILE_BYTES_MAX:
-            raise InvalidRequest("the cursor belongs to another export: path and revision must stay the same")
+            raise InvalidRequest("the cursor belongs to a different export: path and revision must stay the same")
         return place
 
 

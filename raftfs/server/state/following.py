@@ -78,8 +78,8 @@ def why_read_only(marker: Marker, path: str, *, with_all_below: bool = True) -> 
     for top in marker.paths:
         if paths.is_inside(path, top) or (with_all_below and paths.is_inside(top, path)):
             return (
-                f"{top} is read-only here, as it follows the cluster {marker.source}: write there. If that one is "
-                "lost, `raftfs follow --to URL --promote` lets this one take over"
+                f"{top} is read-only, because this cluster is a standby of {marker.source}: write to the source "
+                "cluster. If the source is lost, fail over with `raftfs follow --to URL --promote`"
             )
     return None
 
@@ -121,12 +121,15 @@ class Following:
         """Refuse the marker of a transaction that has so many operations."""
         marker, rules = change.marker, self._meta.rules
         if change.present != (version := 0 if self._stored is None else self._stored.version):
-            raise Refused(Code.PRECONDITION_FAILED, f"the marker has version {version}, not {change.present}")
+            raise Refused(
+                Code.PRECONDITION_FAILED,
+                f"the replication marker has version {version}, but {change.present} was expected",
+            )
         _check_name(marker.source, self._meta)
         if self._meta.version >= TIMELINES_SINCE:
             for name in filter(None, (marker.source_identity, marker.timeline)):
                 _check_name(name, self._meta)
-        check_range("number of followed paths", len(marker.paths), 1, rules.followed_paths_max)
+        check_range("number of replicated paths", len(marker.paths), 1, rules.followed_paths_max)
         for path in marker.paths:
             check_path(path, rules)
         for revision in (marker.revision, marker.goal):
@@ -134,10 +137,10 @@ class Following:
         check_range("number of failed paths", len(change.failures or ()), 0, rules.failed_paths_max)
         for failed in change.failures or ():
             check_path(failed.path, rules)
-            check_range("length of a reason", len(failed.reason), 0, rules.failure_reason_characters_max)
+            check_range("length of a failure reason", len(failed.reason), 0, rules.failure_reason_characters_max)
             check_range("number of failed files", failed.files, 0, rules.followed_revision_max)
         for dated in change.dates:
-            check_range("number of a dated operation", dated.operation, 0, operations - 1)
+            check_range("index of a timestamped operation", dated.operation, 0, operations - 1)
             for date in (dated.created_ms, dated.modified_ms):
                 check_range("date", date, 0, rules.clock_ms_max)
 
@@ -194,7 +197,7 @@ class Following:
 
 
 def _check_name(name: str, meta: Meta) -> None:
-    check_range("length of the name of a site", len(name.encode()), 1, meta.rules.site_name_bytes_max)
+    check_range("length of a site name", len(name.encode()), 1, meta.rules.site_name_bytes_max)
 
 
 def _changed(command: Command) -> Iterator[tuple[str, bool]]:

@@ -115,7 +115,7 @@ class Forgetting:
         found: list[NameBinding] = []
         for looked_at, stay in enumerate(name_bindings(self._db, path)):
             if looked_at >= self._meta.rules.undelete_rows_max:
-                raise Refused(Code.INVALID, f"{path} has too long a history to look through for revision {oldest}")
+                raise Refused(Code.INVALID, f"the history of {path} is too long to search for revision {oldest}")
             if stay is not None:
                 if stay.until < oldest:
                     break
@@ -209,11 +209,13 @@ class Forgetting:
                 enqueue(self._db, self._meta, part.version, until)
                 add_forgotten(self._db, path, part.revision, until, inode=inode)
             if keeper is not None and keeper.startswith(HELD):
-                detail = detail or f"revision {part.revision} of {path} is deleted when running downloads have ended"
+                detail = detail or f"revision {part.revision} of {path} will be deleted when active downloads finish"
             elif keeper is not None:
                 is_named = is_permitted(self._db, self._meta.token, "reader", paths.ROOT)
                 snapshot = f"snapshot {keeper!r}" if is_named else "a snapshot"
-                detail = f"{snapshot} shows revision {part.revision} of {path} until it is deleted"
+                detail = (
+                    f"revision {part.revision} of {path} remains readable in {snapshot} until that snapshot is deleted"
+                )
         return detail
 
     def _snapshot_in(self, since: int, until: int) -> str | None:

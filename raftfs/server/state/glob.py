@@ -27,7 +27,7 @@ class Glob:
 
     def __init__(self, pattern: str) -> None:
         if not pattern or len(pattern.encode(errors="replace")) > GLOB_BYTES_MAX:
-            raise InvalidRequest(f"a glob has 1 to {GLOB_BYTES_MAX} bytes")
+            raise InvalidRequest(f"a glob must be 1 to {GLOB_BYTES_MAX} bytes long")
         self._parts: list[re.Pattern[str] | None] = []
         for part in pattern.split("/"):
             if part != "**":

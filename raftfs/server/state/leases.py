@@ -56,8 +56,15 @@ class Leases:
         """Refuse a command whose client does not hold the lease any more; return the lease."""
         found = find_lease(self._db, claim.name, self._meta.clock_ms)
         if found is None or found.token != claim.token:
-            now = "it is free now" if found is None else f"{found.holder} has it now, with token {found.token}"
-            raise Refused(Code.LEASE_LOST, f"lease {claim.name} with token {claim.token} is over; {now}")
+            now = (
+                "nobody holds it now"
+                if found is None
+                else f"{found.holder} holds it now, with fencing token {found.token}"
+            )
+            raise Refused(
+                Code.LEASE_LOST,
+                f"lease {claim.name} with fencing token {claim.token} has expired or was released; {now}",
+            )
         return found
 
     def holder_of(self, token: int) -> str:
@@ -73,11 +80,12 @@ class Leases:
             left_s = (present.expires_at_ms - now_ms) / 1000
             raise Refused(
                 Code.LEASE_HELD,
-                f"{present.holder} has the lease {command.name}, for {left_s:.1f} s unless it is renewed",
+                f"{present.holder} holds the lease {command.name}, which expires in {left_s:.1f} s unless it is "
+                "renewed",
             )
         (count,) = self._db.execute("SELECT count(*) FROM lease WHERE expires_at_ms > ?", (now_ms,)).fetchone()
         if count >= rules.leases_max:
-            raise Refused(Code.INVALID, f"there are {rules.leases_max} leases already: release some")
+            raise Refused(Code.INVALID, f"the limit of {rules.leases_max} leases has been reached: release some")
         self._db.execute("DELETE FROM lease WHERE expires_at_ms <= ?", (now_ms,))
         self._db.execute(
             "INSERT INTO lease (name, holder, acquired_ms, expires_at_ms) VALUES (?, ?, ?, ?)",
@@ -111,7 +119,8 @@ def _check(command: LeaseAcquire, rules: Rules) -> None:
     if not 0 < size <= rules.lease_holder_bytes_max or rules.control.search(command.holder):
         raise Refused(
             Code.INVALID,
-            f"the holder of a lease has a name of 1 to {rules.lease_holder_bytes_max} bytes and no control characters",
+            f"the name of a lease holder must be 1 to {rules.lease_holder_bytes_max} bytes long, without control "
+            "characters",
         )
 
 

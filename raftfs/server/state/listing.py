@@ -72,7 +72,7 @@ def decode_place(text: str, decoder: msgspec.msgpack.Decoder[Place]) -> Place:
         padded = text.encode("ascii") + b"=" * (-len(text) % 4)
         return decoder.decode(urlsafe_b64decode(padded))
     except (UnicodeEncodeError, binascii.Error, msgspec.MsgspecError, ValueError):
-        raise InvalidRequest("the cursor is damaged: pass on `next` of the page before as it came") from None
+        raise InvalidRequest("the cursor is invalid: pass the `next` value of the previous page unchanged") from None
 
 
 def encode_cursor(query: Query, revision: int, last: list[str]) -> str:
@@ -91,7 +91,7 @@ def decode_cursor(query: Query, text: str) -> tuple[int, list[str]]:
     cursor = decode_place(text, _cursor_decoder)
     depth_fits = len(cursor.last) == 1 or (cursor.last and query.recursive)
     if cursor.query != query.digest() or not depth_fits:
-        raise InvalidRequest("the cursor belongs to another list: path, recursive and glob must stay the same")
+        raise InvalidRequest("the cursor belongs to a different listing: path, recursive and glob must stay the same")
     return cursor.revision, cursor.last
 
 
@@ -191,7 +191,7 @@ class Walk:
         self._recursive = query.recursive
         self._glob = Glob(query.glob) if query.glob is not None else None
         if self._glob is not None and not query.recursive and self._glob.depth > 1:
-            raise InvalidRequest(f"glob {query.glob!r} has a slash, which only a recursive list can match")
+            raise InvalidRequest(f"glob {query.glob!r} contains a slash, so it can match only in a recursive listing")
         self._ahead = 0  # entries that all levels together hold in ``ahead``
 
     def entries(self, directory: int, last: list[str]) -> Iterator[tuple[list[str], Version, bool]]:

@@ -70,7 +70,7 @@ class Locks:
             return
         if found := find_delegation(self._db, self._keys(command), self._meta.clock_ms):
             holder = self._leases.holder_of(found.token)
-            raise Refused(Code.DELEGATED, f"{holder} decides the locks of {command.path} at the moment")
+            raise Refused(Code.DELEGATED, f"the locks of {command.path} are currently delegated to {holder}")
 
     def delegate(self, command: Delegate) -> Result:
         path, now_ms = command.path, self._meta.clock_ms
@@ -91,7 +91,9 @@ class Locks:
             (now_ms,),
         ).fetchone()
         if count >= self._meta.rules.leases_max:
-            raise Refused(Code.INVALID, f"there are {count} locks and delegations already: release some")
+            raise Refused(
+                Code.INVALID, f"the limit on locks and delegations has been reached ({count} are held): release some"
+            )
         self._drop_ended("delegation")
         self._db.execute("INSERT INTO delegation VALUES (?, ?, ?)", (key, token, command.number))
         return Result(Code.OK, self._meta.revision)
@@ -137,7 +139,7 @@ class Locks:
             raise Refused(Code.INVALID, f"kind {command.kind!r} is not read, write or none")
         (count,) = self._db.execute("SELECT count(*) FROM lock").fetchone()
         if count >= self._meta.rules.leases_max and command.kind != "none":
-            raise Refused(Code.INVALID, f"there are {count} locks already: release some")
+            raise Refused(Code.INVALID, f"the limit on locks has been reached ({count} are held): release some")
 
 
 def _check_place(owner: int, start: int, stop: int) -> None:

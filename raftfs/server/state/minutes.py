@@ -56,10 +56,7 @@ def find_revision(db: sqlite3.Connection, time_ms: int, rules: Rules) -> int:
     if version >= MINUTES_SINCE and (found := _at_minute(db, time_ms, current)) is not None:
         return found
     if time_ms < clock_ms - rules.event_age_ms_max or current - first >= rules.events_max:
-        raise Pruned(
-            "which revision was there then is not known any more; the history of a path has the revisions of its "
-            "versions"
-        )
+        raise Pruned("the revision at that time is no longer known; look up a revision in the file's history instead")
     return first
 
 

@@ -64,13 +64,13 @@ class Moves:
         check_path(command.source, self._meta.rules)
         check_path(command.target, self._meta.rules)
         if command.source == paths.ROOT:
-            raise Refused(Code.INTO_ITSELF, "/ contains every target")
+            raise Refused(Code.INTO_ITSELF, "/ cannot be moved or copied, because every destination is inside it")
         source = self._tree.resolve(command.source, parents=False)
         moved = require(command.source, source.present)
         if command.if_match is not None:
             check_match(command.source, moved, command.if_match)
         if command.target == paths.ROOT:
-            raise Refused(Code.INTO_ITSELF, "/ contains every source and cannot be replaced")
+            raise Refused(Code.INTO_ITSELF, "/ cannot be replaced, because it contains the source")
         target = self._tree.resolve(command.target, command.parents)
         if moved.inode in target.chain:
             raise Refused(Code.INTO_ITSELF, f"{command.target} is inside {command.source}")
@@ -134,8 +134,8 @@ class Moves:
     def _count(self, directory: int, at: int | None) -> Amount:
         """Count the files and bytes below a directory. Refuses if there are more entries than a command may copy."""
         amount, waiting, most = NOTHING, [directory], self._meta.rules.copy_entries_max
-        do = "copy" if at is None else "bring back"
-        refusal = f"there are more than {most} entries to copy at once: {do} the directories in it one by one"
+        do = "copy" if at is None else "restore"
+        refusal = f"cannot {do} more than {most} entries at once: {do} the subdirectories one by one"
         while waiting:
             found = self._entries(waiting.pop(), at)
             self._tree.count_copied(len(found), refusal)
@@ -158,8 +158,8 @@ def check_target(source: str, moved: Version, target: str, present: Version | No
     if present is None:
         return
     if not replace:
-        raise Refused(Code.ALREADY_EXISTS, f"{target} exists already")
+        raise Refused(Code.ALREADY_EXISTS, f"{target} already exists")
     if present.is_directory and not moved.is_directory:
-        raise Refused(Code.IS_A_DIRECTORY, f"{target} is a directory, {source} is a file")
+        raise Refused(Code.IS_A_DIRECTORY, f"{target} is a directory, but {source} is a file")
     if not present.is_directory and moved.is_directory:
-        raise Refused(Code.NOT_A_DIRECTORY, f"{target} is a file, {source} is a directory")
+        raise Refused(Code.NOT_A_DIRECTORY, f"{target} is a file, but {source} is a directory")

@@ -91,7 +91,7 @@ def lookup_at(db: sqlite3.Connection, parent: int, name: str, revision: int) -> 
         {"parent": parent, "name": name, "at": revision},
     ).fetchone()
     if row and row[0] == PRUNED_INODE:
-        raise Pruned(f"what had the name {name!r} at revision {revision} was pruned")
+        raise Pruned(f"the entry named {name!r} at revision {revision} was pruned from the history")
     return row[0] if row else None
 
 
@@ -108,7 +108,7 @@ def version_at(db: sqlite3.Connection, inode: int, revision: int) -> Version:
         {"inode": inode, "at": revision},
     ).fetchone()
     if row is None:
-        raise Pruned(f"of what was there at revision {revision}, something was pruned")
+        raise Pruned(f"some of the entries at revision {revision} were pruned from the history")
     return Version._make(row)
 
 

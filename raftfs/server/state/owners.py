@@ -145,9 +145,10 @@ class Owners:
         grants = grants_of(self._db, self._meta.token)
         if not all(allows(grants, "writer", path) for path in needed):
             raise Refused(
-                Code.FORBIDDEN, "another client acquired this lease: changing its locks requires the role writer for "
-                "all files that it may have locked",
-            )  # fmt: skip
+                Code.FORBIDDEN,
+                "another client acquired this lease: changing its locks requires the writer role for all files that "
+                "it may have locked",
+            )
 
     def _splits_a_lock(self, command: LockSet) -> bool:
         """Return True if unlocking the range turns one lock into two."""
@@ -182,7 +183,7 @@ class Owners:
         if (found := find_token(self._db, name=command.name)) is not None:
             prefixes = [grant.prefix for grant in found.grants] or [paths.ROOT]
             if not all(is_permitted(self._db, self._meta.token, "admin", prefix) for prefix in prefixes):
-                raise Refused(Code.FORBIDDEN, "revoking a token requires the role admin at all of its paths")
+                raise Refused(Code.FORBIDDEN, "revoking a token requires the admin role for all of its paths")
         return handler(command)
 
     def _set_quota(self, command: SetQuota, handler: Handler) -> Result:

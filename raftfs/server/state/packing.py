@@ -295,7 +295,7 @@ class PackWriter(Packs):
                     delete_pack(path)
             except OSError as error:
                 if no_room(error):  # a file system with copy-on-write needs space for that
-                    raise StorageFull(f"no space left to shorten {path}", outcome="unknown") from error
+                    raise StorageFull(f"no space left to truncate {path}", outcome="unknown") from error
                 raise
         self._unused = set()
 

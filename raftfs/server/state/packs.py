@@ -165,17 +165,17 @@ class Packs:
         try:
             file, path = self._file(place.number)
         except FileNotFoundError as error:
-            raise CorruptData(f"{error.filename} is missing, from offset 0 on") from None
+            raise CorruptData(f"{error.filename} is missing (from offset 0 on)") from None
         with fsync.reading(path, place.offset):
             record = os.pread(file, size, place.offset)
         data = record[_SUM.size :]
         if len(record) < size or _SUM.unpack_from(record)[0] != _checksum(content, data):
-            raise CorruptData(f"{path} is damaged at offset {place.offset}")
+            raise CorruptData(f"{path} is corrupt at offset {place.offset}")
         return data
 
     def missing(self, content: int, stored: int) -> ContentDamaged:
         """Return the error for a content whose place is in no pack."""
-        detail = f"{self.folder} lacks content {content}, which was copied from damaged data"
+        detail = f"content {content} is missing from {self.folder}, because it was copied from corrupt data"
         return ContentDamaged.at(detail, content, Place.decode(stored))
 
     def note_damage(self, damage: ContentDamaged) -> None:

@@ -100,7 +100,7 @@ class _File:
         with fsync.reading(self._database, offset):
             data = os.pread(self._fd, PAGE_BYTES, offset)
         if page_checksum(page, data) != self._sums.read(page, 1)[0]:
-            raise CorruptData(f"{self._database}: page {page}, at offset {offset}, is damaged")
+            raise CorruptData(f"{self._database}: page {page}, at offset {offset}, is corrupt")
         return data
 
     def _kind(self, page: int) -> int | None:

@@ -118,8 +118,8 @@ class PageSums:
         for page, data in self._pages(header.pages):
             if page not in newer and page != LOCK_PAGE and page_checksum(page, data) != sums[page - 1]:
                 raise CorruptData(
-                    f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is damaged: its checksum is "
-                    f"not the one at offset {_SUMS_AT + (page - 1) * _SUM.size} of {self.path.name}"
+                    f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt: it does not "
+                    f"match the checksum at offset {_SUMS_AT + (page - 1) * _SUM.size} of {self.path.name}"
                 )
         return not lost
 
@@ -145,7 +145,7 @@ class PageSums:
         # If a reader kept a part of the log from being copied, pages are newer than their checksums, and in the log.
         if damaged := set(odd) - {LOCK_PAGE} - (self._logged() if odd else set()):
             page = min(damaged)
-            error = PageDamaged(f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is damaged")
+            error = PageDamaged(f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt")
             error.page = page
             raise error
         return count
@@ -247,7 +247,7 @@ class PageSums:
             header = _Header(*_HEADER.unpack(part)[1:-1])
             if _encode(header) == part:
                 return header
-        raise CorruptData(f"{self.path} is damaged at offset {at}")
+        raise CorruptData(f"{self.path} is corrupt at offset {at}")
 
     def _write(self, header: _Header, sums: dict[int, int]) -> None:
         fd = os.open(self.path, os.O_RDWR)

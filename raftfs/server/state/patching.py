@@ -30,7 +30,9 @@ class Patching:
         check_content_type(file.content_type, rules)
         check_range("size", file.size, 0, rules.file_bytes_max)
         if len(file.sources) != 1 or file.data is not None or file.upload is not None:
-            raise Refused(Code.INVALID, "a patched file has one source, and no bytes besides its patches")
+            raise Refused(
+                Code.INVALID, "a patched file must have exactly one source, and no data other than its patches"
+            )
         resolved = self._tree.check_commit(file)
         source = namespace.find(self._db, file.sources[0].path)
         assert source is not None, "check_commit has found it"
@@ -39,7 +41,10 @@ class Patching:
         _check_patches(command.patches, source.size, file.size)
         patched = find_patched(self._db, source.content)
         if patched is not None and not patched.goes_on(source.size):
-            raise Refused(Code.SOURCE_CHANGED, f"{file.sources[0].path} takes no more patches until they are folded")
+            raise Refused(
+                Code.SOURCE_CHANGED,
+                f"{file.sources[0].path} accepts no more patches until the existing ones have been compacted",
+            )
         series = self._begin_series(source.content) if patched is None else patched.series
         return self._tree.commit(file, resolved, self._add_content(series, command.patches, file.size))
 
@@ -73,7 +78,9 @@ class Patching:
         check_range("content", command.content, 1, self._meta.last_content)
         patched = find_patched(self._db, command.content)
         if patched is None:
-            raise Refused(Code.NOT_FOUND, f"content {command.content} has no patches (any more)")
+            raise Refused(
+                Code.NOT_FOUND, f"content {command.content} has no patches; they may already have been compacted"
+            )
         self._uploads.check_complete(command.upload, patched.size)
         self._db.execute(
             "UPDATE content_chunk SET content = ? WHERE content = ?",
@@ -103,11 +110,13 @@ class Patching:
 def _check_patches(patches: Sequence[Patch], old_size: int, size: int) -> None:
     """Refuse patches that are out of order or outside the file, or that leave a hole behind its old end."""
     if not patches:
-        raise Refused(Code.INVALID, "a patched file has at least one patch")
+        raise Refused(Code.INVALID, "a patched file must have at least one patch")
     end = 0
     for patch in patches:
         check_range("offset of a patch", patch.offset, end, max(end, old_size))
         check_range("length of a patch", len(patch.data), 1, size - patch.offset)
         end = patch.offset + len(patch.data)
     if max(end, old_size) < size:
-        raise Refused(Code.INVALID, f"nothing has the bytes from {max(end, old_size)} to {size}")
+        raise Refused(
+            Code.INVALID, f"neither the source nor a patch covers the bytes from {max(end, old_size)} to {size}"
+        )

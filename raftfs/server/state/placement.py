@@ -42,7 +42,10 @@ class Places:
     def set(self, command: Place) -> Result:
         present = load_placement(self._db).number
         if command.present != present:
-            raise Refused(Code.PRECONDITION_FAILED, f"the table has the number {present}, not {command.present}")
+            raise Refused(
+                Code.PRECONDITION_FAILED,
+                f"the placement table has changed: its number is now {present}, not {command.present}",
+            )
         if command.copies or command.slots or command.leaving:
             _check(command, self._meta.rules)
         new = Placement(present + 1, command.copies, command.slots, command.leaving)
@@ -58,7 +61,8 @@ class Places:
         if len(staying) < table.copies_min:
             raise Refused(
                 Code.PRECONDITION_FAILED,
-                f"{table.copies_min} members that stay have to hold the chunk, not {sorted(staying)}",
+                f"the chunk must be stored on {table.copies_min} members that are not draining, but it is only on "
+                f"{sorted(staying)}",
             )
 
 
@@ -68,12 +72,15 @@ def _check(command: Place, rules: Rules) -> None:
     check_range("number of slots", len(command.slots), rules.slots, rules.slots)
     for member in {*command.leaving, *(member for holders in command.slots for member in holders)}:
         if rules.member_id.fullmatch(member) is None:
-            raise Refused(Code.INVALID, f"{member!r} is no id of a member")
+            raise Refused(Code.INVALID, f"{member!r} is not a valid member id")
     for number, holders in enumerate(command.slots):
         if len({*holders}) != len(holders) or len(holders) < command.copies:
             raise Refused(
                 Code.INVALID,
-                f"slot {number} needs {command.copies} different holders, not {', '.join(holders) or 'none'}",
+                f"slot {number} must be assigned to {command.copies} different members, but is assigned to "
+                f"{', '.join(holders) or 'none'}",
             )
         if leaving := {*holders} & {*command.leaving}:
-            raise Refused(Code.INVALID, f"{', '.join(sorted(leaving))} leaves, and cannot hold slot {number}")
+            raise Refused(
+                Code.INVALID, f"{', '.join(sorted(leaving))} is draining and cannot be assigned slot {number}"
+            )

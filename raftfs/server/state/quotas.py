@@ -123,13 +123,15 @@ class Quotas:
                     directory = "/" + "/".join(paths.components(path)[:depth])
                     if not is_permitted(self._db, self._meta.token, "reader", directory):
                         raise Refused(
-                            Code.QUOTA_EXCEEDED, f"the quota of {what} of a directory above {path} would be exceeded. "
-                            "Remove something, or have the quota raised",
-                        )  # fmt: skip
+                            Code.QUOTA_EXCEEDED,
+                            f"the quota on {what} of a parent directory of {path} would be exceeded. Delete files, or "
+                            "ask an administrator to raise the quota",
+                        )
                     raise Refused(
-                        Code.QUOTA_EXCEEDED, f"the quota of {directory} is {most} {what}; {now} are there, and {more} "
-                        "more were to come. Remove something there, or have the quota raised",
-                    )  # fmt: skip
+                        Code.QUOTA_EXCEEDED,
+                        f"the quota of {directory} is {most} {what}; it holds {now}, and this write would add {more}. "
+                        "Delete files there, or ask an administrator to raise the quota",
+                    )
 
     def set(self, command: SetQuota) -> Result:
         rules = self._meta.rules
@@ -138,13 +140,13 @@ class Quotas:
             check_range(what, most or 0, 0, rules.quota_bytes_max)
         found = namespace.find(self._db, command.path)
         if found is None:
-            raise Refused(Code.NOT_FOUND, f"nothing is at {command.path}")
+            raise Refused(Code.NOT_FOUND, f"{command.path} does not exist")
         if not found.is_directory:
             raise Refused(Code.NOT_A_DIRECTORY, f"{command.path} is a file")
         others = self._db.execute("SELECT count(*) FROM quota WHERE inode != ?", (found.inode,)).fetchone()[0]
         wanted = (command.files, command.bytes) != (None, None)
         if wanted and others >= rules.quotas_max:
-            raise Refused(Code.INVALID, f"there are {rules.quotas_max} quotas already, which is the limit")
+            raise Refused(Code.INVALID, f"the limit of {rules.quotas_max} quotas has been reached")
         self._limits = None
         if wanted:
             self._db.execute("REPLACE INTO quota VALUES (?, ?, ?)", (found.inode, command.files, command.bytes))

@@ -33,7 +33,7 @@ def check_path(path: str, rules: Rules) -> None:
     except InvalidPath as error:
         raise Refused(Code.INVALID, error.detail) from None
     if normal != path:
-        raise Refused(Code.INVALID, f"path {path!r} is not in its normal form {normal!r}")
+        raise Refused(Code.INVALID, f"path {path!r} is not normalized; expected {normal!r}")
 
 
 def check_range(what: str, value: int, low: int, high: int) -> None:

@@ -257,7 +257,11 @@ def open_writer(path: Path, version: int = UNDECIDED) -> Database:
         else:
             _create_sums(path, sums)
         if refers_to_lost(path):
-            log.warning("the log of %s refers to bytes that were lost with the power: deleted it", path)
+            log.warning(
+                "the write-ahead log of %s refers to data that was lost in a power failure; deleted the write-ahead "
+                "log",
+                path,
+            )
             _delete_log(path)
     for suffix in ("", "-wal", "-shm"):
         close_to_others(beside(path, suffix))
@@ -278,7 +282,11 @@ def _check_pages(path: Path, sums: PageSums) -> None:
     finally:
         db.close()
     if not sums.check(seen):
-        log.warning("the log of %s has lost its end, which the database has: deleted it", path)
+        log.warning(
+            "the write-ahead log of %s is truncated, and the database already contains its changes; deleted the "
+            "write-ahead log",
+            path,
+        )
         _delete_log(path)
 
 
@@ -319,7 +327,7 @@ def _delete_log(path: Path) -> None:
 
 def _create_sums(path: Path, sums: PageSums) -> None:
     """Check a database that has no checksums, such as a copy of another one, and create them."""
-    log.warning("%s has no checksums of its pages: looking through it, and making them", path)
+    log.warning("%s has no page checksums: checking the database and creating them", path)
     db = _open(path, "rw", writer=True)
     try:
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
@@ -468,20 +476,21 @@ def refuse_newer(path: Path, version: int) -> None:
     """Raises DataTooNew if this release does not support ``version``, the format of the database at ``path``."""
     if version > FORMAT_VERSION:
         raise DataTooNew(
-            f"{path} has format {version}, this raftfs understands up to {FORMAT_VERSION}: "
-            f"install one that understands format {version}"
+            f"{path} has data format {version}, but this release supports formats up to {FORMAT_VERSION}: install a "
+            f"release that supports format {version}"
         )
 
 
 def _check_format(db: sqlite3.Connection, path: Path) -> None:
     if _pragma(db, "application_id") != _APPLICATION_ID:
-        raise CorruptData(f"{path} is not a state database of raftfs")
+        raise CorruptData(f"{path} is not a raftfs state database")
     found = _pragma(db, "user_version")
     refuse_newer(path, found)
     if UNDECIDED < found < FORMAT_VERSION_MIN:
         raise DataTooOld(
-            f"{path} has format {found}, this raftfs understands {FORMAT_VERSION_MIN} to {FORMAT_VERSION}: "
-            f"upgrade the cluster step by step, first with one that understands format {found + 1}"
+            f"{path} has data format {found}, but this release supports formats {FORMAT_VERSION_MIN} to "
+            f"{FORMAT_VERSION}: upgrade the cluster step by step, starting with a release that supports format "
+            f"{found + 1}"
         )
 
 
@@ -508,7 +517,7 @@ def translate(path: Path, error: Exception) -> Exception:
     for data that never reached the disk.
     """
     if isinstance(error, UnicodeDecodeError):
-        return CorruptData(f"{path} is damaged: its schema is no text")
+        return CorruptData(f"{path} is corrupt: its schema is not valid text")
     code = getattr(error, "sqlite_errorcode", None)
     if code in (sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_DIR_FSYNC):
         fsync.failed(path, error)
@@ -520,7 +529,7 @@ def translate(path: Path, error: Exception) -> Exception:
         return StorageFull(f"no space left for {path}", outcome="unknown")
     missing = "no such table" in str(error) or "no such column" in str(error)
     if primary in (None, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) or missing:
-        return CorruptData(f"{path} is damaged: {error}")
+        return CorruptData(f"{path} is corrupt: {error}")
     return error
 
 

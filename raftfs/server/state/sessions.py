@@ -43,10 +43,11 @@ class Sessions:
         size, rules = len(key.encode()), self._meta.rules
         if not 0 < size <= rules.idempotency_key_bytes_max:
             raise Refused(
-                Code.INVALID, f"an idempotency key has 1 to {rules.idempotency_key_bytes_max} bytes, not {size}"
+                Code.INVALID,
+                f"an idempotency key must be 1 to {rules.idempotency_key_bytes_max} bytes long, not {size}",
             )
         if len(fingerprint) > rules.fingerprint_bytes_max:
-            raise Refused(Code.INVALID, f"a fingerprint has at most {rules.fingerprint_bytes_max} bytes")
+            raise Refused(Code.INVALID, f"a request fingerprint can have at most {rules.fingerprint_bytes_max} bytes")
 
     def replay(self, key: str, fingerprint: bytes) -> Result | None:
         """Return the stored result of an earlier command with this key, None if there is none. Refuses a key that was

@@ -27,7 +27,7 @@ class Settings:
         known = self._meta.rules.settings
         for name, value in command.values.items():
             if name not in known:
-                raise Refused(Code.INVALID, f"there is no setting {name!r}; there are {', '.join(known)}")
+                raise Refused(Code.INVALID, f"there is no setting {name!r}; the settings are {', '.join(known)}")
             if value is not None:
                 check_range(name, value, known[name].low, known[name].high)
         for name, value in sorted(command.values.items()):

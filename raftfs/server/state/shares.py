@@ -87,10 +87,11 @@ class Shares:
         _check(command, rules)
         there = namespace.find(self._db, command.path)
         if there is None:
-            raise Refused(Code.NOT_FOUND, f"nothing is at {command.path}")
+            raise Refused(Code.NOT_FOUND, f"{command.path} does not exist")
         if command.revision not in (None, _contents_revision(self._db, command.path)):
             raise Refused(
-                Code.PRECONDITION_FAILED, f"{command.path} does not have the contents of revision {command.revision}"
+                Code.PRECONDITION_FAILED,
+                f"the current contents of {command.path} are not those of revision {command.revision}",
             )
         present = self._find_alike(command)
         for one in present:
@@ -99,7 +100,7 @@ class Shares:
             if _has_same_fields(one, command):
                 return Result(Code.OK, self._meta.revision)
             if command.digest is not None or one.digest is not None or one.path != command.path:
-                raise Refused(Code.ALREADY_EXISTS, f"there is a share {one.name!r} already: revoke it first")
+                raise Refused(Code.ALREADY_EXISTS, f"share {one.name!r} already exists: revoke it first")
         if not present:
             self._make_room(rules)
         self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in present])
@@ -144,24 +145,25 @@ class Shares:
         if self._db.execute(f"DELETE FROM share WHERE {over}", (self._meta.clock_ms,)).rowcount == 0:
             raise Refused(
                 Code.INVALID,
-                f"there are {rules.shares_max} shares already: revoke some, or share a directory instead of its files",
+                f"the limit of {rules.shares_max} shares has been reached: revoke some, or share a directory instead "
+                "of its files",
             )
 
 
 def _check(command: ShareCreate, rules: Rules) -> None:
     if not rules.token_name.fullmatch(command.name):
-        raise Refused(Code.INVALID, f"{command.name!r} cannot be the name of a share")
+        raise Refused(Code.INVALID, f"{command.name!r} is not a valid share name")
     check_path(command.path, rules)
-    for what, data in (("digest", command.digest), ("hash of a password", command.password)):
+    for what, data in (("digest", command.digest), ("password hash", command.password)):
         if data is not None and len(data) != rules.digest_bytes:
-            raise Refused(Code.INVALID, f"a {what} has {rules.digest_bytes} bytes, not {len(data)}")
+            raise Refused(Code.INVALID, f"a {what} must have {rules.digest_bytes} bytes, not {len(data)}")
     if command.password is not None and command.digest is None:
-        raise Refused(Code.INVALID, "only a link can have a password")
+        raise Refused(Code.INVALID, "only a share link can have a password")
     if command.expires_ms is not None:
         check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
     if command.revision is not None:
         check_range("revision", command.revision, 0, INTEGER_MAX)
-    check_range("length of the maker's name", len(command.maker.encode()), 0, rules.lease_holder_bytes_max)
+    check_range("length of the creator's name", len(command.maker.encode()), 0, rules.lease_holder_bytes_max)
 
 
 def _has_same_fields(present: Share, command: ShareCreate) -> bool:

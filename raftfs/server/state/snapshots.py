@@ -48,7 +48,7 @@ def find_snapshot(db: sqlite3.Connection, name: str) -> Snapshot:
     """Return the snapshot ``name``. Raises SnapshotNotFound."""
     row = db.execute("SELECT * FROM snapshot WHERE name = ?", (name,)).fetchone()
     if row is None:
-        raise SnapshotNotFound(f"there is no snapshot {name!r}: it was deleted, has expired, or never was")
+        raise SnapshotNotFound(f"there is no snapshot {name!r}: it was deleted, has expired, or never existed")
     return Snapshot(*row)
 
 
@@ -59,7 +59,7 @@ def check_kept(db: sqlite3.Connection, revision: int, *, whole: bool = False) ->
     if revision >= (oldest_whole if whole else oldest):
         return
     if db.execute("SELECT 1 FROM snapshot WHERE revision = ? LIMIT 1", (revision,)).fetchone() is None:
-        raise Pruned(f"revision {revision} was pruned; everything is there from revision {oldest_whole} on")
+        raise Pruned(f"revision {revision} was pruned; the history is complete from revision {oldest_whole} on")
 
 
 class Snapshots:
@@ -85,7 +85,7 @@ class Snapshots:
         most = self._meta.rules.snapshots_max
         count = self._db.execute("SELECT count(*) FROM snapshot WHERE name NOT GLOB ?", (f"{HELD}*",)).fetchone()[0]
         if count >= most and not command.name.startswith(HELD):
-            raise Refused(Code.INVALID, f"there are {most} snapshots already, which is the limit")
+            raise Refused(Code.INVALID, f"the limit of {most} snapshots has been reached")
         try:
             check_kept(self._db, revision, whole=not command.name.startswith(HELD))
         except Pruned as error:
@@ -99,7 +99,7 @@ class Snapshots:
     def _extend(self, present: Snapshot, revision: int, expires_at_ms: int | None) -> Result:
         if present.revision != revision:
             raise Refused(
-                Code.ALREADY_EXISTS, f"snapshot {present.name!r} exists already, of revision {present.revision}"
+                Code.ALREADY_EXISTS, f"snapshot {present.name!r} already exists, at revision {present.revision}"
             )
         self._db.execute("UPDATE snapshot SET expires_at_ms = ? WHERE name = ?", (expires_at_ms, present.name))
         return Result(Code.OK, self._meta.revision, snapshot=find_snapshot(self._db, present.name))
@@ -128,4 +128,4 @@ class Snapshots:
             name = name.removeprefix(HELD)
         check_path(f"/{name}", self._meta.rules)
         if len(paths.components(f"/{name}")) != 1:
-            raise Refused(Code.INVALID, f"a snapshot's name has no slash and is not empty: {name!r}")
+            raise Refused(Code.INVALID, f"a snapshot name must not be empty or contain a slash: {name!r}")

@@ -96,7 +96,7 @@ class Tokens:
         if present is not None and self._is_unexpired(present):
             if _has_same_fields(present, command) and command.s3_secret == self._find_s3_secret(command.name):
                 return Result(Code.OK, self._meta.revision)
-            raise Refused(Code.ALREADY_EXISTS, f"there is a token {command.name!r} already: revoke it first")
+            raise Refused(Code.ALREADY_EXISTS, f"token {command.name!r} already exists: revoke it first")
         if command.digest is not None:
             other = find_token(self._db, digest=command.digest)
             if other is not None and self._is_unexpired(other):
@@ -105,7 +105,7 @@ class Tokens:
             "SELECT count(*), count(*) FILTER (WHERE expires_at_ms <= ?) FROM token", (self._meta.clock_ms,)
         ).fetchone()
         if count - expired >= rules.tokens_max:
-            raise Refused(Code.INVALID, f"there are {rules.tokens_max} tokens already: revoke some")
+            raise Refused(Code.INVALID, f"the limit of {rules.tokens_max} tokens has been reached: revoke some")
         self._db.execute("DELETE FROM token WHERE expires_at_ms <= ?", (self._meta.clock_ms,))
         self._forget_s3_keys()
         ends_ms = None if command.expires_ms is None else self._meta.clock_ms + command.expires_ms
@@ -145,21 +145,23 @@ def _check(command: TokenCreate, rules: Rules) -> None:
     if not rules.token_name.fullmatch(command.name):
         raise Refused(
             Code.INVALID,
-            f"token name {command.name!r}: 1 to 63 of the letters A-Z and a-z, digits, and . _ @ - are allowed, "
-            "a letter or a digit first",
+            f"invalid token name {command.name!r}: use 1 to 63 characters from A-Z, a-z, 0-9 and . _ @ -, starting "
+            "with a letter or a digit",
         )
     if len(command.grants) > rules.token_grants_max:
-        raise Refused(Code.INVALID, f"a token has at most {rules.token_grants_max} grants, not {len(command.grants)}")
+        raise Refused(
+            Code.INVALID, f"a token can have at most {rules.token_grants_max} grants, not {len(command.grants)}"
+        )
     for grant in command.grants:
         check_path(grant.prefix, rules)
         if grant.role not in rules.token_roles:
-            raise Refused(Code.INVALID, f"role {grant.role!r} is none of {', '.join(rules.token_roles)}")
+            raise Refused(Code.INVALID, f"role {grant.role!r} is not one of {', '.join(rules.token_roles)}")
     if command.digest is not None and len(command.digest) != rules.digest_bytes:
         raise Refused(Code.INVALID, f"a SHA-256 digest has {rules.digest_bytes} bytes, not {len(command.digest)}")
     if command.expires_ms is not None:
         check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
     if command.s3_secret is not None and not rules.s3_secret.fullmatch(command.s3_secret):
-        raise Refused(Code.INVALID, "the secret of an S3 key has 40 letters and digits")
+        raise Refused(Code.INVALID, "the secret of an S3 key must consist of 40 letters and digits")
     check_range("requests_per_s", command.requests_per_s, 0, rules.requests_per_s_max)
 
 

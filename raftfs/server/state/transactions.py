@@ -84,8 +84,8 @@ class Transactions:
         if condition.revision is not None:
             check_match(path, present, condition.revision)
         if condition.exists != (present is not None):
-            there = "nothing" if present is None else "something"
-            raise Refused(Code.PRECONDITION_FAILED, f"{there} is at {path}")
+            there = "does not exist" if present is None else "already exists"
+            raise Refused(Code.PRECONDITION_FAILED, f"{path} {there}")
         if present is not None and condition.is_directory not in (None, present.is_directory):
             kind = "directory" if present.is_directory else "file"
             raise Refused(Code.PRECONDITION_FAILED, f"{path} is a {kind}")

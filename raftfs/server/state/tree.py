@@ -85,7 +85,7 @@ class Tree:
             present = resolved.present
         if present is not None:
             if not (command.exist_ok and present.is_directory):
-                raise Refused(Code.ALREADY_EXISTS, f"{command.path} exists already")
+                raise Refused(Code.ALREADY_EXISTS, f"{command.path} already exists")
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
         revision = self.meta.next_revision()
         made = self.add_directory(self.make_parents(resolved, revision)[-1], resolved.name, revision)
@@ -114,7 +114,7 @@ class Tree:
         if command.if_match is not None:
             check_match(command.path, old, command.if_match)
         if command.if_absent and old is not None:
-            raise Refused(Code.PRECONDITION_FAILED, f"{command.path} exists already")
+            raise Refused(Code.PRECONDITION_FAILED, f"{command.path} already exists")
         self.check_room(command.path, resolved, Amount(1, command.size))
         self.metadata_after(command.metadata, command.content_type, old)
         for source in command.sources:
@@ -149,7 +149,7 @@ class Tree:
             try:
                 check_metadata(metadata, self.meta.rules)
             except Refused as refused:
-                raise Refused(refused.code, f"with the file's mode, owner and group, {refused.detail}") from None
+                raise Refused(refused.code, f"including the file's mode, owner and group, {refused.detail}") from None
         return metadata
 
     def copied_over(self, original: Version, old: Version | None) -> Version:
@@ -183,7 +183,9 @@ class Tree:
         check_path(source.path, self.meta.rules)
         present = namespace.find(self.db, source.path)
         if present is None or present.rev_from != source.revision:
-            raise Refused(Code.SOURCE_CHANGED, f"{source.path} does not have revision {source.revision} any more")
+            raise Refused(
+                Code.SOURCE_CHANGED, f"{source.path} has changed and is no longer at revision {source.revision}"
+            )
 
     def check_content(self, command: CommitFile | Append) -> None:
         """Refuse bytes, a size or a content type that a file cannot have."""
@@ -191,7 +193,7 @@ class Tree:
         check_range("size", command.size, 0, rules.file_bytes_max)
         check_content_type(command.content_type, rules)
         if (command.data is None) == (command.upload is None):
-            raise Refused(Code.INVALID, "a file's content is either inline or an upload")
+            raise Refused(Code.INVALID, "a file's content must be either inline data or an upload")
         if command.data is not None:
             check_range("size of inline content", len(command.data), 0, rules.inline_bytes_max)
             if len(command.data) != command.size:
@@ -215,7 +217,7 @@ class Tree:
         if command.kind not in ("file", "directory", "any"):
             raise Refused(Code.INVALID, f"kind {command.kind!r} is not file, directory or any")
         if command.path == paths.ROOT:
-            raise Refused(Code.INVALID, "the root cannot be removed")
+            raise Refused(Code.INVALID, "the root directory cannot be deleted")
         resolved = self.resolve(command.path, parents=False)
         present = require(command.path, resolved.present)
         if present.is_directory and command.kind == "file":
@@ -361,15 +363,15 @@ def _refuse_root(path: str) -> None:
 def require(path: str, present: Version | None) -> Version:
     """Refuse if there is nothing at ``path``."""
     if present is None:
-        raise Refused(Code.NOT_FOUND, f"nothing is at {path}")
+        raise Refused(Code.NOT_FOUND, f"{path} does not exist")
     return present
 
 
 def check_match(path: str, present: Version | None, revision: int) -> None:
     """Refuse unless the file or directory at ``path`` has this ``revision``."""
     if present is None:
-        raise Refused(Code.PRECONDITION_FAILED, f"nothing is at {path}, revision {revision} was expected")
+        raise Refused(Code.PRECONDITION_FAILED, f"{path} does not exist, but revision {revision} was expected")
     if present.rev_from != revision:
         raise Refused(
-            Code.PRECONDITION_FAILED, f"{path} has revision {present.rev_from}, revision {revision} was expected"
+            Code.PRECONDITION_FAILED, f"{path} has revision {present.rev_from}, but revision {revision} was expected"
         )

@@ -39,11 +39,11 @@ class Restoring:
         check_path(command.path, self._meta.rules)
         check_path(target, self._meta.rules)
         if paths.ROOT in (command.path, target):
-            raise Refused(Code.INVALID, "the root was never removed, and cannot be replaced")
+            raise Refused(Code.INVALID, "the root directory cannot be undeleted or replaced")
         try:
             return self._restore(command, target)
         except Pruned as error:
-            raise Refused(Code.PRUNED, f"{command.path} cannot be brought back: {error.detail}") from None
+            raise Refused(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
 
     def _restore(self, command: Undelete, target: str) -> Result:
         if command.revision is None:
@@ -76,18 +76,20 @@ class Restoring:
         is_exact = self._meta.version >= FORGOTTEN_SINCE
         for looked_at, stay in enumerate(name_bindings(self._db, path, all_pruned=is_exact)):
             if looked_at >= self._meta.rules.undelete_rows_max:
-                raise Refused(Code.INVALID, f"{path} has a long history: say which revision of it is wanted")
+                raise Refused(
+                    Code.INVALID, f"the history of {path} is too long to search: specify the revision to restore"
+                )
             if stay is not None and stay.until != INTEGER_MAX:
                 if is_exact and last_shown_before(self._db, stay.until) < stay.since:
                     continue  # the same command made and removed it, so no read ever showed it
                 last = namespace.version_at(self._db, stay.inode, stay.until - 1) if forgotten else None
                 if last is not None and last.rev_from in forgotten and stay.until <= forgotten[last.rev_from].until:
-                    raise Pruned("what was there last was forgotten; say which revision is wanted")
+                    raise Pruned("its last version was permanently deleted; specify the revision to restore")
                 # A stay that only a snapshot keeps need not be the last one.
                 if stay.inode == PRUNED_INODE or stay.until <= oldest:
-                    raise Pruned("what was there last was pruned; say which revision is wanted")
+                    raise Pruned("its last version was pruned from the history; specify the revision to restore")
                 return stay.until - 1
-        raise Refused(Code.NOT_FOUND, f"nothing that was removed from {path} is known")
+        raise Refused(Code.NOT_FOUND, f"the history contains no deleted file or directory at {path}")
 
     def _place_of_removed(self, path: str, revision: int) -> tuple[int, str, int] | None:
         """Return the past name (parent, name, rev_from) of a file or directory that was removed right after

@@ -124,7 +124,7 @@ class Uploads:
             return Result(Code.OK, self._meta.revision, upload=upload)
         most = self._meta.rules.file_bytes_max
         if end > most:
-            raise Refused(Code.INVALID, f"a file may have at most {most} bytes", upload)
+            raise Refused(Code.INVALID, f"a file can have at most {most} bytes", upload)
         if grows:
             drop_chunks(self._db, upload.id, start=offset)
         self._db.execute(
@@ -147,11 +147,11 @@ class Uploads:
             self._refuse_offset(upload, command.offset)
         rows, end = [], upload.offset
         for part in command.ranges:
-            check_range("length of what is copied", part.length, 1, rules.file_bytes_max - end)
+            check_range("length of the copied range", part.length, 1, rules.file_bytes_max - end)
             for offset, chunk in self._whole_chunks(part):
                 rows.append((upload.id, end + offset - part.start, chunk.digest, chunk.length))
             if len(rows) > rules.copy_entries_max:
-                raise Refused(Code.INVALID, f"at most {rules.copy_entries_max} chunks are copied at once", upload)
+                raise Refused(Code.INVALID, f"at most {rules.copy_entries_max} chunks can be copied at once", upload)
             end += part.length
         self._db.executemany("INSERT INTO content_chunk VALUES (?, ?, ?, ?)", rows)
         self._db.executemany("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", [(row[2],) for row in rows])
@@ -159,14 +159,14 @@ class Uploads:
 
     def _whole_chunks(self, part: ContentRange) -> list[tuple[int, ChunkRef]]:
         """Return the chunks of a range. Refuses a range that does not consist of whole chunks."""
-        check_range("start of what is copied", part.start, 0, self._meta.rules.file_bytes_max)
+        check_range("start of the copied range", part.start, 0, self._meta.rules.file_bytes_max)
         check_range("content", part.content, 1, self._meta.last_content)
         found = whole_chunks(self._db, part.content, part.start, part.start + part.length)
         if sum(chunk.length for _, chunk in found) != part.length:
             raise Refused(
                 Code.SOURCE_CHANGED,
-                f"the bytes of content {part.content} from {part.start} to {part.start + part.length} are not whole "
-                "chunks (any more)",
+                f"the bytes of content {part.content} from {part.start} to {part.start + part.length} are not, or are "
+                "no longer, stored as whole chunks",
             )
         return found
 
@@ -188,7 +188,9 @@ class Uploads:
         upload = require_upload(self._db, upload_id)
         if upload.offset != size:
             raise Refused(
-                Code.OFFSET_MISMATCH, f"upload {upload_id} holds {upload.offset} bytes, the file has {size}", upload
+                Code.OFFSET_MISMATCH,
+                f"upload {upload_id} has {upload.offset} bytes, but the file size is {size}",
+                upload,
             )
 
     def finish(self, upload_id: int) -> int:
@@ -217,7 +219,7 @@ class Uploads:
             self._refuse_offset(upload, offset)
 
     def _refuse_offset(self, upload: UploadState, offset: int) -> NoReturn:
-        raise Refused(Code.OFFSET_MISMATCH, f"upload {upload.id} holds {upload.offset} bytes, not {offset}", upload)
+        raise Refused(Code.OFFSET_MISMATCH, f"upload {upload.id} is at offset {upload.offset}, not {offset}", upload)
 
     def _has_chunk_at(self, upload: UploadState, offset: int) -> bool:
         """Return True if one of the upload's chunks begins at ``offset``."""
