@@ -159,7 +159,7 @@ def _open(data_dir: Path, config: NodeSettings | None) -> Survivor:
         raise Conflict(
             f"{data_dir / REJOIN} shows that this node lost data and has not yet fetched it from the other members, "
             "so it may lack acknowledged writes. Recover from another surviving node; if all are in this state, see "
-            "'Corruption on all members' in the operations manual"
+            "'Corruption on all members' on the Troubleshooting page"
         )
     if not (data_dir / _MARK).exists():
         install(data_dir)

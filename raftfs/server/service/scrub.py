@@ -265,7 +265,7 @@ class Scrub:
                     return self._me
                 _log.critical(
                     "no reachable member has an intact state database to copy. Start the members that are down; if "
-                    "all are corrupt, see 'Corruption on all members' in the operations manual"
+                    "all are corrupt, see 'Corruption on all members' on the Troubleshooting page"
                 )
             return await copying
         finally:
