@@ -1,8 +1,8 @@
-"""The JSON objects of the HTTP API. Names of fields never change, and later releases may add fields.
+"""The JSON objects of the HTTP API.
 
-Sizes are in bytes, and times (``_ms``) in milliseconds since the epoch. Server and client use the same classes, so an
-answer of the wrong shape is found as soon as it is decoded. pydantic builds each class when it is first used
-(``defer_build``), as a program needs only a few of them.
+Field names never change, but later releases may add fields. Sizes are in bytes, and times (``_ms``) are in milliseconds
+since the Unix epoch. The server and the client use the same classes, so a malformed response is detected as soon as it
+is decoded. pydantic builds each class on first use (``defer_build``), because a program needs only a few of them.
 """
 
 from __future__ import annotations
@@ -39,10 +39,13 @@ class _Request(BaseModel):
 
 
 class Entry(_Answer):
-    """A file or directory. ``revision`` is the revision of its last change; the ETag of a file is ``"r<revision>"``.
-    ``inode`` is a unique number that stays the same when the entry is renamed. ``contents_revision`` and
-    ``modified_ms`` are the revision and the time at which a file's content was written; changes of the metadata leave
-    them as they are."""
+    """A file or directory.
+
+    - ``revision``: the revision of its last change. The ETag of a file is ``"r<revision>"``.
+    - ``inode``: a unique number that stays the same when the entry is renamed.
+    - ``contents_revision``, ``modified_ms``: the revision and the time at which the file's content was last written.
+      Metadata changes do not affect them.
+    """
 
     path: str
     name: str
@@ -64,18 +67,19 @@ class Entry(_Answer):
 
     @property
     def created(self) -> datetime:
-        """The time ``created_ms`` in UTC."""
+        """The creation time (``created_ms``) as a datetime in UTC."""
         return _EPOCH + timedelta(milliseconds=self.created_ms)
 
     @property
     def modified(self) -> datetime:
-        """The time ``modified_ms`` in UTC."""
+        """The modification time (``modified_ms``) as a datetime in UTC."""
         return _EPOCH + timedelta(milliseconds=self.modified_ms)
 
 
 class EntryList(_Answer):
-    """One page of a list. For the next page, send ``next`` as ``cursor``; it is null on the last page. All pages show
-    the tree at the same ``revision``."""
+    """One page of a directory listing. To get the next page, pass ``next`` as the ``cursor`` parameter; ``next`` is
+    null on the last page. All pages show the file tree at the same ``revision``.
+    """
 
     entries: list[Entry]
     next: str | None
@@ -83,9 +87,13 @@ class EntryList(_Answer):
 
 
 class ExportEntry(Entry):
-    """An entry with its chunks, for backups. ``chunks`` has the BLAKE3 digest (hexadecimal) and the length of each
-    chunk from byte ``offset`` of the file on. With ``more``, the next page begins with further chunks of this file. A
-    small file counts as one chunk, and ``data`` is its content (base64) if the request asked for it."""
+    """A file or directory with its list of chunks, as used for backups.
+
+    - ``chunks``: the BLAKE3 digest (in hexadecimal) and length of each chunk, starting at byte ``offset`` of the file.
+      A small file counts as one chunk.
+    - ``more``: true if this file's list of chunks continues on the next page.
+    - ``data``: the content of a small file (in base64), if it was requested.
+    """
 
     offset: int = 0
     more: bool = False
@@ -94,8 +102,9 @@ class ExportEntry(Entry):
 
 
 class ExportPage(_Answer):
-    """One page of a path and all entries below it, beginning with the path itself. ``next`` and ``revision`` are as in
-    ``EntryList``."""
+    """One page of an export, which lists a path and then all entries below it. ``next`` and ``revision`` have the same
+    meaning as in ``EntryList``.
+    """
 
     entries: list[ExportEntry]
     next: str | None
@@ -103,8 +112,13 @@ class ExportPage(_Answer):
 
 
 class UploadEntry(_Answer):
-    """An unfinished upload to ``path``. ``offset`` bytes are durable, of ``size`` in all (null if only the last request
-    will tell it). ``metadata`` is for the file that the upload creates. At ``expires_ms`` the upload is deleted."""
+    """An incomplete upload to ``path``.
+
+    - ``offset``: the number of bytes stored durably so far.
+    - ``size``: the total size, or null if it will not be known until the last request.
+    - ``metadata``: the metadata of the file that the upload will create.
+    - ``expires_ms``: when the upload expires and is deleted.
+    """
 
     name: str
     path: str
@@ -115,31 +129,34 @@ class UploadEntry(_Answer):
 
 
 class UploadList(_Answer):
-    """One page of uploads, sorted by name. For the next page, send ``next`` as ``after``."""
+    """One page of uploads, sorted by name. To get the next page, pass ``next`` as the ``after`` parameter."""
 
     uploads: list[UploadEntry]
     next: str | None
 
 
 class LeaderRef(_Answer):
-    """The leader's id, and the URL of its HTTP API."""
+    """The leader's node ID and the URL of its HTTP API."""
 
     id: str
     url: str
 
 
 class FormatRange(_Answer):
-    """The lowest and the highest supported format version."""
+    """The lowest and highest data format versions that a release supports."""
 
     min: int
     max: int
 
 
 class TrafficReport(_Answer):
-    """Requests for files that a member has answered since its start: their number, and the bytes received and sent.
-    ``read_times`` and ``write_times`` are histograms of the requests with at most 1 MiB: element ``i`` counts those
-    that took less than 2**i / 4 milliseconds, and at least half of that. The last element also counts all that took
-    longer."""
+    """Statistics on the file requests that a member has served since it started: the number of requests and the bytes
+    received and sent.
+
+    ``read_times`` and ``write_times`` are latency histograms for requests of up to 1 MiB. Element ``i`` counts the
+    requests that took less than ``2**i / 4`` milliseconds but at least half that time. The last element also counts all
+    slower requests.
+    """
 
     reads: int
     writes: int
@@ -150,33 +167,37 @@ class TrafficReport(_Answer):
 
 
 class Member(_Answer):
-    """A member of the cluster, as the answering node sees it. A field is null if that node does not know the value.
+    """A cluster member, as seen by the responding node. A field is null if that node does not know its value.
 
-    ``uuid`` is the data directory that the cluster accepts under this id, null before the member first connected.
-    ``term`` is the Raft term that the member knows, ``lag`` the number of log entries between its state and the
-    leader's commit index, and ``formats`` the format versions that its release supports. ``clock_ahead_ms`` says how
-    far its clock is ahead of the cluster's time; it is negative if the clock is behind.
-
-    ``missing_chunks`` and ``missing_bytes`` count chunks that the member should have and lacks, or has not checked yet.
-    For ``lost_chunks`` of them, no member has an undamaged copy. ``complete_index`` is a log index: the member has all
-    chunks of the files that were referenced when it had applied this entry. To wait until chunks that are missing now
-    have arrived, wait until ``complete_index`` reaches the present ``applied_index``. ``damaged_contents`` counts the
-    small files and patches that are damaged on the member, and that it could not repair so far.
-
-    ``refused`` is the reason why the member refuses connections of the answering node. ``rejoining`` is the progress of
-    a member that recovers damaged data and does not vote until it has them. ``differs`` is true if the member's state
-    is not the same as that of the answering node. ``clone_host`` is the host of a second process that connects to the
-    answering node with a copy of the member's data directory, and is rejected.
-
-    ``cannot_connect`` names the members to which this one has no connection of its own, each with the reason.
-
-    ``free_bytes`` is what the member can still write to its disk of ``total_bytes``. With ``full``, it accepts no new
-    data. ``leaving`` is true while a member is drained: it gets no chunks, and may be removed when the others have all
-    of them.
-
-    The bytes of all versions that were forgotten up to the log index ``erased_index`` have left the member's files.
-    ``erasing`` is null if that covers all forgotten versions, and otherwise says what the member does or waits for.
-    With ``erasure_blocked``, it cannot finish without an operator.
+    - ``uuid``: identifies the data directory that the cluster accepts for this member ID; null until the member first
+      connects.
+    - ``term``: the member's current Raft term.
+    - ``lag``: the number of Raft log entries by which the member is behind the leader's commit index.
+    - ``formats``: the data format versions that the member's release supports.
+    - ``clock_ahead_ms``: how far the member's clock is ahead of the cluster time; negative if it is behind.
+    - ``missing_chunks``, ``missing_bytes``: the chunks that the member should store but does not have, or has not
+      checked yet.
+    - ``lost_chunks``: the number of missing chunks for which no member has an intact replica.
+    - ``complete_index``: a Raft log index. The member has all the chunks that files referenced when it applied that
+      entry. To wait for the chunks that are missing now, note the current ``applied_index`` and wait until
+      ``complete_index`` reaches it.
+    - ``damaged_contents``: the number of corrupt small files and patches that the member has not been able to repair.
+    - ``refused``: the reason why the member rejects connections from the responding node.
+    - ``rejoining``: the progress of a member that is recovering from data corruption. It does not vote until it has
+      recovered.
+    - ``differs``: true if the member's state has diverged from that of the responding node.
+    - ``clone_host``: the host of a second process that runs on a copy of the member's data directory. The responding
+      node rejects its connections.
+    - ``cannot_connect``: the members to which this member has no outgoing connection, each with the reason.
+    - ``total_bytes``, ``free_bytes``: the size of the member's disk, and the space that the member can still use.
+    - ``full``: true if the member's disk is full, so that it accepts no new data.
+    - ``leaving``: true while the member is draining. It receives no new chunks, and can be removed once the other
+      members have all of its chunks.
+    - ``erased_index``: a Raft log index. The data of all versions that were permanently deleted (``raftfs forget``) up
+      to that entry has been erased from the member's files.
+    - ``erasing``: what the member is doing or waiting for in order to erase such data; null if nothing is left to
+      erase.
+    - ``erasure_blocked``: true if the member cannot finish erasing without action by an operator.
     """
 
     id: str
@@ -211,10 +232,15 @@ class Member(_Answer):
 
 
 class MemberPlacement(_Answer):
-    """A member's part of the large contents, which are divided into 256 slots. It holds ``slots`` of them.
-    ``disk_bytes`` is how much its disk can hold, null if it does not answer. A member that is ``leaving`` can be
-    removed when the others have everything. It still has to fetch ``missing_bytes`` for what it holds now. With a plan,
-    it would hold ``planned_slots``, and fetch ``fetch_bytes`` more.
+    """One member's share of the large-file data. That data is partitioned into 256 slots, which are assigned to
+    members.
+
+    - ``slots``: the number of slots that the member stores.
+    - ``disk_bytes``: the capacity of its disk, or null if the member is unreachable.
+    - ``leaving``: true if the member is draining. It can be removed once the other members have all of its chunks.
+    - ``missing_bytes``: the amount of data that it still has to fetch for its current slots.
+    - ``planned_slots``, ``fetch_bytes``: if a plan was requested, the number of slots that the member would store and
+      the additional data that it would fetch.
     """
 
     id: str
@@ -227,10 +253,14 @@ class MemberPlacement(_Answer):
 
 
 class PlacementRequest(_Request):
-    """The body of ``POST /v1/cluster/placement``. ``copies`` is the number of members that hold each large content; 0:
-    all. ``without`` names members to drain before their removal, in addition to those that are draining; an empty
-    list cancels all drains. ``with_members`` names members whose drain is cancelled. What is left out stays as it is.
-    With ``number``, the placement must still have this number."""
+    """The body of ``POST /v1/cluster/placement``. Omitted fields keep their current values.
+
+    - ``copies``: the replication factor for large files; 0 keeps a replica on every member.
+    - ``without``: members to drain before they are removed, in addition to those already draining. An empty list
+      cancels all drains.
+    - ``with_members``: members to stop draining.
+    - ``number``: if given, the request succeeds only if the current placement still has this number.
+    """
 
     copies: int | None = Field(default=None, ge=0, le=limits.MEMBERS_MAX)
     without: list[str] | None = None
@@ -239,8 +269,9 @@ class PlacementRequest(_Request):
 
 
 class PlacementPlan(_Answer):
-    """A new placement: how much the cluster would hold, how much the members would fetch for it together, and how long
-    that would take at their rate for background work."""
+    """The effect of a new placement: the resulting capacity of the cluster, the total amount of data that the members
+    would fetch, and how long that would take at their rate limit for background transfers.
+    """
 
     copies: int
     capacity_bytes: int | None
@@ -249,11 +280,14 @@ class PlacementPlan(_Answer):
 
 
 class PlacementReport(_Answer):
-    """Which members hold the large contents, and how much the cluster can hold of them.
+    """The placement of large-file data on the members, and the cluster's capacity for such data. The data is
+    partitioned into 256 slots.
 
-    Each slot is on ``copies`` members; 0: on all. ``used_bytes`` and ``capacity_bytes`` count each byte once. The
-    latter is null if a member does not answer. ``with_one_more_bytes`` is the capacity with one more member whose disk
-    is as large as the others' median, after a new placement. ``number`` counts the placements so far.
+    - ``copies``: the replication factor, which is the number of members that store each slot; 0 means all members.
+    - ``used_bytes``, ``capacity_bytes``: the used and total capacity, not counting additional replicas.
+      ``capacity_bytes`` is null if a member is unreachable.
+    - ``with_one_more_bytes``: the capacity after adding one member with a median-sized disk and rebalancing.
+    - ``number``: a sequence number that increases with each new placement.
     """
 
     number: int
@@ -266,8 +300,9 @@ class PlacementReport(_Answer):
 
 
 class MemberRequest(_Request):
-    """The body of ``POST /v1/cluster/members``. ``peer`` is the ``host:port`` for other members, ``url`` the URL of the
-    HTTP API."""
+    """The body of ``POST /v1/cluster/members``. ``peer`` is the ``host:port`` address at which other members reach the
+    node, and ``url`` is the URL of its HTTP API.
+    """
 
     id: str
     peer: str
@@ -275,9 +310,11 @@ class MemberRequest(_Request):
 
 
 class MoveMemberRequest(_Request):
-    """The body of ``POST /v1/cluster/members/{id}/replace`` and ``.../move``. An address that is left out does not
-    change. ``uuid`` is the data directory that was lost, or that moves; if the member has another one by now, the
-    request changes nothing."""
+    """The body of ``POST /v1/cluster/members/{id}/replace`` and ``.../move``. An omitted address stays unchanged.
+
+    ``uuid`` identifies the data directory that was lost or is being moved. If the member already has a different data
+    directory, the request changes nothing.
+    """
 
     peer: str | None = None
     url: str | None = None
@@ -285,18 +322,23 @@ class MoveMemberRequest(_Request):
 
 
 class Grant(_Request):
-    """A role for ``prefix`` and all paths below it. A "writer" may do all that a "reader" may. An "admin" may do
-    everything there, and give these rights to others."""
+    """A permission: a role that applies to ``prefix`` and all paths below it. The "writer" role includes the "reader"
+    role. The "admin" role permits every operation on these paths, including granting permissions on them to others.
+    """
 
     role: Literal["reader", "writer", "admin"]
     prefix: str = "/"
 
 
 class TokenRequest(_Request):
-    """The body of ``POST /v1/tokens``. It has either ``sha256``, the hash (hexadecimal) of a token, which itself is not
-    sent, or ``certificate``: then clients are accepted that show a certificate with the common name ``name``.
-    ``requests_per_s`` limits the requests per second; 0 is no limit. For an S3 key, ``s3_secret`` is the secret from
-    which its token was derived."""
+    """The body of ``POST /v1/tokens``. It must contain either ``sha256`` or ``certificate``.
+
+    - ``sha256``: the hash (in hexadecimal) of an access token. The token itself is not sent.
+    - ``certificate``: if true, the permissions apply to clients that present a certificate whose common name is
+      ``name``.
+    - ``requests_per_s``: the rate limit in requests per second; 0 means unlimited.
+    - ``s3_secret``: for an S3 key, the secret from which its token was derived.
+    """
 
     name: str
     grants: list[Grant] = Field(default_factory=list, max_length=limits.TOKEN_GRANTS_MAX)
@@ -309,7 +351,7 @@ class TokenRequest(_Request):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if (self.sha256 is None) != self.certificate:
-            raise ValueError("give either sha256, of a token, or certificate = true")
+            raise ValueError("specify exactly one of sha256 (the hash of a token) and certificate = true")
         return self
 
 
@@ -320,8 +362,12 @@ class S3Secret(_Answer):
 
 
 class TokenEntry(_Answer):
-    """A token, or a certificate, with which clients are accepted until ``expires_ms`` (null: for ever). ``s3`` is true
-    for an S3 key. ``sha256`` is the hash of a token, if the request asked for it."""
+    """An access token or an authorized client certificate.
+
+    - ``expires_ms``: when it expires; null if it never does.
+    - ``s3``: true for an S3 key.
+    - ``sha256``: the hash of the token, if it was requested.
+    """
 
     name: str
     type: Literal["token", "certificate"]
@@ -334,20 +380,28 @@ class TokenEntry(_Answer):
 
 
 class TokenList(_Answer):
+    """A list of access tokens, sorted by name."""
+
     tokens: list[TokenEntry]
 
 
 class Whoami(_Answer):
-    """The name and the rights of the client that asks. ``name`` is null on a server without access control."""
+    """The caller's name and permissions. ``name`` is null on a server without access control."""
 
     name: str | None
     grants: list[Grant]
 
 
 class ShareRequest(_Request):
-    """The body of ``POST /v1/shares``. It has either ``sha256``, the hash (hexadecimal) of a link's secret, which is
-    not sent itself, or ``public``: then everybody may read the path without a link. A link ends after ``expires_s``; a
-    public path need not. ``revision``: only while the file has the contents that it got at this revision."""
+    """The body of ``POST /v1/shares``. It must contain either ``sha256`` or ``public``.
+
+    - ``sha256``: the hash (in hexadecimal) of the share link's secret. The secret itself is not sent.
+    - ``public``: if true, anyone can read the path, without a link.
+    - ``expires_s``: the number of seconds until the share expires. Share links always expire; for a public path, expiry
+      is optional.
+    - ``revision``: if given, the share works only while the file still has the content that was written at this
+      revision.
+    """
 
     path: str
     sha256: str | None = Field(default=None, pattern="^[0-9a-f]{64}$")
@@ -359,16 +413,20 @@ class ShareRequest(_Request):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if (self.sha256 is None) != self.public:
-            raise ValueError("give either sha256, of a link's secret, or public = true")
+            raise ValueError("specify exactly one of sha256 (the hash of a share link's secret) and public = true")
         if self.public and self.password is not None:
-            raise ValueError("what everybody may read has no password")
+            raise ValueError("a public path cannot have a password")
         return self
 
 
 class ShareEntry(_Answer):
-    """A path that clients without a token can read until ``expires_ms`` (null: for ever): with a link, or, if it is
-    "public", without one. ``maker`` is the name of the client that shared it. ``password`` is true if the link has
-    one."""
+    """A share: a path that can be read without an access token, either through a share link or, if the share is
+    "public", directly.
+
+    - ``expires_ms``: when the share expires; null if it never does.
+    - ``maker``: the name of the client that created the share.
+    - ``password``: true if the link is protected by a password.
+    """
 
     name: str
     path: str
@@ -380,6 +438,8 @@ class ShareEntry(_Answer):
 
 
 class ShareList(_Answer):
+    """A list of shares, sorted by path."""
+
     shares: list[ShareEntry]
 
 
@@ -387,8 +447,9 @@ _Lasting = Annotated[float, Field(ge=limits.LEASE_MS_MIN / 1000, le=limits.LEASE
 
 
 class LeaseRequest(_Request):
-    """The body of ``POST /v1/leases``: take the lease ``name`` for ``ttl_s`` seconds if it is free. ``name`` has the
-    form of a path. ``holder`` tells people which client has the lease."""
+    """The body of ``POST /v1/leases``, which acquires the lease ``name`` for ``ttl_s`` seconds if no one holds it.
+    ``name`` has the form of a path. ``holder`` is a human-readable description of the client.
+    """
 
     name: str
     holder: str = Field(min_length=1, max_length=limits.LEASE_HOLDER_BYTES_MAX)
@@ -396,7 +457,7 @@ class LeaseRequest(_Request):
 
 
 class LeaseRenewal(_Request):
-    """The body of ``PATCH /v1/leases/{name}``: extend the lease to ``ttl_s`` seconds from now on."""
+    """The body of ``PATCH /v1/leases/{name}``, which renews the lease so that it expires ``ttl_s`` seconds from now."""
 
     token: int = Field(ge=1, le=REVISION_MAX)
     ttl_s: _Lasting = limits.LEASE_S_DEFAULT
@@ -414,6 +475,8 @@ class LeaseEntry(_Answer):
 
 
 class LeaseList(_Answer):
+    """A list of the leases that are currently held."""
+
     leases: list[LeaseEntry]
 
 
@@ -421,14 +484,18 @@ _Place = Annotated[int, Field(ge=0, lt=2**63)]
 
 
 class LockRequest(_Request):
-    """The body of ``POST /v1/locks``: lock bytes of the file at ``path`` from ``start`` up to, not including, ``stop``.
-    "write" is an exclusive lock, "read" one that is shared with other readers, and "none" unlocks. ``lease`` and
-    ``token`` are those of a lease that the client holds; the lock ends with the lease. ``owner`` is a number by which
-    the client tells its own processes apart.
+    """The body of ``POST /v1/locks``, which locks or unlocks a byte range of the file at ``path``. The lock type is
+    "write" (exclusive), "read" (shared) or "none" (unlock).
 
-    With ``inode``, the lock is on that file, and follows it when it is renamed or deleted; without, it is on the path.
-    A caller whose permissions are limited to some directories must name a ``path`` at which the file is now, or was at
-    ``revision``."""
+    - ``start``, ``stop``: the byte range; ``stop`` is exclusive.
+    - ``lease``, ``token``: the name and fencing token of a lease that the client holds. The lock is released when the
+      lease expires or is released.
+    - ``owner``: a number that the client chooses to distinguish its own processes.
+    - ``inode``: if given, the lock applies to that file, even after the file is renamed or deleted. Otherwise the lock
+      applies to the path.
+    - ``revision``: a caller whose permissions are limited to certain directories must give a ``path`` that the file has
+      now, or had at this revision.
+    """
 
     path: str
     type: Literal["read", "write", "none"]
@@ -442,9 +509,12 @@ class LockRequest(_Request):
 
 
 class LockEntry(_Answer):
-    """A lock on the bytes from ``start`` up to, not including, ``stop``. ``holder`` is the holder of its lease. If
-    the caller may not read the lease's name, ``lease`` is empty, ``token`` and ``owner`` are 0, and ``holder`` is
-    "another client"."""
+    """A lock on the byte range from ``start`` up to, but not including, ``stop``. ``holder`` is the holder of the lease
+    that the lock belongs to.
+
+    If the caller has no read permission for the lease's name, ``lease`` is empty, ``token`` and ``owner`` are 0, and
+    ``holder`` is "another client".
+    """
 
     type: Literal["read", "write"]
     start: int
@@ -456,13 +526,19 @@ class LockEntry(_Answer):
 
 
 class LockList(_Answer):
+    """A list of the locks on a file, sorted by position."""
+
     locks: list[LockEntry]
 
 
 class DelegationRequest(_Request):
-    """The body of ``POST /v1/delegations``: the holder of the ``lease`` with this ``token`` wants to decide all locks
-    of the file at ``path`` by itself. ``number`` is one that it has not used for a delegation under this lease.
-    ``inode`` and ``revision`` are as in ``POST /v1/locks``."""
+    """The body of ``POST /v1/delegations``, which requests a delegation: the right to grant all locks on the file at
+    ``path`` locally, without contacting the cluster.
+
+    - ``lease``, ``token``: the name and fencing token of a lease that the client holds.
+    - ``number``: a number that the client has not yet used for a delegation under this lease.
+    - ``inode``, ``revision``: as in ``POST /v1/locks``.
+    """
 
     path: str
     lease: str
@@ -473,7 +549,9 @@ class DelegationRequest(_Request):
 
 
 class DelegatedLock(_Request):
-    """A lock that a delegate has decided; the fields are those of ``POST /v1/locks``."""
+    """A lock that a client granted locally while it held a delegation. The fields are the same as in
+    ``POST /v1/locks``.
+    """
 
     type: Literal["read", "write"]
     owner: _Place
@@ -482,15 +560,17 @@ class DelegatedLock(_Request):
 
 
 class DelegationReturn(DelegationRequest):
-    """The body of ``POST /v1/delegations/return``. ``locks`` replace those that the lease had on the file; without the
-    field, these stay."""
+    """The body of ``POST /v1/delegations/return``. ``locks`` replaces the locks that the lease held on the file. If it
+    is omitted, those locks stay unchanged.
+    """
 
     locks: list[DelegatedLock] | None = Field(default=None, max_length=limits.DELEGATED_LOCKS_MAX)
 
 
 class DelegationEntry(_Answer):
-    """A delegation of a lease. ``recalled``: another client waits for it to be given back. A delegation that was
-    requested with an ``inode`` has an empty ``path``."""
+    """A delegation held under a lease. ``recalled`` is true if another client is waiting for the delegation to be
+    returned. ``path`` is empty if the delegation was requested with an ``inode``.
+    """
 
     path: str
     number: int
@@ -499,18 +579,21 @@ class DelegationEntry(_Answer):
 
 
 class DelegationList(_Answer):
+    """A list of the delegations of a lease, sorted by path."""
+
     delegations: list[DelegationEntry]
 
 
 class TransferRequest(_Request):
-    """The body of ``POST /v1/cluster/leader``. ``to`` is the id of the new leader; null stands for the member with the
-    newest log."""
+    """The body of ``POST /v1/cluster/leader``. ``to`` is the ID of the new leader; null selects the member with the
+    most up-to-date Raft log.
+    """
 
     to: str | None = None
 
 
 class Check(_Answer):
-    """One of the checks of ``/readyz``. ``text`` describes the result, good or bad."""
+    """One of the readiness checks of ``/readyz``. ``text`` describes the result, whether the check passed or failed."""
 
     name: str
     ok: bool
@@ -518,18 +601,27 @@ class Check(_Answer):
 
 
 class CertificateReport(_Answer):
-    """The certificate that a node uses on the port ``name``. ``expires_ms`` is null if there is none."""
+    """The TLS certificate that a node uses on the listener ``name``. ``expires_ms`` is null if that listener has no
+    certificate.
+    """
 
     name: str
     expires_ms: int | None
 
 
 class NodeReport(_Answer):
-    """The answering node's report about itself. ``version`` is its release and ``time_ms`` its clock. ``total_bytes``
-    is the size of the disk with its data directory, and ``free_bytes`` what the node can still write there, including
-    the ``reserve_bytes`` that it keeps for a full disk. With ``full``, it accepts no new data. ``fsync_ms`` is the
-    median time of its last fsyncs. ``rollback_ms`` is when it last found that it had been started with an older copy
-    of its data directory; null if never."""
+    """The responding node's own status.
+
+    - ``version``: its raftfs release.
+    - ``time_ms``: the current time on its clock.
+    - ``total_bytes``: the size of the disk that holds its data directory.
+    - ``free_bytes``: the space that the node can still use on that disk, including ``reserve_bytes``.
+    - ``reserve_bytes``: the space that the node reserves so that it can keep running when the disk is full.
+    - ``full``: true if the disk is full, so that the node accepts no new data.
+    - ``fsync_ms``: the median latency of its recent fsync calls.
+    - ``rollback_ms``: when the node last detected that it had been started from an older copy of its data directory;
+      null if it never has.
+    """
 
     id: str
     version: str
@@ -546,20 +638,20 @@ class NodeReport(_Answer):
 
 
 class ClusterStatus(_Answer):
-    """The state of the cluster, as the answering node sees it. ``format`` is the active format version, 0 while the
-    cluster is being formed. ``time_ahead_ms`` says how far the time of the stored data is ahead of the members' clocks;
-    0 is right. ``node`` is the answering node's report about itself.
+    """The status of the cluster, as seen by the responding node.
 
-    If chunks are only on some of the members, each of the 256 slots has its holders. ``slots_short`` counts the slots
-    of which too few holders are reachable and have every chunk.
-
-    ``total_bytes`` is how much the disks can hold of large contents, each counted once, and ``free_bytes`` how much
-    more fits. They are null if too few members answer.
-
-    ``forgotten_in_snapshots`` counts forgotten versions that cannot be erased, as snapshots still show them.
-
-    ``identity`` is generated once, and distinguishes clusters with the same ``cluster_id``. It is null before data
-    format 5."""
+    - ``format``: the active data format version; 0 while the cluster is being formed.
+    - ``time_ahead_ms``: how far the time recorded in the cluster's state is ahead of the members' clocks; normally 0.
+    - ``node``: the responding node's own status.
+    - ``slots_short``: the number of under-replicated slots. With a replication factor, large-file data is partitioned
+      into 256 slots. A slot is under-replicated if too few of its members are reachable and have all of its chunks.
+    - ``total_bytes``, ``free_bytes``: the total and free capacity for large files, not counting additional replicas;
+      null if too few members are reachable.
+    - ``forgotten_in_snapshots``: the number of permanently deleted versions (``raftfs forget``) that cannot be erased
+      yet because snapshots still contain them.
+    - ``identity``: an identifier that is generated once and distinguishes clusters with the same ``cluster_id``; null
+      before data format 5.
+    """
 
     cluster_id: str
     revision: int
@@ -580,12 +672,16 @@ class ClusterStatus(_Answer):
 
 
 class MemberAddress(_Answer):
+    """A member's ID and the URL of its HTTP API."""
+
     id: str
     url: str
 
 
 class LeaderStatus(_Answer):
-    """The leader as ``node`` sees it; null if it knows of none. ``identity``: as in ``ClusterStatus``."""
+    """The current leader as seen by ``node``, or null if that node knows of no leader. ``identity`` has the same
+    meaning as in ``ClusterStatus``.
+    """
 
     cluster_id: str
     leader: LeaderRef | None
@@ -596,29 +692,38 @@ class LeaderStatus(_Answer):
 
 
 class NewLeader(_Answer):
-    """The leader after a transfer, as far as the old leader knows it."""
+    """The leader after a leadership transfer, as far as the previous leader knows."""
 
     leader: LeaderRef | None
 
 
 class MemberList(_Answer):
+    """A list of the cluster members."""
+
     members: list[Member]
 
 
 class Damage(_Answer):
-    """Damaged data. ``what`` is a chunk, named by its digest, or a place in the log, the database or a pack of a
-    node; for a small file that is not repaired, it begins with the file's path.
-    ``repaired_from`` is the member that supplied a good copy, null if none has yet."""
+    """One instance of data corruption.
+
+    - ``what``: the digest of a chunk, or a location in a node's Raft log, state database or pack files. For a small
+      file that has not been repaired, it starts with the file's path.
+    - ``repaired_from``: the member that supplied an intact replica, or null if none has yet.
+    """
 
     what: str
     repaired_from: str | None
 
 
 class ScrubReport(_Answer):
-    """The progress and the results of scrubbing on one node. ``part`` is what the latest pass is reading, ``bytes`` how
-    much it has read. ``finished_ms`` is the time at which the last complete pass ended. ``damages`` are the latest ones
-    since the node's start. For ``lost_chunks``, and for ``lost_contents`` (small files and patches), no member has an
-    undamaged copy."""
+    """The progress and results of scrubbing (checking stored data for corruption) on one node.
+
+    - ``part``, ``bytes``: what the latest pass is reading, and how much it has read.
+    - ``finished_ms``: when the last complete pass finished.
+    - ``damages``: the most recent instances of corruption found since the node started.
+    - ``lost_chunks``, ``lost_contents``: the chunks, and the small files and patches, for which no member has an intact
+      replica.
+    """
 
     id: str
     reachable: bool
@@ -633,11 +738,15 @@ class ScrubReport(_Answer):
 
 
 class ScrubReports(_Answer):
+    """The scrub reports of the members."""
+
     members: list[ScrubReport]
 
 
 class Problem(_Answer):
-    """An error as an RFC 9457 problem. ``code`` never changes. ``outcome`` is present after writes."""
+    """An error in the RFC 9457 problem details format. ``code`` is a stable identifier that programs can rely on. For a
+    write, ``outcome`` says whether the write may have been applied.
+    """
 
     type: str
     title: str
@@ -648,9 +757,14 @@ class Problem(_Answer):
 
 
 class Version(Entry):
-    """A version of a file: the content of a path from revision ``since`` up to, not including, ``until`` (null for the
-    present version). Read it at revision ``at``. It ended at ``ended_ms``, when the file was replaced or, with
-    ``removed``, removed."""
+    """A version of a file: the content that a path had from revision ``since`` up to, but not including, revision
+    ``until``.
+
+    - ``until``: null for the current version.
+    - ``at``: the revision to request in order to read this version.
+    - ``ended_ms``: when the file was replaced or deleted.
+    - ``removed``: true if the file was deleted rather than replaced.
+    """
 
     since: int
     until: int | None
@@ -660,7 +774,7 @@ class Version(Entry):
 
 
 class Removal(_Answer):
-    """The removal of the file at ``path``: from ``revision`` on, there was nothing."""
+    """The deletion of the file at ``path``, which took effect at ``revision``."""
 
     path: str
     revision: int
@@ -668,8 +782,9 @@ class Removal(_Answer):
 
 
 class VersionList(_Answer):
-    """One page of the versions of a path and of its removals, the newest first. For the next page, send ``next`` as
-    ``before``. In the list of all files below a directory, send ``after`` as well."""
+    """One page of the versions and deletions of a path, newest first. To get the next page, pass ``next`` as the
+    ``before`` parameter. When listing all files below a directory, also pass ``after``.
+    """
 
     versions: list[Version]
     removals: list[Removal] = Field(default_factory=list)
@@ -679,16 +794,17 @@ class VersionList(_Answer):
 
 
 class Change(_Answer):
-    """A change of ``path``; that of a directory includes all entries in it.
+    """A change to ``path``. A change to a directory applies to all entries in it.
 
-    ``change`` is "created" (a file or an empty directory), "modified" (a file's content), "metadata", "removed",
-    "renamed", "copied", "restored" (from history) or "reset". "reset" means that a directory above ``path`` appeared or
-    disappeared with all its entries: read again what is at ``path``. For "renamed" and "copied", ``source`` (in JSON
-    ``from``) is the old path, null if it is outside of the watched directory.
-
-    With ``replaced``, the change replaced an existing entry. ``type``, ``size`` and ``revision`` are those of the entry
-    after the change, or before its removal; null for "reset". ``moved_out``: what was "removed" or "reset" was not
-    deleted, but renamed to a path outside the watched directory.
+    - ``change``: "created" (a file or an empty directory), "modified" (a file's content), "metadata", "removed",
+      "renamed", "copied", "restored" (from history) or "reset". "reset" means that a directory above ``path`` appeared
+      or disappeared with all its entries, so the client must read ``path`` again.
+    - ``source`` (``from`` in JSON): for "renamed" and "copied", the original path, or null if that is outside the
+      watched directory.
+    - ``replaced``: true if the change replaced an existing entry.
+    - ``type``, ``size``, ``revision``: describe the entry after the change, or before its deletion; null for "reset".
+    - ``moved_out``: for "removed" and "reset", true if the entry was not deleted but moved out of the watched
+      directory.
     """
 
     change: str
@@ -702,16 +818,19 @@ class Change(_Answer):
 
 
 class Bookmark(_Answer):
-    """A position in the history of a store. A recovered or restored store assigns revision numbers again; ``timeline``
-    identifies the history to which ``revision`` belongs. It is null until the cluster uses data format 5."""
+    """A position in the cluster's history of changes. A cluster that was recovered or restored from a backup reuses
+    revision numbers, so ``timeline`` identifies the history to which ``revision`` belongs. ``timeline`` is null until
+    the cluster uses data format 5.
+    """
 
     revision: int
     timeline: str | None = None
 
 
 class WatchEvent(_Answer):
-    """All changes of one command, which become visible together. ``revision`` is the revision of the tree after them,
-    and forms a bookmark together with ``timeline``."""
+    """All changes made by one write or transaction, which become visible atomically. ``revision`` is the revision of
+    the file tree after these changes. Together with ``timeline``, it forms a bookmark from which a watch can resume.
+    """
 
     revision: int
     time_ms: int
@@ -725,8 +844,12 @@ class WatchEvent(_Answer):
 
 
 class UndeleteRequest(_Request):
-    """The body of ``POST /v1/undelete``: restore what was at ``from`` at ``revision`` (null: the last file or directory
-    there) to the path ``to`` (null: the same path)."""
+    """The body of ``POST /v1/undelete``, which restores a file or directory from history.
+
+    - ``from``: the path that it had.
+    - ``revision``: the revision to restore it from; null selects the most recent file or directory at that path.
+    - ``to``: the path to restore it to; null restores it to its original path.
+    """
 
     source: str = Field(alias="from")
     target: str | None = Field(default=None, alias="to")
@@ -736,9 +859,14 @@ class UndeleteRequest(_Request):
 
 
 class ForgetRequest(_Request):
-    """The body of ``POST /v1/forget``: delete versions and removals of the file at ``path`` from history. ``revisions``
-    are their revisions. ``if_match`` is the revision that the present file must have. The replicated paths of a standby
-    cluster are read-only; ``as_replicator``, which requires ``admin:/``, deletes old versions there."""
+    """The body of ``POST /v1/forget``, which permanently deletes versions and deletion records from the history of the
+    file at ``path``.
+
+    - ``revisions``: the revisions of the versions and deletion records to delete.
+    - ``if_match``: the revision that the current file must have.
+    - ``as_replicator``: permits deleting old versions in the replicated paths of a standby cluster, which are otherwise
+      read-only. Requires ``admin:/``.
+    """
 
     path: str
     revisions: list[_Revision] = Field(min_length=1, max_length=limits.TRANSACTION_OPERATIONS_MAX)
@@ -747,8 +875,10 @@ class ForgetRequest(_Request):
 
 
 class Forgotten(_Answer):
-    """The revisions of the versions and removals that were deleted from history. ``detail`` names a snapshot that still
-    shows one of them, if there is one. ``revision`` is the revision of the tree afterwards."""
+    """The revisions of the versions and deletion records that were permanently deleted from history. If a snapshot
+    still contains one of them, ``detail`` names that snapshot. ``revision`` is the revision of the file tree after the
+    request.
+    """
 
     versions: list[int]
     removals: list[int]
@@ -757,8 +887,9 @@ class Forgotten(_Answer):
 
 
 class SnapshotRequest(_Request):
-    """The body of ``POST /v1/snapshots``: keep the tree at ``revision`` (null: the present one) for ``expires_s``
-    seconds, or until the snapshot is deleted."""
+    """The body of ``POST /v1/snapshots``, which preserves the file tree as of ``revision`` (null for the current
+    revision). The snapshot is kept for ``expires_s`` seconds or, if that is omitted, until it is deleted.
+    """
 
     name: str
     revision: _Revision | None = None
@@ -766,7 +897,9 @@ class SnapshotRequest(_Request):
 
 
 class SnapshotEntry(_Answer):
-    """A snapshot of the tree at ``revision``. It is deleted at ``expires_ms``; null is never."""
+    """A named snapshot of the file tree at ``revision``. It is deleted at ``expires_ms``, which is null if the snapshot
+    never expires.
+    """
 
     name: str
     revision: int
@@ -775,19 +908,22 @@ class SnapshotEntry(_Answer):
 
 
 class SnapshotList(_Answer):
+    """A list of snapshots."""
+
     snapshots: list[SnapshotEntry]
 
 
 class Settings(_Answer):
-    """The settings of the whole cluster. Replaced and removed versions are kept for ``history_age_s`` seconds, but at
-    most ``history_versions`` of each file."""
+    """The cluster-wide settings. Overwritten and deleted versions are retained for ``history_age_s`` seconds, up to a
+    maximum of ``history_versions`` versions per file.
+    """
 
     history_age_s: int
     history_versions: int
 
 
 class SettingsPatch(_Request):
-    """A JSON merge patch (RFC 7396) of the settings. null restores a default."""
+    """A JSON merge patch (RFC 7396) of the cluster settings. A null value resets a setting to its default."""
 
     history_age_s: int | None = Field(default=None, ge=0, le=limits.HISTORY_AGE_S_MAX)
     history_versions: int | None = Field(default=None, ge=0, le=limits.HISTORY_VERSIONS_MAX)
@@ -813,15 +949,16 @@ class MetadataPatch(_Request):
 
 
 class QuotaRequest(_Request):
-    """The body of ``PUT /v1/quotas/{path}``: the maximum number of files below the directory, and of bytes in them
-    together. null, or leaving a field out, is no limit."""
+    """The body of ``PUT /v1/quotas/{path}``: the maximum number of files below the directory and their maximum total
+    size in bytes. A null or omitted field means no limit.
+    """
 
     files_max: int | None = Field(default=None, ge=0, le=limits.QUOTA_BYTES_MAX)
     bytes_max: int | None = Field(default=None, ge=0, le=limits.QUOTA_BYTES_MAX)
 
 
 class Quota(_Answer):
-    """The files and bytes below a directory now, without old versions, and their limits."""
+    """A directory's quota and current usage, in files and bytes. Old versions do not count toward the usage."""
 
     path: str
     files: int
@@ -831,7 +968,7 @@ class Quota(_Answer):
 
 
 class QuotaList(_Answer):
-    """One page of quotas, sorted by path. For the next page, send ``next`` as ``after``."""
+    """One page of quotas, sorted by path. To get the next page, pass ``next`` as the ``after`` parameter."""
 
     quotas: list[Quota]
     next: str | None

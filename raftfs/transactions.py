@@ -12,8 +12,9 @@ from raftfs.models import EntryType, MetadataPatch, MoveRequest, _Answer, _Reque
 
 
 class Precondition(_Request):
-    """A condition for a transaction: an entry exists at ``path`` before it, with this ``revision`` and ``type`` if they
-    are given. With ``exists`` false: there is no entry."""
+    """A condition that must hold before a transaction is applied. It requires an entry at ``path``, with the given
+    ``revision`` and ``type`` if those are set. If ``exists`` is false, it requires that the path does not exist.
+    """
 
     path: str
     exists: bool = True
@@ -23,7 +24,7 @@ class Precondition(_Request):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if not self.exists and (self.revision is not None or self.type is not None):
-            raise ValueError("what does not exist has no revision and no type")
+            raise ValueError("revision and type cannot be combined with exists = false")
         return self
 
 
@@ -41,12 +42,12 @@ class _Bytes(_Request):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if [self.data, self.text, self.upload].count(None) != 2 or (self.upload is None) != (self.size is None):
-            raise ValueError("give either data, or text, or upload with its size")
+            raise ValueError("specify exactly one of data, text and upload (with its size)")
         return self
 
 
 class WriteOperation(_Bytes):
-    """Create or replace a file. ``if_match`` is the revision that the old file must have."""
+    """Create or replace a file. ``if_match`` is the revision that the existing file must have."""
 
     op: Literal["write"] = "write"
     path: str
@@ -58,9 +59,14 @@ class WriteOperation(_Bytes):
 
 
 class FilePart(_Request):
-    """A part of a composed file. It is one of these: ``length`` bytes of the file at ``path`` from ``offset`` on
-    (without ``length``: up to its end), as the file was at ``revision``; all bytes of the ``upload`` with this name;
-    ``data`` (base64); or ``text``."""
+    """One part of a composed file. Exactly one of these fields supplies its content:
+
+    - ``path``: ``length`` bytes of that file, starting at ``offset``, as of ``revision``. Without ``length``, the part
+      extends to the end of the file.
+    - ``upload``: all data of the upload with this name.
+    - ``data``: bytes, encoded in base64.
+    - ``text``: a string.
+    """
 
     model_config = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 
@@ -75,14 +81,14 @@ class FilePart(_Request):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if [self.path, self.upload, self.data, self.text].count(None) != 3:
-            raise ValueError("give either path, or upload, or data, or text")
+            raise ValueError("specify exactly one of path, upload, data and text")
         if self.path is None and (self.offset, self.length, self.revision) != (0, None, None):
-            raise ValueError("offset, length and revision go with path")
+            raise ValueError("offset, length and revision can be used only with path")
         return self
 
 
 class ComposeRequest(_Request):
-    """Create or replace the file at ``path`` with the bytes of all ``parts``, one after the other."""
+    """Create or replace the file at ``path`` with the concatenation of ``parts``."""
 
     path: str
     parts: list[FilePart] = Field(max_length=COMPOSE_PARTS_MAX)
@@ -94,14 +100,15 @@ class ComposeRequest(_Request):
 
 
 class ComposeOperation(ComposeRequest):
-    """Like ``POST /v1/compose``. The sources are read as they were before the transaction."""
+    """Compose a file, like ``POST /v1/compose``. The source files are read as they were before the transaction."""
 
     op: Literal["compose"] = "compose"
 
 
 class AppendOperation(_Bytes):
-    """Append data to a file. ``offset`` is the size that the file must have before. ``create`` creates a missing file,
-    with ``content_type`` and ``parents``."""
+    """Append data to a file. ``offset`` is the size that the file must have before the append. With ``create``, a
+    missing file is created, using ``content_type`` and ``parents``.
+    """
 
     op: Literal["append"] = "append"
     path: str
@@ -122,8 +129,9 @@ class MkdirOperation(_Request):
 
 
 class RemoveOperation(_Request):
-    """Remove a file or directory; with ``type``, only an entry of this type. ``recursive`` removes a directory with all
-    entries in it."""
+    """Delete a file or directory. If ``type`` is given, the entry must have that type. With ``recursive``, a directory
+    is deleted with everything in it.
+    """
 
     op: Literal["remove"] = "remove"
     path: str
@@ -133,13 +141,13 @@ class RemoveOperation(_Request):
 
 
 class RenameOperation(MoveRequest):
-    """Like ``POST /v1/rename``."""
+    """Rename or move a file or directory, like ``POST /v1/rename``."""
 
     op: Literal["rename"] = "rename"
 
 
 class CopyOperation(MoveRequest):
-    """Like ``POST /v1/copy``."""
+    """Copy a file or directory, like ``POST /v1/copy``."""
 
     op: Literal["copy"] = "copy"
 
@@ -153,8 +161,9 @@ class MetadataOperation(MetadataPatch):
 
 
 class RevertOperation(_Request):
-    """For replicators, in a transaction with a ``marker``: restore the file that was at ``path`` at ``revision``. This
-    copies no bytes, so a full cluster accepts it."""
+    """Restore the file at ``path`` to its state at ``revision``. Only replicators can use this operation, in a
+    transaction with a ``marker``. It copies no data, so it succeeds even if the cluster is full.
+    """
 
     op: Literal["revert"] = "revert"
     path: str
@@ -176,8 +185,10 @@ Operation = Annotated[
 
 
 class TransactionRequest(_Request):
-    """The body of ``POST /v1/transactions``: if all conditions in ``if`` hold, the operations in ``do`` are applied in
-    order. Each sees the results of those before it. ``marker`` is for replicators, and needs ``admin:/``."""
+    """The body of ``POST /v1/transactions``. If all conditions in ``if`` hold, the operations in ``do`` are applied
+    atomically and in order, and each sees the results of the preceding ones. ``marker`` records the replication state
+    of a standby cluster; it is used by replicators and requires ``admin:/``.
+    """
 
     conditions: list[Precondition] = Field(alias="if", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
     operations: list[Operation] = Field(alias="do", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
@@ -185,8 +196,9 @@ class TransactionRequest(_Request):
 
 
 class OperationResult(_Answer):
-    """The entry at an operation's path (for a rename or copy: at ``to``) right after the operation; for a removal, the
-    removed entry."""
+    """The result of one operation: the entry at its path immediately afterward. For a rename or copy, this is the entry
+    at ``to``; for a deletion, it is the deleted entry.
+    """
 
     type: EntryType
     size: int
@@ -194,7 +206,9 @@ class OperationResult(_Answer):
 
 
 class TransactionResult(_Answer):
-    """One result for each operation. ``revision`` is the revision of the tree after all of them."""
+    """The results of a transaction, one per operation. ``revision`` is the revision of the file tree after the
+    transaction.
+    """
 
     revision: int
     results: list[OperationResult]

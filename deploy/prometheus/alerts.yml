@@ -1,7 +1,9 @@
-# Alerts for an operator. `critical`: the cluster does not serve, or data are in danger, now. `warning`: it serves, with
-# less to spare than it should have. `raftfs doctor` says more about each, and what to do; docs/operations/maintenance.md has the steps.
+# Prometheus alerting rules for raftfs.
+#   critical: the cluster is unavailable, or data is at risk.
+#   warning:  the cluster is available, but with reduced redundancy or headroom.
+# `raftfs doctor` gives details and advice; docs/operations/troubleshooting.md has the procedures.
 #
-# The rules count by the label `cluster`, which scrape.yml gives, and know the nodes by `job="raftfs-nodes"`.
+# The rules aggregate by the `cluster` label, which scrape.yml sets, and select nodes by `job="raftfs-nodes"`.
 groups:
   - name: raftfs
     rules:
@@ -10,160 +12,183 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No node of cluster {{ $labels.cluster }} leads
-          description: Nothing can be written. See whether a majority of the members runs and reaches each other's peer ports.
+          summary: Cluster {{ $labels.cluster }} has no leader
+          description: >-
+            Writes are unavailable. Check that a majority of the members are running and can reach each other's peer
+            ports.
 
       - alert: RaftfsQuorumLost
         expr: max by (cluster) (raftfs_raft_has_quorum) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No node of cluster {{ $labels.cluster }} sees a quorum
-          description: Only stale reads are answered. Bring members back until a majority runs.
+          summary: Cluster {{ $labels.cluster }} has lost quorum
+          description: Only stale reads are served. Restart or reconnect members until a majority is available.
 
       - alert: RaftfsNoNodeAnswers
         expr: sum by (cluster) (up{job="raftfs-nodes"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No node of cluster {{ $labels.cluster }} answers Prometheus
-          description: They are down, or cannot be reached from here.
+          summary: Prometheus cannot scrape any node of cluster {{ $labels.cluster }}
+          description: All nodes are down or unreachable from Prometheus.
 
       - alert: RaftfsNodeDown
         expr: up{job="raftfs-nodes"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} does not answer
-          description: See its machine, its service and its log. Its exit code says whether a restart can help.
+          summary: Node {{ $labels.instance }} is down or unreachable
+          description: >-
+            Check the host, the service and the node's log. The exit code shows whether a restart can help (see "Server
+            exit codes" on the Troubleshooting page of the manual).
 
       - alert: RaftfsFrontendDown
         expr: up{job="raftfs-frontends"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Frontend {{ $labels.instance }} does not answer
+          summary: Frontend {{ $labels.instance }} is down or unreachable
+          description: Check the host, the service and the frontend's log.
 
       - alert: RaftfsMemberUnreachable
         expr: raftfs_member_reachable == 0 and on (cluster, instance) raftfs_raft_is_leader == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The leader of {{ $labels.cluster }} does not reach member {{ $labels.member }}
-          description: If it runs, see its peer port, the firewall and the certificates.
+          summary: The leader of cluster {{ $labels.cluster }} cannot reach member {{ $labels.member }}
+          description: If the member is running, check its peer port, the firewall and the TLS certificates.
 
       - alert: RaftfsNodeCutOff
         expr: raftfs_raft_has_quorum == 0 and on (cluster) max by (cluster) (raftfs_raft_has_quorum) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} hears no leader, others do
-          description: See whether it reaches the peer ports of the others.
+          summary: Node {{ $labels.instance }} has lost contact with the leader, but the cluster still has a quorum
+          description: Check that the node can reach the peer ports of the other members.
 
       - alert: RaftfsNotReady
         expr: raftfs_check_ok == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} is not ready ({{ $labels.check }})
-          description: /readyz?verbose of the node says why.
+          summary: Node {{ $labels.instance }} is failing the readiness check {{ $labels.check }}
+          description: Request `/readyz?verbose` from the node to see the reason.
 
       - alert: RaftfsMemberLags
         expr: raftfs_member_lag_entries > 1000 and on (cluster, instance) raftfs_raft_is_leader == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Member {{ $labels.member }} is {{ $value }} log entries behind
-          description: Its disk or its network may be too slow.
+          summary: Member {{ $labels.member }} is {{ $value }} Raft log entries behind the leader
+          description: Its disk or network connection may be too slow.
 
       - alert: RaftfsChunksUnderReplicated
         expr: max by (cluster, member) (raftfs_member_missing_bytes) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Member {{ $labels.member }} still lacks {{ $value | humanize1024 }}B of files, which have a copy less
-          description: If the number does not get smaller, its log says why.
+          summary: Member {{ $labels.member }} is missing {{ $value | humanize1024 }}B of file data, which is therefore under-replicated
+          description: The member fetches missing chunks automatically. If the amount is not decreasing, check its log.
 
       - alert: RaftfsSlotsShort
         expr: max by (cluster) (raftfs_slots_short) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Of {{ $value }} of 256 slots of {{ $labels.cluster }} too few members have every chunk
-          description: Start the members that are down, and wait. If one will not come back, raftfs cluster place --without gives others what it held.
+          summary: Cluster {{ $labels.cluster }} has too few complete replicas of {{ $value }} of its 256 placement slots
+          description: >-
+            Some large files are under-replicated. Start any members that are down and wait for them to catch up. If a
+            member is permanently lost, run `raftfs cluster place --without` with its ID to replicate its data to the
+            other members.
 
       - alert: RaftfsChunksLost
         expr: max by (cluster, member) (raftfs_member_lost_chunks) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Of {{ $value }} chunks no member of {{ $labels.cluster }} has an undamaged copy
-          description: The log of member {{ $labels.member }} names the files. Restore them from a backup, or put them again.
+          summary: Cluster {{ $labels.cluster }} has no intact replica of {{ $value }} chunks
+          description: >-
+            The log of member {{ $labels.member }} lists the affected files. Restore them from a backup, or upload them
+            again.
 
       - alert: RaftfsSmallFilesDamaged
         expr: max by (cluster, member) (raftfs_member_damaged_contents) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Member {{ $labels.member }} of {{ $labels.cluster }} cannot repair {{ $value }} damaged small files
-          description: raftfs fsck names the files. Start the members that are down. If none has an undamaged copy, restore or delete the files, and forget their old versions.
+          summary: Member {{ $labels.member }} of cluster {{ $labels.cluster }} cannot repair {{ $value }} corrupt small files
+          description: >-
+            `raftfs fsck` lists the files. Start any members that are down. If no member has an intact replica, restore
+            or delete the files, and delete their old versions with `raftfs forget`.
 
       - alert: RaftfsMemberCloned
         expr: max by (cluster, member) (raftfs_member_cloned) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: A clone of member {{ $labels.member }} is running, with a copy of its data directory
-          description: raftfs doctor names its host. Stop the node there, and delete its data directory.
+          summary: A clone of member {{ $labels.member }} is running on a copy of its data directory
+          description: >-
+            `raftfs doctor` shows the host of the clone. Stop the node on that host and delete its data directory.
 
       - alert: RaftfsMemberRolledBack
         expr: raftfs_rollback_timestamp_seconds > 0 and time() - raftfs_rollback_timestamp_seconds < 3600
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} was started with an older copy of its data directory
-          description: It catches up by itself. Keep the other members running until raftfs cluster wait succeeds.
+          summary: Node {{ $labels.instance }} was started from an older copy of its data directory
+          description: >-
+            The node catches up automatically. Keep the other members running until `raftfs cluster wait` succeeds.
 
       - alert: RaftfsStatesDiffer
         expr: max by (cluster, member) (raftfs_member_state_differs) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The state of member {{ $labels.member }} differs from another's, and no majority says which is right
-          description: Start the members that are down. If it stays, stop writing, keep all data directories and report it.
+          summary: The state of member {{ $labels.member }} has diverged from another member's, and there is no majority to decide which is correct
+          description: >-
+            Start any members that are down. If the alert persists, stop writing, preserve all data directories and
+            report a bug.
 
       - alert: RaftfsDamageFound
         expr: increase(raftfs_chunks_damaged_total[1d]) > 0 or increase(raftfs_scrub_damages_total[1d]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} found damage in its data
-          description: What was damaged comes again from the others. See in its log what it was, and look at its disk.
+          summary: Node {{ $labels.instance }} found corrupt data
+          description: >-
+            Corrupt data is repaired automatically from the other members. Check the node's log for details, and check
+            the health of its disk.
 
       - alert: RaftfsScrubOverdue
         expr: time() - raftfs_scrub_finished_seconds > 45 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} last read all of its data {{ $value | humanizeDuration }} ago
-          description: Damage is found too late. Raise its scrub_mb_per_s, or see in its log what holds it up.
+          summary: Node {{ $labels.instance }} last completed a scrub {{ $value | humanizeDuration }} ago
+          description: >-
+            Corruption may go undetected. Increase the node's `scrub_mb_per_s` setting, or check its log to see what is
+            delaying the scrub.
 
       - alert: RaftfsClockWrong
         expr: max by (cluster, member) (abs(raftfs_member_clock_ahead_seconds)) > 10
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The clock of member {{ $labels.member }} is {{ $value }} s away from the cluster's time
-          description: It does not lead while another member can. See to the time synchronisation of its machine.
+          summary: The clock of member {{ $labels.member }} differs from the cluster time by {{ $value }} s
+          description: >-
+            The member will not act as leader while another member is able to. Fix time synchronization (NTP) on its
+            host.
 
       - alert: RaftfsTimeAhead
         expr: max by (cluster) (raftfs_time_ahead_seconds) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The time of cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} ahead of its members' clocks
+          summary: The time recorded by cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} ahead of its members' clocks
           description: >-
-            Nothing ends by age until it is set back ("Wrong clocks" in the documentation's page on operations).
+            Nothing expires by age until the cluster time is set back. See "Clock skew" on the Troubleshooting page of
+            the manual.
 
       - alert: RaftfsDiskFull
         expr: raftfs_disk_full == 1
@@ -172,68 +197,76 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.instance }} is full
           description: >-
-            Only its reserve is left, so it takes no new bytes; a full majority refuses writes. Remove files that are not
-            needed, or enlarge the disk ("A full disk" in the documentation's page on operations).
+            Only the reserved space is left, so the node accepts no new data. If a majority of the members are full,
+            writes are rejected. Delete unneeded files or enlarge the disk. See "Full disk" on the Troubleshooting page
+            of the manual.
 
       - alert: RaftfsDiskNearlyFull
         expr: raftfs_disk_free_bytes / raftfs_disk_size_bytes < 0.10
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left
+          summary: Node {{ $labels.instance }} has only {{ $value | humanizePercentage }} of its disk space free
+          description: Delete unneeded files or enlarge the disk before it fills up.
 
       - alert: RaftfsFsyncSlow
         expr: histogram_quantile(0.99, sum by (cluster, instance, le) (rate(raftfs_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: One fsync of a hundred on node {{ $labels.instance }} takes {{ $value }} s or longer
-          description: Each write waits for one on a majority. See what else uses the disk, and its health.
+          summary: The p99 fsync latency on node {{ $labels.instance }} is {{ $value }} s
+          description: >-
+            Every write waits for an fsync on a majority of the members. Check the health of the disk and whether other
+            processes are using it.
 
       - alert: RaftfsCertificateExpires
         expr: raftfs_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The certificate of {{ $labels.instance }} ({{ $labels.listener }}) expires in {{ $value | humanizeDuration }}
+          summary: The TLS certificate of {{ $labels.instance }} ({{ $labels.listener }}) expires in {{ $value | humanizeDuration }}
           description: >-
-            If playbooks set the cluster up, run site.yml: it issues a new one, and restarts one server after the other. Else put
-            a new one in its place, which the server takes over by itself.
+            If the cluster was deployed with the Ansible playbooks, run `site.yml`, which issues a new certificate and
+            performs a rolling restart. Otherwise, replace the certificate files; the server reloads them automatically.
 
       - alert: RaftfsCertificateRefused
         expr: increase(raftfs_certificate_reload_failures_total[1h]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: New certificate files of {{ $labels.instance }} ({{ $labels.listener }}) could not be used
-          description: The old ones stay in use until they expire. The log of the server says why.
+          summary: Server {{ $labels.instance }} ({{ $labels.listener }}) failed to load its new TLS certificate files
+          description: The previous certificate stays in use until it expires. Check the server's log for the reason.
 
       - alert: RaftfsServerErrors
         expr: sum by (cluster, instance) (rate(raftfs_http_request_seconds_count{status="500"}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} answers requests with 500
-          description: A defect, or damaged data. Its log says which.
+          summary: Node {{ $labels.instance }} is responding to requests with HTTP status 500
+          description: The cause is either a bug or corrupt data. Check the node's log.
 
       - alert: RaftfsUpgradeUnfinished
         expr: max by (cluster) (raftfs_member_format_version_max) > min by (cluster) (raftfs_format_version)
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: Some members of {{ $labels.cluster }} still run an older release
-          description: Install the same release on every member; a member that is down holds the switch up, too.
+          summary: Some members of cluster {{ $labels.cluster }} are still running an older release
+          description: >-
+            Install the same release on every member. A member that is down also blocks the switch to the new data
+            format.
 
-      # The nodes of both sites have these series, so each Prometheus tells, also if the other site is lost.
+      # The nodes of both sites export these series, so either site's Prometheus can alert if the other site is lost.
       - alert: RaftfsTargetLags
         expr: max by (cluster, source, target) (raftfs_follow_lag_seconds) > 300
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Target {{ $labels.target }} is {{ $value | humanizeDuration }} behind its source {{ $labels.source }}
-          description: So much is missing if the source is lost now. See the replicator's rate, its log, and the line between the sites.
+          summary: Replication target {{ $labels.target }} is {{ $value | humanizeDuration }} behind its source {{ $labels.source }}
+          description: >-
+            Writes within this lag would be lost if the source failed now. Check the replicator's rate limit and log,
+            and the network connection between the sites.
 
-      # The smallest number counts: a node that is cut off has an old report.
+      # Use the minimum, because a partitioned node has an outdated report.
       - alert: RaftfsFilesNotReplicated
         expr: min by (cluster, source, target) (raftfs_follow_failed_files) > 0
         for: 15m
@@ -241,20 +274,20 @@ groups:
         annotations:
           summary: Replication from {{ $labels.source }} to {{ $labels.target }} has skipped {{ $value }} files
           description: >-
-            They are missing or outdated at the target, and retries have failed. `raftfs follow --to TARGET --status`
-            lists the paths and the reasons.
+            The files are missing or outdated on the target, and retries have failed. `raftfs follow --to TARGET
+            --status` lists the paths and the reasons.
 
       - alert: RaftfsSourceLostChanges
         expr: max by (cluster, source, target) (raftfs_follow_diverged) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Replication to {{ $labels.target }} has stopped, as {{ $labels.source }} has lost changes
+          summary: Replication to {{ $labels.target }} has stopped because its source {{ $labels.source }} has lost changes
           description: >-
-            The source was recovered or rolled back, and only the standby has its last changes. `raftfs follow --status`
-            with `--from` and `--to` shows the commands that keep or discard them.
+            The source was recovered or rolled back, so only the standby has its most recent changes. Run `raftfs follow
+            --status` with `--from` and `--to` to see the commands that keep or discard them.
 
-      # The youngest report counts: a node that is cut off has an old one.
+      # Use the most recent report, because a partitioned node has an outdated one.
       - alert: RaftfsReplicatorSilent
         expr: min by (cluster, source, target) (raftfs_follow_report_age_seconds) > 60
         for: 2m
@@ -262,23 +295,23 @@ groups:
         annotations:
           summary: No replicator from {{ $labels.source }} to {{ $labels.target }} has reported for {{ $value | humanizeDuration }}
           description: >-
-            The lag is not known, and may grow. See whether a replicator runs and reaches both sites
-            (`journalctl -u raftfs-replicator`, doctor.yml).
+            The replication lag is unknown and may be growing. Check that a replicator is running and can reach both
+            sites, with `journalctl -u raftfs-replicator` or the `doctor.yml` playbook.
 
-      # These two ask the node_exporter of the host of backups, started with --collector.systemd, for raftfs-backup.service
-      # and its timer. Without one they never fire.
+      # These two rules monitor raftfs-backup.service and its timer. They require node_exporter with
+      # --collector.systemd on the backup host, and never fire without it.
       - alert: RaftfsBackupFailed
         expr: node_systemd_unit_state{name="raftfs-backup.service",state="failed"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The last backup on {{ $labels.instance }} failed
-          description: "`journalctl -u raftfs-backup` there says why."
+          description: Run `journalctl -u raftfs-backup` on that host to see the reason.
 
       - alert: RaftfsBackupOld
         expr: time() - node_systemd_timer_last_trigger_seconds{name="raftfs-backup.timer"} > 30 * 3600
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: No backup was begun on {{ $labels.instance }} for {{ $value | humanizeDuration }}
-          description: See raftfs-backup.timer there, and doctor.yml.
+          summary: No backup has started on {{ $labels.instance }} for {{ $value | humanizeDuration }}
+          description: Check `raftfs-backup.timer` on that host, and run the `doctor.yml` playbook.

@@ -1,5 +1,5 @@
-# What Prometheus asks for the metrics of a raftfs cluster: a whole configuration, or the parts to take into your own.
-# Put in your addresses, and a name of your own for `cluster`: the rules in alerts.yml count by it.
+# Prometheus scrape configuration for a raftfs cluster. Use it as a complete configuration, or merge it into your own.
+# Fill in your addresses and choose a value for the `cluster` label, by which the rules in alerts.yml aggregate.
 global:
   scrape_interval: 15s
 
@@ -11,16 +11,16 @@ scrape_configs:
   - job_name: raftfs-nodes
     scheme: https
     tls_config:
-      ca_file: /etc/prometheus/raftfs-ca.crt # of the nodes' certificates; with client_tls.require_client_cert also
-      # cert_file and key_file
+      ca_file: /etc/prometheus/raftfs-ca.crt # the CA that signed the nodes' certificates
+      # If client_tls.require_client_cert is enabled, also set cert_file and key_file.
     authorization:
-      credentials_file: /etc/prometheus/raftfs.token # of `raftfs token create prometheus --file raftfs.token`
+      credentials_file: /etc/prometheus/raftfs.token # from `raftfs token create prometheus --file raftfs.token`
     static_configs:
       - targets: ["10.0.0.1:7401", "10.0.0.2:7401", "10.0.0.3:7401"]
         labels:
           cluster: files
 
-  # Every frontend. It has metrics of HTTP alone.
+  # Every frontend. Frontends export only HTTP metrics.
   - job_name: raftfs-frontends
     scheme: https
     tls_config:

@@ -18,7 +18,7 @@ def alerts() -> str:
         for group in yaml.safe_load(RULES.read_text(encoding="utf-8"))["groups"]
         for rule in group["rules"]
     ]
-    return table(("alert", "severity", "says", "and"), rows)
+    return table(("alert", "severity", "summary", "description"), rows)
 
 
 def _words(rule: dict[str, dict[str, str]], name: str) -> str:

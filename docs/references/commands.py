@@ -35,9 +35,11 @@ def _section(command: Any, name: str, level: str, *, hidden: str) -> str:
         f"{level} `{name}`",
         docstring(inspect.cleandoc(command.help or "")),
         f"```text\n{' '.join([name, *helptext.usage(command)])}\n```",
-        table(("argument", "meaning"), [(f"`{part.name}`", text(part.meaning)) for part in arguments if part.meaning]),
         table(
-            ("option", "meaning"),
+            ("argument", "description"), [(f"`{part.name}`", text(part.meaning)) for part in arguments if part.meaning]
+        ),
+        table(
+            ("option", "description"),
             [
                 (", ".join(f"`{word}`" for word in part.name.split(", ")), text(part.meaning))
                 for part in shown
@@ -45,5 +47,8 @@ def _section(command: Any, name: str, level: str, *, hidden: str) -> str:
             ],
         ),
         docstring(command.epilog or ""),
-        table(("command", "does"), [(link(each), text(helptext.summary(inner))) for each, inner in commands.items()]),
+        table(
+            ("command", "description"),
+            [(link(each), text(helptext.summary(inner))) for each, inner in commands.items()],
+        ),
     )

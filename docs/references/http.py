@@ -20,18 +20,20 @@ def routes() -> str:
         for path, method, operation in _operations()
         if method != "HEAD"
     ]
-    return table(("route", "does", "query parameters"), rows)
+    return table(("route", "description", "query parameters"), rows)
 
 
 def headers() -> str:
     answers = [answer for *_, operation in _operations() for answer in operation["responses"].values()]
     found = {name: header["description"] for answer in answers for name, header in answer.get("headers", {}).items()}
-    return table(("header", "meaning"), [(f"`{name}`", text(words)) for name, words in sorted(found.items())])
+    return table(("header", "description"), [(f"`{name}`", text(words)) for name, words in sorted(found.items())])
 
 
 def errors() -> str:
     known = sorted((error.status, code, meaning(error)) for code, error in BY_CODE.items() if code not in CLIENT_ONLY)
-    return table(("status", "code", "meaning"), [(str(status), f"`{code}`", words) for status, code, words in known])
+    return table(
+        ("status", "code", "description"), [(str(status), f"`{code}`", words) for status, code, words in known]
+    )
 
 
 def meaning(error: type[RaftfsError]) -> str:
@@ -76,9 +78,9 @@ def _operation(operation: dict[str, Any]) -> str:
     ]
     return join(
         docstring(f"{operation['summary']} {operation.get('description', '')}".strip()),
-        table(("parameter", "in", "meaning", "values"), parameters),
-        f"Body: {_contents(operation['requestBody'])}." if "requestBody" in operation else "",
-        table(("status", "meaning", "body", "headers"), answers),
+        table(("parameter", "location", "description", "type"), parameters),
+        f"Request body: {_contents(operation['requestBody'])}." if "requestBody" in operation else "",
+        table(("status", "description", "body", "headers"), answers),
     )
 
 
@@ -91,9 +93,7 @@ def _contents(part: dict[str, Any]) -> str:
     by_model: dict[str, list[str]] = {}
     for media_type, content in part.get("content", {}).items():
         by_model.setdefault(schema_text(content.get("schema", {})), []).append(f"`{media_type}`")
-    return "; ".join(
-        f"{model} as {' or '.join(types)}".removeprefix("anything as ") for model, types in by_model.items()
-    )
+    return "; ".join(f"{model} as {' or '.join(types)}".removeprefix("any as ") for model, types in by_model.items())
 
 
 def _model(schema: dict[str, Any]) -> str:
@@ -106,7 +106,7 @@ def _model(schema: dict[str, Any]) -> str:
         )
         for name, field in schema.get("properties", {}).items()
     ]
-    return join(docstring(schema.get("description", "")), table(("field", "value", "default"), rows))
+    return join(docstring(schema.get("description", "")), table(("field", "type", "default"), rows))
 
 
 def schema_text(schema: dict[str, Any]) -> str:
@@ -119,13 +119,13 @@ def schema_text(schema: dict[str, Any]) -> str:
         return f"`{schema['const']}`"
     if "enum" in schema:
         return ", ".join(f"`{value}`" for value in schema["enum"])
-    kind = schema.get("type", "anything")
+    kind = schema.get("type", "any")
     if kind == "array":
         return f"list of {schema_text(schema.get('items', {}))}"
     if "pattern" in schema:
-        return f"text like `{schema['pattern']}`"
+        return f"string matching `{schema['pattern']}`"
     low, above, high = (schema.get(name) for name in ("minimum", "exclusiveMinimum", "maximum"))
     is_whole = low is not None and low == int(low)  # older releases of pydantic write 0.0
-    limits = [f"from {int(low):,}"] if is_whole else [f"above {above:g}"] if above is not None else []
+    limits = [f"from {int(low):,}"] if is_whole else [f"greater than {above:g}"] if above is not None else []
     limits += [f"to {int(high) if high == int(high) else high:,}"] if high is not None and high < 2**63 - 1 else []
-    return " ".join([{"string": "text", "object": "object"}.get(kind, kind), *limits])
+    return " ".join([kind, *limits])

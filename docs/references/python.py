@@ -29,7 +29,7 @@ def errors() -> str:
         (f"`{error.__name__}`", _bases(error), f"`{error.code}`", str(error.status), meaning(error))
         for error in sorted(BY_CODE.values(), key=lambda error: error.__name__)
     ]
-    return table(("error", "is also", "code", "status", "meaning"), rows)
+    return table(("error", "base classes", "code", "status", "description"), rows)
 
 
 def _bases(error: type[RaftfsError]) -> str:
@@ -56,13 +56,13 @@ def objects() -> str:
         for name in sorted(raftfs.__all__)
         if name in known
     ]
-    return table(("type", "is"), rows)
+    return table(("type", "description"), rows)
 
 
 def aliases() -> str:
     """Return a table of the names of ``raftfs`` that stand for other types."""
     found = [(name, getattr(raftfs, name)) for name in sorted(raftfs.__all__)]
-    return table(("type", "stands for"), [(f"`{name}`", f"`{_type(kind)}`") for name, kind in found if get_args(kind)])
+    return table(("type", "alias of"), [(f"`{name}`", f"`{_type(kind)}`") for name, kind in found if get_args(kind)])
 
 
 def _part(shown: Any, name: str, level: str) -> str:
@@ -75,7 +75,9 @@ def _part(shown: Any, name: str, level: str) -> str:
         return join(heading, _async_client())
     if shown is raftfs.NodeConfig:
         return join(
-            heading, _constructor(shown), "The keys are those of [a node's configuration](configuration.md#node)."
+            heading,
+            _constructor(shown),
+            "The keyword arguments are the settings of [the node configuration](configuration.md#node).",
         )
     calls = (join(f"{level}# `{name}.{method}`", _call(call, method)) for method, call in _calls(shown))
     return join(heading, _constructor(shown) if level == "##" else "", _head(shown), *calls)
@@ -86,8 +88,8 @@ def _async_client() -> str:
     known = {name: _call(call, name) for name, call in _calls(raftfs.Client)}
     calls = {name: _call(call, name) for name, call in _calls(raftfs.AsyncClient)}
     return join(
-        "The arguments and calls are those of [`Client`](#client), except for the calls below.",
-        "Use `await` for calls that return a value, and `async for` for those that return an iterator.",
+        "It has the same arguments and methods as [`Client`](#client), except for the methods listed below.",
+        "Use `await` for methods that return a value, and `async for` for methods that return an iterator.",
         *(
             join(f"### `AsyncClient.{name}`", words)
             for name, words in calls.items()
@@ -99,7 +101,7 @@ def _async_client() -> str:
 def _head(shown: type) -> str:
     """Return what stands above the methods of a class."""
     rows = [(f"`{name}`", f"`{kind}`" if kind else "", text(words)) for name, kind, words in attributes(shown)]
-    return join(docstring(inspect.getdoc(shown) or ""), table(("attribute", "type", "meaning"), rows))
+    return join(docstring(inspect.getdoc(shown) or ""), table(("attribute", "type", "description"), rows))
 
 
 def _constructor(shown: type) -> str:
@@ -148,14 +150,12 @@ def _call(call: Callable[..., Any], name: str) -> str:
     signature = _signature(call, name)
     start = "async def" if inspect.iscoroutinefunction(call) else "def"
     models = [
-        link(each, "http.md")
-        for each in document()["components"]["schemas"]
-        if re.search(rf"\b{each}\b", signature)
+        link(each, "http.md") for each in document()["components"]["schemas"] if re.search(rf"\b{each}\b", signature)
     ]
     return join(
         f"```python\n{start} {signature}: ...\n```",
         docstring(inspect.getdoc(call) or ""),
-        f"Fields: {', '.join(models)}." if models else "",
+        f"For the fields, see {', '.join(models)}." if models else "",
     )
 
 

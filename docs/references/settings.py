@@ -34,7 +34,7 @@ def _keys(schema: dict[str, Any], kind: type[Table]) -> str:
         for name, field in schema["properties"].items()
     ]
     rows.sort(key=lambda row: row[-1] != "required")
-    return table(("key", "meaning", "value", "default"), rows)
+    return table(("key", "description", "type", "default"), rows)
 
 
 def _tables(schema: dict[str, Any]) -> Iterator[tuple[str, type[Table]]]:
@@ -53,9 +53,9 @@ def _model(field: dict[str, Any]) -> str | None:
 
 def _value(field: dict[str, Any]) -> str:
     if _model(field):
-        return "tables" if field.get("type") == "array" else "table"
+        return "array of tables" if field.get("type") == "array" else "table"
     if re.fullmatch(r"\^\([\w|]+\)\$", field.get("pattern", "")):  # a choice of words, which the meaning names
-        return "text"
+        return "string"
     return schema_text(field).removesuffix(" or null")
 
 

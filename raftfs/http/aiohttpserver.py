@@ -98,9 +98,11 @@ def check_installed() -> None:
     """Log once if this aiohttp has no such name, so that an interrupted body is noticed only by a timeout."""
     if not hasattr(web.RequestHandler, _QUEUE):
         log.warning(
-            "aiohttp %s is newer than this raftfs knows: an upload that breaks off may be noticed only after %g s; "
-            "install a newer raftfs, or aiohttp 3.14.5", aiohttp.__version__, BODY_IDLE_S_MAX,
-        )  # fmt: skip
+            "aiohttp %s is newer than the versions that this raftfs release supports, so an interrupted upload may be "
+            "detected only after %g s; upgrade raftfs, or install aiohttp 3.14.5",
+            aiohttp.__version__,
+            BODY_IDLE_S_MAX,
+        )
 
 
 class AiohttpResponseWriter:
@@ -120,7 +122,9 @@ class AiohttpResponseWriter:
     @property
     def refusal(self) -> RaftfsError | None:
         if self._is_foreign:
-            return InvalidRequest("this is not HTTP/1.1: the request line names another version, or none")
+            return InvalidRequest(
+                "invalid HTTP/1.1 request: the request line has a missing or unsupported HTTP version"
+            )
         return None
 
     async def proceed(self) -> None:
@@ -223,15 +227,15 @@ class RequestHandler(web.RequestHandler):
         self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
     ) -> web.StreamResponse:
         if request.writer.output_size:
-            raise ConnectionResetError("the answer had begun already")
+            raise ConnectionResetError("the response has already started")
         error: RaftfsError
         if isinstance(exc, LineTooLong):
-            error = HeadersTooLarge(f"a line of the request is over {HEADER_LINE_BYTES_MAX} bytes long")
+            error = HeadersTooLarge(f"the request line or a header is longer than {HEADER_LINE_BYTES_MAX} bytes")
         elif status < 500:
-            error = InvalidRequest(f"this is not HTTP/1.1: {' '.join((message or str(exc)).split())[:200]}")
+            error = InvalidRequest(f"invalid HTTP/1.1 request: {' '.join((message or str(exc)).split())[:200]}")
         else:
-            log.error("bug in the HTTP server", exc_info=exc)
-            error = RaftfsError("a bug in the server; its log says more")
+            log.error("internal error in the HTTP server", exc_info=exc)
+            error = RaftfsError("internal server error; see the server log for details")
         self._metrics.observe("none", "OTHER", error.status, 0.0, 0, 0)
         self._refused = True
         problem = problem_response(error, write=False, headers={"Connection": "close", "Server": SERVER})
@@ -244,7 +248,7 @@ class RequestHandler(web.RequestHandler):
         """Log an error. aiohttp takes it for a bug when a client leaves while the unwanted rest of its body is read;
         that is only a debug message here."""
         if isinstance(details.get("exc_info"), IncompleteBody | web.RequestPayloadError | ConnectionError):
-            log.debug("a client went away in the middle of a body")
+            log.debug("a client disconnected while sending a request body")
         else:
             super().log_exception(*args, **details)
 
@@ -258,7 +262,7 @@ class RequestHandler(web.RequestHandler):
         if queue and isinstance(getattr(queue[-1][0], "exc", None), Exception):
             # The parser has given up, and does not tell the body that it was reading.
             self._refused = True
-            self._break_off(IncompleteBody("what follows is not HTTP/1.1"))
+            self._break_off(IncompleteBody("the rest of the request is not valid HTTP/1.1"))
 
     def eof_received(self) -> bool | None:  # type: ignore[override]  # asyncio's own contract
         """The client sends no more, but may still wait for the response to what it has sent."""

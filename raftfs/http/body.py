@@ -93,12 +93,14 @@ class Body:
     async def read_all(self, bytes_max: int) -> bytes:
         """Return the whole body. Raises TooLarge if it is longer than ``bytes_max``."""
         if self.size is not None and self.size > bytes_max:
-            raise TooLarge(f"the body is {self.size} bytes long, at most {bytes_max} are allowed here")
+            raise TooLarge(
+                f"the request body is {self.size} bytes long; the limit for this request is {bytes_max} bytes"
+            )
         self._wants_all = True
         while not self._ended and self.read_bytes <= bytes_max:
             await self.pull()
         if not self._ended or self.read_bytes > bytes_max:
-            raise TooLarge(f"the body is over {bytes_max} bytes long")
+            raise TooLarge(f"the request body exceeds the limit of {bytes_max} bytes")
         return b"".join(self._kept)
 
     def hand_over(self) -> list[bytes]:
@@ -134,10 +136,14 @@ class Body:
                 async with asyncio.timeout(BODY_IDLE_S_MAX):
                     piece = await self._source.read()
         except TimeoutError:
-            self.broken = IncompleteBody(f"the body brought no byte for {BODY_IDLE_S_MAX:g} s")
+            self.broken = IncompleteBody(
+                f"timed out reading the request body: no data received for {BODY_IDLE_S_MAX:g} s"
+            )
             raise self.broken from None
         except (OSError, IncompleteBody) as error:
-            self.broken = IncompleteBody(f"the body ended after {self.read_bytes} bytes: {error or 'connection lost'}")
+            self.broken = IncompleteBody(
+                f"the request body was cut off after {self.read_bytes} bytes: {error or 'connection lost'}"
+            )
             raise self.broken from None
         finally:
             self.waiting = False
@@ -163,7 +169,9 @@ class Body:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         if not self.replayable:
-            raise IncompleteBody("the body has been sent already and was too long to be kept")
+            raise IncompleteBody(
+                "cannot resend the request body: it was already forwarded once and was too large to buffer"
+            )
         if self._lock is None:
             self._lock = asyncio.Lock()
         kept = self._kept

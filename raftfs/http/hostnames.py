@@ -51,8 +51,8 @@ class HostNames:
 def unknown_host(host: str, setting: str) -> Forbidden:
     """Return the error for a request that came under this name. ``setting``: where the name can be added."""
     return Forbidden(
-        f"{_name(host)[:200]!r} is not known as a name of this server. Without access control, a page of the web could "
-        f"use the store under such a name: if it is right, add it to {setting}",
+        f"{_name(host)[:200]!r} is not an allowed host name for this server. Without access control, unknown host "
+        f"names are rejected to prevent DNS rebinding attacks. If the name is correct, add it to {setting}",
         outcome="not_applied",
     )
 

@@ -41,7 +41,9 @@ class HttpMetrics(Collector):
         self.traffic = traffic
         self.registry = CollectorRegistry()
         self.in_flight = 0  # requests being answered
-        in_flight = Gauge("raftfs_http_requests_in_flight", "Requests being answered", registry=self.registry)
+        in_flight = Gauge(
+            "raftfs_http_requests_in_flight", "Number of HTTP requests in progress", registry=self.registry
+        )
         in_flight.set_function(lambda: self.in_flight)
         ProcessCollector(registry=self.registry)
         self.certificates: Sequence[Credentials] = ()
@@ -70,15 +72,20 @@ class HttpMetrics(Collector):
     def _collect_requests(self) -> Iterable[Metric]:
         seconds = HistogramMetricFamily(
             "raftfs_http_request_seconds",
-            "Time from a request's headers to the end of its answer; its count is the number of requests",
+            "Request latency, from receiving the headers to the end of the response; the count is the number of "
+            "requests",
             labels=["route", "method", "status"],
         )
         for (route, method, status), one in list(self._requests.items()):
             buckets = zip(_BOUNDS, accumulate(one.counts), strict=True)
             seconds.add_metric([route, method, str(status)], list(buckets), one.seconds)
-        received = CounterMetricFamily("raftfs_http_request_bytes", "Body bytes received", labels=["route"])
+        received = CounterMetricFamily(
+            "raftfs_http_request_bytes", "Bytes received in request bodies", labels=["route"]
+        )
         sent = CounterMetricFamily(
-            "raftfs_http_response_bytes", "Bytes sent; of short answers the body", labels=["route"]
+            "raftfs_http_response_bytes",
+            "Bytes sent in responses (for short responses, only the body is counted)",
+            labels=["route"],
         )
         for route, sizes in list(self._bytes.items()):
             received.add_metric([route], sizes[0])
@@ -88,12 +95,12 @@ class HttpMetrics(Collector):
     def _collect_certificates(self) -> Iterable[Metric]:
         expiry = GaugeMetricFamily(
             "raftfs_certificate_expiry_timestamp_seconds",
-            "When the certificate that is shown to new connections expires, in seconds since the epoch",
+            "Expiry time of the TLS certificate presented to new connections, in seconds since the Unix epoch",
             labels=["listener"],
         )
         failures = CounterMetricFamily(
             "raftfs_certificate_reload_failures",
-            "How often certificate files that had changed could not be used, so that the old ones stayed in use",
+            "Number of times that changed certificate files failed to load, leaving the previous certificate in use",
             labels=["listener"],
         )
         for each in self.certificates:

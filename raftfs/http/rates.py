@@ -39,7 +39,9 @@ class RateLimiter:
         self._full_s[caller] = before_s if refused else full_s
         if refused:
             raise TooManyRequests(
-                f"{name} may send {per_s} requests a second", outcome="not_applied", retry_after_s=full_s - now_s - 1
+                f"rate limit exceeded: {name} is limited to {per_s} requests per second",
+                outcome="not_applied",
+                retry_after_s=full_s - now_s - 1,
             )
 
 

@@ -29,7 +29,7 @@ def _fields(value: object) -> dict[str, Any]:
     """Return the fields of an object that msgspec cannot encode."""
     if isinstance(value, SimpleNamespace):
         return vars(value)
-    raise NotImplementedError(f"{type(value).__name__} has no place in JSON")
+    raise NotImplementedError(f"{type(value).__name__} cannot be encoded as JSON")
 
 
 _encode: Final = msgspec.json.Encoder(enc_hook=_fields).encode

@@ -39,7 +39,7 @@ class SocketSender:
         except ConnectionError:
             raise
         except OSError as error:
-            raise Unavailable(f"a chunk cannot be read any more: {error}") from error
+            raise Unavailable(f"a chunk of the file is no longer readable: {error}") from error
 
     async def _relay(self, part: SocketPart) -> None:
         if sys.platform != "linux":
@@ -103,4 +103,4 @@ def _make_pipe() -> tuple[Descriptor, Descriptor]:
 
 
 def _broken_off(left: int) -> Unavailable:
-    return Unavailable(f"a node broke off in the middle of its answer: {left} bytes are missing")
+    return Unavailable(f"the response from a node was cut off: {left} bytes are missing")

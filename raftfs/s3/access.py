@@ -49,7 +49,7 @@ async def prepare(call: Call) -> bool:
         return False
     await require_acls(call)
     if call.is_folder:
-        raise not_implemented(f"{PUBLIC} for a key that ends with / (but for its bucket)")
+        raise not_implemented(f"{PUBLIC} on a key that ends with / (set it on the bucket instead)")
     return True
 
 
@@ -83,9 +83,10 @@ async def hide(call: Call, path: str) -> None:
     await forget(call, path)
     if await is_open(call, path):
         raise S3Error(
-            "AccessControlListNotSupported", "Everybody may read the bucket or a directory that contains this, so it "
-            "cannot be private: make that private first",
-        )  # fmt: skip
+            "AccessControlListNotSupported",
+            "The object cannot be made private because its bucket or a parent directory is public. Make that private "
+            "first",
+        )
 
 
 async def forget(call: Call, path: str) -> None:

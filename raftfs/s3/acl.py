@@ -48,7 +48,7 @@ async def put_acl(call: Call) -> Response:
     if isinstance(entry, Version) and entry.until is not None:
         raise not_implemented(f"{PUBLIC} for an old version")
     if call.is_folder:
-        raise not_implemented(f"{PUBLIC} for a key that ends with / (but for its bucket)")
+        raise not_implemented(f"{PUBLIC} on a key that ends with / (set it on the bucket instead)")
     await access.publish(call, entry.path, entry.contents_revision if call.key else None)
     return Response()
 

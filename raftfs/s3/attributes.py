@@ -111,7 +111,7 @@ def _user_metadata(headers: Mapping[str, str]) -> dict[str, str]:
         if (name := header.lower()).startswith(_META):
             key = name[len(_META) :]
             if not key:
-                raise S3Error("InvalidArgument", "a name of user metadata is empty")
+                raise S3Error("InvalidArgument", "A user metadata key is empty")
             found[key] = f"{found[key]},{as_text(value)}" if key in found else as_text(value)
     size = sum(len(key.encode()) + len(value.encode()) for key, value in found.items())
     if size > _META_BYTES_MAX:
@@ -224,7 +224,7 @@ def _split_tags(text: str) -> Iterator[tuple[str, str]]:
     try:
         pairs = parse_qsl(as_text(text), keep_blank_values=True, errors="strict")
     except ValueError:
-        raise S3Error("InvalidArgument", "The header x-amz-tagging is not UTF-8 as a query has it") from None
+        raise S3Error("InvalidArgument", "The x-amz-tagging header must be a URL-encoded UTF-8 query string") from None
     for key, value in pairs:
         if key in seen:
             raise S3Error("InvalidTag", "Cannot provide multiple Tags with the same key")

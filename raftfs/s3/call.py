@@ -32,7 +32,7 @@ OWNER_ELEMENT: Final[xml.Value] = {"ID": OWNER, "DisplayName": OWNER}
 PARTS_MAX: Final = limits.S3_PARTS_MAX
 KEY_BYTES_MAX: Final = 1024
 XML_BYTES_MAX: Final = limits.S3_XML_BYTES_MAX
-_PATHS: Final = "a key is a path here, and cannot be both a file and a directory"
+_PATHS: Final = "raftfs stores keys as paths, and a path cannot be both a file and a directory"
 _BUCKET: Final = re.compile(r"[A-Za-z0-9._-]{1,255}")
 PUBLIC: Final = "public-read"
 """The ACL by which everybody may read."""
@@ -118,7 +118,10 @@ class Call:
         asked = checksums.known(said) if said else None
         content = Content(self.request, self._signer, self._payload, algorithm or asked, source)
         if asked not in (None, content.algorithm):
-            raise S3Error("InvalidRequest", f"x-amz-checksum-algorithm is {said}, and the checksum is of another one")
+            raise S3Error(
+                "InvalidRequest",
+                f"The checksum provided does not use the algorithm given in x-amz-checksum-algorithm ({said})",
+            )
         return content
 
     async def document(self, root: str, *, is_summed: bool = True) -> xml.Element:
@@ -129,7 +132,7 @@ class Call:
         if content.size is None:
             raise S3Error("MissingContentLength")
         if content.size > XML_BYTES_MAX:
-            raise S3Error("MalformedXML", f"the body is over {XML_BYTES_MAX} bytes long")
+            raise S3Error("MalformedXML", f"The request body exceeds the limit of {XML_BYTES_MAX} bytes")
         if not content.size:
             raise S3Error("MissingRequestBodyError")
         # Parsed in a thread, as a long document would hold up all other requests.
@@ -214,12 +217,15 @@ def object_path(bucket: str, key: str) -> str:
     names = relative.removesuffix("/").split("/")
     if any(len(name.encode()) > COMPONENT_BYTES_MAX for name in names):
         raise S3Error(
-            "KeyTooLongError", f"What is between two slashes of a key has at most {COMPONENT_BYTES_MAX} bytes"
+            "KeyTooLongError", f"Each slash-separated component of a key is limited to {COMPONENT_BYTES_MAX} bytes"
         )
     if any(name in ("", ".", "..") for name in names):
         raise S3Error(
-            "InvalidArgument", "A key is a path here: no part of it is empty, as in a//b, or is . or ..", Key=key
-        )  # fmt: skip
+            "InvalidArgument",
+            "raftfs stores keys as paths, so a key cannot have an empty component (as in a//b), or . or .. as a "
+            "component",
+            Key=key,
+        )
     try:
         return paths.normalize(path)
     except InvalidPath as error:
@@ -244,9 +250,11 @@ def translated(key: str) -> Iterator[None]:
     try:
         yield
     except errors.IsADirectory:
-        raise S3Error("InvalidRequest", f"Other keys begin with this one and a slash: {_PATHS}", Key=key) from None
+        raise S3Error("InvalidRequest", f"Other keys use this key as a directory: {_PATHS}", Key=key) from None
     except errors.NotADirectory:
-        raise S3Error("InvalidRequest", f"An object has the beginning of this key: {_PATHS}", Key=key) from None
+        raise S3Error(
+            "InvalidRequest", f"A parent directory of this key already exists as an object: {_PATHS}", Key=key
+        ) from None
     except (errors.PreconditionFailed, errors.AlreadyExists) as error:
         condition = "If-None-Match" if isinstance(error, errors.AlreadyExists) else "If-Match"
         raise S3Error("PreconditionFailed", error.detail, Condition=condition) from None

@@ -87,7 +87,9 @@ class Content:
         except IncompleteBody as error:
             raise S3Error("IncompleteBody", error.detail) from None
         if self.size not in (None, self.length):
-            raise S3Error("IncompleteBody", f"the body was announced as {self.size} bytes, and has others")
+            raise S3Error(
+                "IncompleteBody", f"The size of the request body does not match the declared {self.size} bytes"
+            )
         self._check()
 
     def _check(self) -> None:
@@ -127,7 +129,7 @@ class Content:
             if not size:
                 break
             if await source.read_line():
-                raise S3Error("IncompleteBody", "a chunk is longer than it was said to be")
+                raise S3Error("IncompleteBody", "A chunk of the request body is longer than its declared size")
         await self._read_trailer(source, before if signed and has_trailer else None)
 
     def _verify(self, signature: str, kind: str, *lines: str) -> str:
@@ -152,13 +154,13 @@ class Content:
                 signed += f"{name}:{value}\n"
                 self._wanted = checksums.decode(self.algorithm, value)
             elif line:
-                raise S3Error("InvalidRequest", f"the trailer has {name}, of which x-amz-trailer says nothing")
+                raise S3Error("InvalidRequest", f"The trailer contains {name}, which is not declared in x-amz-trailer")
         else:
             raise S3Error("InvalidRequest", "the trailer has too many lines")
         if before is not None:
             self._verify(signature or "", "TRAILER", before, hashlib.sha256(signed.encode()).hexdigest())
         if self._stream is not None and self._stream[1] and self.algorithm is not None and self._wanted is None:
-            raise S3Error("InvalidRequest", "the trailer does not hold what x-amz-trailer says")
+            raise S3Error("InvalidRequest", "The trailer does not contain the headers declared in x-amz-trailer")
 
 
 class _Source:
@@ -237,7 +239,9 @@ def _announced_checksum(request: Request, has_trailer: bool) -> tuple[str | None
     later = list[str]()
     for name in filter(None, map(str.strip, request.header("x-amz-trailer").split(","))):
         if not has_trailer or (algorithm := checksums.algorithm_of(name)) is None:
-            raise S3Error("InvalidRequest", f"x-amz-trailer announces {name}, which cannot come with this body")
+            raise S3Error(
+                "InvalidRequest", f"x-amz-trailer declares {name}, which is not supported with this request body"
+            )
         later.append(algorithm)
     if len(found) + len(later) > 1:
         raise S3Error(

@@ -36,11 +36,13 @@ class Source:
         text, _, query = as_text(call.request.header("x-amz-copy-source")).partition("?")
         name, _, version = query.partition("=")
         if query and name != "versionId":
-            raise S3Error("InvalidArgument", f"The copy source has the parameter {name}, and can only have versionId")
+            raise S3Error(
+                "InvalidArgument", f"The copy source has the unsupported parameter {name}; only versionId is allowed"
+            )
         try:
             text = unquote_to_bytes(text.replace("+", " ")).decode()
         except UnicodeDecodeError:
-            raise S3Error("InvalidArgument", "The copy source is not UTF-8 as a URL has it") from None
+            raise S3Error("InvalidArgument", "The copy source must be URL-encoded UTF-8") from None
         self.bucket, _, self.key = text.removeprefix("/").partition("/")
         if not self.key:
             raise S3Error(

@@ -15,8 +15,8 @@ _CODES: Final[Mapping[str, tuple[int, str]]] = {
     "AuthorizationHeaderMalformed": (400, "The authorization header is malformed."),
     "AuthorizationQueryParametersError": (400, "The query parameters that sign the request are malformed."),
     "BadDigest": (400, "The Content-MD5 or checksum value that you specified did not match what we received."),
-    "BucketAlreadyExists": (409, "A bucket of this name exists already."),
-    "BucketAlreadyOwnedByYou": (409, "You have a bucket of this name already."),
+    "BucketAlreadyExists": (409, "A bucket with this name already exists."),
+    "BucketAlreadyOwnedByYou": (409, "You already own a bucket with this name."),
     "BucketNotEmpty": (409, "The bucket you tried to delete is not empty."),
     "EntityTooLarge": (400, "Your proposed upload exceeds the maximum allowed object size."),
     "EntityTooSmall": (400, "Your proposed upload is smaller than the minimum allowed size."),
@@ -24,7 +24,10 @@ _CODES: Final[Mapping[str, tuple[int, str]]] = {
     "InternalError": (500, "We encountered an internal error. Please try again."),
     "InvalidAccessKeyId": (403, "The access key ID that you provided does not exist in our records."),
     "InvalidArgument": (400, "Invalid Argument"),
-    "InvalidBucketAclWithObjectOwnership": (400, "With the ownership BucketOwnerEnforced, a bucket has no ACLs"),
+    "InvalidBucketAclWithObjectOwnership": (
+        400,
+        "A bucket cannot have ACLs when its object ownership is BucketOwnerEnforced",
+    ),
     "InvalidBucketName": (400, "The specified bucket is not valid."),
     "InvalidDigest": (400, "The Content-MD5 or checksum value that you specified is not valid."),
     "InvalidPart": (
@@ -42,9 +45,7 @@ _CODES: Final[Mapping[str, tuple[int, str]]] = {
     "InvalidURI": (400, "Couldn't parse the specified URI."),
     "KeyTooLongError": (400, "Your key is too long"),
     "MalformedPOSTRequest": (400, "The body of your POST request is not well-formed multipart/form-data."),
-    "MalformedXML": (
-        400, "The XML you provided was not well-formed or did not validate against our published schema"
-    ),
+    "MalformedXML": (400, "The XML you provided was not well-formed or did not validate against our published schema"),
     "MetadataTooLarge": (400, "Your metadata headers exceed the maximum allowed metadata size"),
     "MethodNotAllowed": (405, "The specified method is not allowed against this resource."),
     "MissingContentLength": (411, "You must provide the Content-Length HTTP header."),
@@ -67,10 +68,11 @@ _CODES: Final[Mapping[str, tuple[int, str]]] = {
     "NotModified": (304, ""),
     "ObjectLockConfigurationNotFoundError": (404, "Object Lock configuration does not exist for this bucket"),
     "OperationAborted": (
-        409, "A conflicting conditional operation is currently in progress against this resource. Please try again."
+        409,
+        "A conflicting conditional operation is currently in progress against this resource. Please try again.",
     ),
     "PreconditionFailed": (412, "At least one of the pre-conditions you specified did not hold"),
-    "QuotaExceeded": (403, "The quota of a directory does not allow this."),
+    "QuotaExceeded": (403, "The request would exceed a directory quota."),
     "ReplicationConfigurationNotFoundError": (404, "The replication configuration was not found"),
     "RequestTimeout": (400, "Your socket connection to the server was not read from or written to in time."),
     "RequestTimeTooSkewed": (403, "The difference between the request time and the current time is too large."),
@@ -82,11 +84,9 @@ _CODES: Final[Mapping[str, tuple[int, str]]] = {
         "method.",
     ),
     "SlowDown": (503, "Please reduce your request rate."),
-    "StorageFull": (507, "The disks of the cluster are full."),
-    "XAmzContentSHA256Mismatch": (
-        400, "The provided 'x-amz-content-sha256' header does not match what was computed."
-    ),
-}  # fmt: skip
+    "StorageFull": (507, "The cluster has run out of disk space."),
+    "XAmzContentSHA256Mismatch": (400, "The provided 'x-amz-content-sha256' header does not match what was computed."),
+}
 """Code → its HTTP status, and the message of AWS."""
 
 _OF_STORE: Final[tuple[tuple[type[RaftfsError], str], ...]] = (

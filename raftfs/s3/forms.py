@@ -74,7 +74,7 @@ class Form:
                 raise S3Error("MalformedPOSTRequest", "the fields of the form are too long")
             lower, text = name.lower(), as_text(value.decode("utf-8", "surrogateescape"))
             if self.fields.setdefault(lower, text) != text and (_is_header(lower) or lower in _OF_FORMS):
-                raise S3Error("InvalidArgument", f"The form has different values for the field {name}")
+                raise S3Error("InvalidArgument", f"The form has conflicting values for the field {name}")
 
     async def _until(self, mark: bytes, most: int) -> bytes:
         """Return all bytes before ``mark``, and skip it. Raises S3Error if it does not come after about ``most``
@@ -136,7 +136,9 @@ class Policy:
             self._ends = datetime.fromisoformat(found["expiration"])
             self._conditions = [each for given in found["conditions"] for each in _conditions(given)]
         except (binascii.Error, ValueError, KeyError, TypeError):
-            raise S3Error("InvalidPolicyDocument", "Invalid Policy: it is not JSON as it should be.") from None
+            raise S3Error(
+                "InvalidPolicyDocument", "Invalid Policy: the policy is not a valid JSON policy document."
+            ) from None
 
     def check(self, fields: Mapping[str, str], now: datetime) -> tuple[int, int | None]:
         """Return the smallest and the greatest size that the file may have (None: no limit). Raises S3Error if the

@@ -65,7 +65,7 @@ class Gateway:
         except ConnectionError:
             raise
         except Exception:
-            log.exception("bug while answering %s", asked.method)
+            log.exception("internal error while handling %s", asked.method)
             response = _refusal(asked, S3Error("InternalError"), id)
         await _settle(asked, response)
         if request is not None and "Origin" in request.headers:
@@ -105,7 +105,7 @@ class Gateway:
         request.restore_headers()
         operation = find(request)
         if operation.name not in _FOR_EVERYBODY or "versionId" in request.query:
-            raise S3Error("AccessDenied", f"{operation.name} needs a signature.")
+            raise S3Error("AccessDenied", f"{operation.name} requires a signed request.")
         if any(name.lower().startswith("response-") for name in request.query):
             raise S3Error(
                 "InvalidRequest", "Request specific response headers cannot be used for anonymous GET requests."

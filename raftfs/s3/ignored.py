@@ -24,4 +24,4 @@ def log_ignored(kind: Kind, name: str, where: str) -> None:
     logged.add(name)
     log.info("ignoring the %s %r in %s; each name is logged only once", kind, name, where)
     if len(logged) == S3_IGNORED_NAMES_MAX:
-        log.warning("%d ignored %ss have been logged; further ones are not", S3_IGNORED_NAMES_MAX, kind)
+        log.warning("%d ignored %ss have been logged; no more will be logged", S3_IGNORED_NAMES_MAX, kind)

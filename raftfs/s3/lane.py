@@ -186,7 +186,7 @@ def _head(path: str, lasting: SentHeaders, size: int, settings: BucketSettings, 
     """Return the head of the response with an object, up to the id of the request. ``lasting``: from ``split_whole``.
     Raises BadAnswer, and ValueError as ``write_head``."""
     if lasting.get("Content-Length") != str(size):
-        raise BadAnswer("an answer with another length than it says")
+        raise BadAnswer("the length of the response does not match its Content-Length")
     entry = entry_of(path, lasting, path, size)
     headers = describe(entry, with_sums=with_sums)
     headers.update({**settings.version_header(entry), "Content-Length": str(size), _ID: ""})

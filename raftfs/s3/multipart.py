@@ -147,7 +147,7 @@ async def create(call: Call) -> Response:
     }
     headers = {}
     if call.request.header("x-amz-checksum-type") and not call.request.header("x-amz-checksum-algorithm"):
-        raise S3Error("InvalidRequest", "x-amz-checksum-type needs x-amz-checksum-algorithm")
+        raise S3Error("InvalidRequest", "x-amz-checksum-type requires x-amz-checksum-algorithm")
     if text := call.request.header("x-amz-checksum-algorithm"):
         algorithm = checksums.known(text)
         kind = call.request.header("x-amz-checksum-type").upper() or checksums.default_type(algorithm)
@@ -343,7 +343,7 @@ async def complete(call: Call) -> Response:
     parts = _choose_parts(wanted, await _parts(call, upload.id), upload)
     sums, size = _join_sums(call, upload, parts), sum(part.size for part in parts)
     if (said := call.request.header("x-amz-mp-object-size")) and said != str(size):
-        raise S3Error("InvalidRequest", f"The object has {size} bytes, x-amz-mp-object-size says {said}")
+        raise S3Error("InvalidRequest", f"The object is {size} bytes long, but x-amz-mp-object-size is {said}")
     metadata = {
         **upload.metadata, **attributes.with_sums(sums, size),
         **attributes.with_parts([(part.size, part.sums) for part in parts], upload.id),
@@ -421,7 +421,9 @@ def _join_sums(call: Call, upload: Upload, parts: list[Part]) -> Sums:
     kind = upload.kind or (algorithm and (said_kind or checksums.default_type(algorithm)))
     is_known = not algorithm or all(part.sums.algorithm == algorithm for part in parts)
     if said.keys() - {algorithm} or said_kind not in ("", kind) or not is_known:
-        raise S3Error("InvalidRequest", "The checksum has another algorithm or type than the upload and its parts")
+        raise S3Error(
+            "InvalidRequest", "The checksum algorithm or type does not match that of the upload and its parts"
+        )
     if not algorithm:
         return Sums(etag)
     digests = [(checksums.decode(algorithm, part.sums.checksum), part.size) for part in parts]

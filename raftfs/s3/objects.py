@@ -37,7 +37,7 @@ _OVERRIDES: Final = {
 
 async def put_object(call: Call) -> Response:
     if call.request.header("x-amz-checksum-type").upper() not in ("", "FULL_OBJECT"):
-        raise S3Error("InvalidRequest", "An object in one piece has a checksum of the type FULL_OBJECT")
+        raise S3Error("InvalidRequest", "An object uploaded in a single part must use the checksum type FULL_OBJECT")
     return await put_content(call, call.content())
 
 
@@ -228,7 +228,9 @@ async def get_attributes(call: Call) -> Response:
         most = call.request.header("x-amz-max-parts") or "1000"
         marker = call.request.header("x-amz-part-number-marker") or "0"
         if not (is_digits(most) and is_digits(marker)):
-            raise S3Error("InvalidArgument", "x-amz-max-parts and x-amz-part-number-marker are whole numbers")
+            raise S3Error(
+                "InvalidArgument", "x-amz-max-parts and x-amz-part-number-marker must be non-negative integers"
+            )
         shown = sizes[int(marker) :][: int(most)]
         following = int(marker) + len(shown)
         content["ObjectParts"] = {
@@ -263,7 +265,7 @@ def read_tags(document: Element, most: int = 10) -> dict[str, str]:
     """Return the tags in a document, at most ``most``. Raises S3Error."""
     found = document.first("TagSet")
     if found is None:
-        raise S3Error("MalformedXML", f"{document.name} needs TagSet")
+        raise S3Error("MalformedXML", f"{document.name} requires a TagSet element")
     return tags_in(found, most)
 
 

@@ -175,7 +175,7 @@ def check(request: Request, operation: str, subresource: str = "") -> None:
         if verdict == "ignore":
             log_ignored("query parameter", name, operation)
         elif value != request.query.get(name):
-            raise S3Error("InvalidArgument", f"The query has different values for {name}", ArgumentName=name)
+            raise S3Error("InvalidArgument", f"The query has conflicting values for {name}", ArgumentName=name)
     ignored = set[str]()
     for name, value in request.headers.items():
         verdict = judge_header(operation, name, reads)

@@ -32,7 +32,7 @@ class Query:
 
     def __init__(self, text: str) -> None:
         if text.count("&") >= QUERY_PARAMETERS_MAX:
-            raise S3Error("InvalidRequest", f"a query has at most {QUERY_PARAMETERS_MAX} parameters")
+            raise S3Error("InvalidRequest", f"Too many query parameters; the limit is {QUERY_PARAMETERS_MAX}")
         self._text = text
         part = _decode_again if len(text) <= _KEPT_BYTES_MAX else _decode
         decode = part if "+" not in text else lambda raw: part(raw.replace("+", " "))

@@ -147,7 +147,7 @@ async def put_versioning(call: Call) -> Response:
         raise not_implemented("MFA delete")
     status = document.stripped_text("Status")
     if status not in ("Enabled", "Suspended"):
-        raise S3Error("MalformedXML", "Status has to be Enabled or Suspended")
+        raise S3Error("MalformedXML", "Status must be Enabled or Suspended")
     entry = await _stat(call)
     present = buckets.settings_of(entry.metadata)
     if status == present.versioning:

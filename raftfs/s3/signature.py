@@ -95,7 +95,7 @@ def _credential(text: str, code: str) -> _Credential:
     that of the S3Error which is raised for others."""
     parts = text.rsplit("/", 4)
     if len(parts) != 5 or parts[-1] != "aws4_request" or parts[-2] != "s3":
-        raise S3Error(code, f"the credential {text!r} is not like KEY/YYYYMMDD/REGION/s3/aws4_request")
+        raise S3Error(code, f"the credential {text!r} does not have the form KEY/YYYYMMDD/REGION/s3/aws4_request")
     return _Credential(*parts[:4])
 
 
@@ -141,7 +141,7 @@ def read_claim(request: Request, now: datetime) -> Claim:
         return _in_header(request, now)
     if request.query.get("X-Amz-Algorithm") is not None:
         return _in_query(request, now)
-    raise S3Error("AccessDenied", "This needs a signature.")
+    raise S3Error("AccessDenied", "This request must be signed.")
 
 
 def is_alone(query: Query) -> bool:
@@ -169,7 +169,9 @@ def _in_header(request: Request, now: datetime) -> Claim:
             MaxAllowedSkewMilliseconds=str(SKEW_MAX // timedelta(milliseconds=1)),
         )  # fmt: skip
     if _written(time, _DAY) != credential.date:
-        raise S3Error("AuthorizationHeaderMalformed", "the date of the credential is not that of the request")
+        raise S3Error(
+            "AuthorizationHeaderMalformed", "the date in the credential does not match the date of the request"
+        )
     payload = request.headers.get(_PAYLOAD)
     if payload is None:
         raise S3Error("InvalidRequest", f"Missing required header for this request: {_PAYLOAD}")
@@ -203,7 +205,7 @@ def _in_query(request: Request, now: datetime) -> Claim:
     said = [value for name in _IN_QUERY if (value := request.query.get(name)) is not None]
     code = "AuthorizationQueryParametersError"
     if len(said) != len(_IN_QUERY):
-        raise S3Error(code, f"the query needs {', '.join(_IN_QUERY)}")
+        raise S3Error(code, f"a presigned URL requires the query parameters {', '.join(_IN_QUERY)}")
     algorithm, signing, date, expires, signed, seed = said
     if algorithm != ALGORITHM:
         raise S3Error(code, f'X-Amz-Algorithm only supports "{ALGORITHM}"')
@@ -216,7 +218,7 @@ def _in_query(request: Request, now: datetime) -> Claim:
     if not 0 <= lasts_s <= _EXPIRES_S_MAX:
         raise S3Error(code, f"X-Amz-Expires must be from 0 to {_EXPIRES_S_MAX} seconds")
     if _written(time, _DAY) != credential.date:
-        raise S3Error(code, "the date of the credential is not that of the request")
+        raise S3Error(code, "the date in the credential does not match the date of the request")
     if time - now > SKEW_MAX:
         raise S3Error("AccessDenied", "Request is not valid yet", ServerTime=format_time(now))
     ends = time + timedelta(seconds=lasts_s)

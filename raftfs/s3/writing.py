@@ -112,7 +112,9 @@ async def compose(call: Call, whole: ComposeOperation, condition: WriteCondition
 
 
 def no_content(call: Call) -> S3Error:
-    return S3Error("InvalidRequest", "A key that ends with / is a directory here, and has no content", Key=call.key)
+    return S3Error(
+        "InvalidRequest", "A key that ends with / is stored as a directory and cannot have content", Key=call.key
+    )
 
 
 async def make_folder(call: Call, content_type: str, metadata: Mapping[str, str], condition: WriteCondition) -> int:

@@ -116,7 +116,7 @@ class Element:
     def required_text(self, name: str) -> str:
         """Return the text of the child ``name``. Raises S3Error if there is no such child."""
         if (said := self.text(name)) is None:
-            raise S3Error("MalformedXML", f"{self.name} needs {name}")
+            raise S3Error("MalformedXML", f"{self.name} requires the element {name}")
         return said
 
     @property
@@ -136,7 +136,7 @@ def parse(body: bytes, root: str, known: Elements) -> Element:
         raise S3Error("MalformedXML") from None
     found = Element(tree)
     if found.name != root:
-        raise S3Error("MalformedXML", f"The document is a {found.name}, and has to be a {root}")
+        raise S3Error("MalformedXML", f"The root element must be {root}, not {found.name}")
     _check(tree, known)
     return found
 
@@ -158,7 +158,7 @@ def _check(parent: ElementTree.Element, known: Elements) -> None:
         if (content := known[spelling]) is UNSUPPORTED:
             raise not_implemented(f"the element {name} in {where}")
         if spelling in seen and not spelling.endswith("*"):
-            raise S3Error("MalformedXML", f"{where} has {name} several times")
+            raise S3Error("MalformedXML", f"{where} contains more than one {name} element")
         seen.add(spelling)
         child.tag = spelling.removesuffix("*")
         _check(child, content)

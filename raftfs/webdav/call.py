@@ -41,7 +41,7 @@ class Call:
         DavError."""
         found = self.header("Depth").strip().lower() or allowed[0]
         if found not in allowed:
-            raise DavError(400, f"Depth has to be {' or '.join(allowed)} here, not {found!r}")
+            raise DavError(400, f"the Depth header must be {' or '.join(allowed)} for this request, not {found!r}")
         return found
 
     @property
@@ -49,10 +49,13 @@ class Call:
         """The path in the header Destination. Raises DavError and InvalidPath."""
         text = self.header("Destination").strip()
         if not text:
-            raise DavError(400, "the header Destination is missing")
+            raise DavError(400, "the Destination header is missing")
         url = _URL.match(text)
         if url is not None and _host(url[1]) != _host(self.header("Host")):
-            raise DavError(502, f"{url[1]} is another server: copy by way of your own machine")
+            raise DavError(
+                502,
+                f"cannot copy or move to another server ({url[1]}); download the files and upload them there instead",
+            )
         return path_of(text)[0]
 
     async def document(self) -> Element | None:
@@ -67,7 +70,7 @@ class Call:
     def require(self, entry: Entry | None) -> Entry:
         """Return ``entry``, which was found at the request's path. Raises DavError if it is None."""
         if entry is None:
-            raise DavError(404, f"nothing is at {self.path}")
+            raise DavError(404, f"{self.path} does not exist")
         return entry
 
     async def find_locks(self) -> Locks:
@@ -91,7 +94,7 @@ class Call:
             return path, entry if known else await view.find(self.store, path)
 
         if not await self.if_header.holds(locks or await self.find_locks(), look):
-            raise DavError(412, "the header If does not hold")
+            raise DavError(412, "the precondition in the If header failed")
 
     @property
     def wants_version(self) -> bool:

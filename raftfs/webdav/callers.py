@@ -48,7 +48,10 @@ class Callers:
         self._shows_certificate = options.cert is not None
         self._is_overheard = any(map(in_the_clear, options.endpoints))
         if self._is_overheard:
-            log.warning("no password is passed on to %s: it could be read on the network", ", ".join(self.endpoints))
+            log.warning(
+                "passwords will not be forwarded to %s, because they would cross the network unencrypted",
+                ", ".join(self.endpoints),
+            )
 
     async def enter(self, authorization: str) -> str:
         """Use the token in the header Authorization from now on, in this task.
@@ -64,7 +67,7 @@ class Callers:
         _token.set(None)
         # The nodes accept this server's certificate, and would accept a client without a token because of it.
         if self._shows_certificate and await self.are_asked():
-            raise Unauthorized("this needs a token as the password")
+            raise Unauthorized("authentication required: use an access token as the password")
         return ""
 
     async def are_asked(self) -> bool:

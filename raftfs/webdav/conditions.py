@@ -50,12 +50,12 @@ def check(headers: Mapping[str, str], entry: Entry | None, *, reading: bool = Fa
     ``reading``, If-None-Match is left to ``is_known``."""
     wanted, unwanted = headers.get("If-Match"), headers.get("If-None-Match")
     if wanted is not None and not matches(wanted, entry):
-        raise DavError(412, "If-Match does not hold")
+        raise DavError(412, "the If-Match precondition failed")
     date = None if wanted is not None else date_of(headers.get("If-Unmodified-Since"))
     if date is not None and (entry is None or modified(entry) > date):
-        raise DavError(412, "If-Unmodified-Since does not hold")
+        raise DavError(412, "the If-Unmodified-Since precondition failed")
     if not reading and unwanted is not None and matches(unwanted, entry):
-        raise DavError(412, "If-None-Match does not hold")
+        raise DavError(412, "the If-None-Match precondition failed")
 
 
 def is_known(headers: Mapping[str, str], entry: Entry) -> bool:
@@ -108,7 +108,7 @@ class IfHeader:
                 current.append(Condition(negated, word["uri"], word["etag"]))
                 negated, count = False, count + 1
                 if count > IF_CONDITIONS_MAX:
-                    raise DavError(413, f"the header If has at most {IF_CONDITIONS_MAX} conditions")
+                    raise DavError(413, f"the If header has too many conditions; the limit is {IF_CONDITIONS_MAX}")
         if current is not None:
             raise _malformed()
 
@@ -145,4 +145,4 @@ def wants_version(headers: Mapping[str, str]) -> bool:
 
 
 def _malformed() -> DavError:
-    return DavError(400, "the header If is malformed")
+    return DavError(400, "the If header is malformed")

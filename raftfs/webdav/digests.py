@@ -57,7 +57,7 @@ class Digests:
             for item in filter(str.strip, headers.get(name, "").split(",")):
                 match = _OF_FIELD.fullmatch(item)
                 if match is None:
-                    raise DavError(400, f"{name}: {item.strip()!r} is not like sha-256=:BASE64:")
+                    raise DavError(400, f"{name}: {item.strip()!r} does not have the form sha-256=:BASE64:")
                 self._add(name, match[1], match[2], base64.b64decode)
         if "OC-Checksum" in headers:
             algorithm, _, text = headers["OC-Checksum"].partition(":")
@@ -66,11 +66,11 @@ class Digests:
     def _add(self, name: str, algorithm: str, text: str, decode: Callable[[str], bytes]) -> None:
         make = _ALGORITHMS.get(algorithm.strip().lower())
         if make is None:
-            raise DavError(400, f"{name}: {algorithm!r} cannot be verified here")
+            raise DavError(400, f"{name}: the algorithm {algorithm!r} is not supported")
         try:
             self._wanted.append((name, make(), decode(text.strip())))
         except (binascii.Error, ValueError):
-            raise DavError(400, f"{name}: {text!r} is no digest") from None
+            raise DavError(400, f"{name}: {text!r} is not a valid digest") from None
 
     def update(self, data: bytes) -> bytes:
         """Add a piece of the body to the digests, and return it."""
@@ -82,4 +82,4 @@ class Digests:
         """Raise DavError if the body does not match a digest."""
         for name, found, wanted in self._wanted:
             if found.digest() != wanted:
-                raise DavError(400, f"the body does not have the digest that {name} says: nothing was stored")
+                raise DavError(400, f"the request body does not match the digest in {name}; nothing was stored")

@@ -56,8 +56,8 @@ class Gateway:
         except ConnectionError:
             raise
         except Exception:
-            log.exception("bug while answering %s", asked.method)
-            response = _error_response(asked, DavError(500, "a bug in the server; its log says more"))
+            log.exception("internal error while handling %s", asked.method)
+            response = _error_response(asked, DavError(500, "internal server error; see the server log for details"))
         await _read_short_rest(asked.body)
         response.ends = not asked.body.complete
         return response
@@ -70,7 +70,7 @@ class Gateway:
             return Response(b"ok\n", content_type="text/plain; charset=utf-8")
         answer = _ANSWERS.get(asked.method)
         if answer is None:
-            raise DavError(405, f"{asked.method} is not answered here")
+            raise DavError(405, f"method {asked.method} is not allowed")
         caller = await self._callers.enter(asked.headers.get("Authorization", ""))
         host = asked.headers.get("Host", "")
         if self._hosts is not None and not await self._hosts.accepts_name(host) and not await self._callers.are_asked():

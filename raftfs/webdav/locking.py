@@ -50,7 +50,7 @@ async def lock(call: Call) -> Response:
     except BaseException as error:
         await call.keeper.release([taken])
         if isinstance(error, NotFound | NotADirectory):
-            raise DavError(409, f"there is no directory above {call.path}") from None
+            raise DavError(409, f"the parent directory of {call.path} does not exist") from None
         raise
     return _answer(taken, 201, is_new=True)
 
@@ -60,9 +60,9 @@ def _parse_lock(call: Call, document: Element, *, deep: bool) -> Lock:
     scope, kind = document.find(DAV + "lockscope"), document.find(DAV + "locktype")
     scopes = [] if scope is None else [child.tag for child in scope]
     if document.tag != DAV + "lockinfo" or kind is None or [child.tag for child in kind] != [DAV + "write"]:
-        raise DavError(400, "the body has to be a lockinfo, for writing")
+        raise DavError(400, "the request body must be a lockinfo element that requests a write lock")
     if scopes not in ([DAV + "exclusive"], [DAV + "shared"]):
-        raise DavError(400, "the lock has to be exclusive or shared")
+        raise DavError(400, "the lock scope must be exclusive or shared")
     owner = owner_of(document.find(DAV + "owner"))
     return Lock(call.path, scopes == [DAV + "exclusive"], deep, call.caller, owner, "")
 
@@ -71,7 +71,9 @@ async def _refresh(call: Call, locks: Locks, lasts_s: float) -> Lock:
     """Renew the lock that the header If names. Raises DavError."""
     held = [found for token in call.if_header.tokens if (found := locks.named(token, call.path)) is not None]
     if len(held) != 1 or held[0].caller != call.caller:
-        raise DavError(412, "the header If has to name the one lock to keep", "lock-token-matches-request-uri")
+        raise DavError(
+            412, "to refresh a lock, the If header must name exactly one lock", "lock-token-matches-request-uri"
+        )
     return await call.keeper.renew(held[0], lasts_s)
 
 
@@ -95,7 +97,7 @@ async def unlock(call: Call) -> Response:
     """Release a lock."""
     token, locks = call.header("Lock-Token").strip(), await call.find_locks()
     if not (token.startswith("<") and token.endswith(">")):
-        raise DavError(400, "the header Lock-Token has to name the lock, as <...>")
+        raise DavError(400, "the Lock-Token header must contain the lock token in angle brackets")
     found = locks.named(token[1:-1], call.path)
     if found is None:
         raise DavError(409, f"{call.path} has no such lock", "lock-token-matches-request-uri")

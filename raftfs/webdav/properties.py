@@ -105,11 +105,11 @@ class Wanted:
         if document is None:
             return
         if document.tag != DAV + "propfind":
-            raise DavError(400, "the body has to be a propfind")
+            raise DavError(400, "the request body must be a propfind element")
         kinds = {child.tag: child for child in document}
         chosen = kinds.keys() & {DAV + "prop", DAV + "allprop", DAV + "propname"}
         if len(chosen) != 1:
-            raise DavError(400, "a propfind has one of prop, allprop and propname")
+            raise DavError(400, "a propfind element must contain one of prop, allprop and propname")
         if DAV + "prop" in kinds:
             self.names = [named(each) for each in kinds[DAV + "prop"]]
         self.values = DAV + "propname" not in kinds
@@ -204,7 +204,7 @@ class Change(NamedTuple):
 def changes(document: Element | None) -> list[Change]:
     """Return the changes in the body of a PROPPATCH, in its order. Raises DavError."""
     if document is None or document.tag != DAV + "propertyupdate":
-        raise DavError(400, "the body has to be a propertyupdate")
+        raise DavError(400, "the request body must be a propertyupdate element")
     found = []
     for step in document:
         if step.tag not in (DAV + "set", DAV + "remove"):
@@ -220,7 +220,7 @@ def changes(document: Element | None) -> list[Change]:
 def _check_number(count: int) -> None:
     """Raise DavError if a request names too many properties."""
     if count > PROPERTIES_MAX:
-        raise DavError(413, f"a request names at most {PROPERTIES_MAX} properties, not {count}")
+        raise DavError(413, f"the request names {count} properties; the limit is {PROPERTIES_MAX}")
 
 
 def _stored_text(asked: Element, language: str | None) -> str:

@@ -51,7 +51,7 @@ async def get(call: Call) -> Response:
     except IsADirectory:
         return await _show_directory(call)
     except (NotFound, NotADirectory):
-        raise DavError(404, f"nothing is at {call.path}") from None
+        raise DavError(404, f"{call.path} does not exist") from None
     try:
         await call.check(entry)
         headers = _describe(entry)

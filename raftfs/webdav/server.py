@@ -37,5 +37,5 @@ class WebdavServer(GatewayServer):
         stack.push_async_callback(self._callers.close)
         config = self._config
         given = [config.listen, *config.host_names, *self._callers.endpoints]
-        hosts = None if config.tls is not None else HostNames(given, "--host-name of `raftfs webdav run`")
+        hosts = None if config.tls is not None else HostNames(given, "the --host-name option of `raftfs webdav run`")
         return Gateway(self._callers, config.deadline_s, hosts)

@@ -57,7 +57,7 @@ async def put(call: Call) -> Response:
     """Create or replace a file, which keeps its properties. The file becomes visible when all its data have arrived."""
     for name in ("Content-Range", "Content-Encoding"):  # ignoring these headers would store a wrong file
         if call.header(name).lower() not in ("", "identity"):
-            raise DavError(400 if name == "Content-Range" else 415, f"a PUT with {name} is not done")
+            raise DavError(400 if name == "Content-Range" else 415, f"PUT with {name} is not supported")
     digests = Digests(call.headers)
     seen, upload = await _find_old_file(call), ""
     data = await call.body.buffer()
@@ -123,20 +123,20 @@ def _check_size(call: Call) -> None:
     another header."""
     text, came = call.header("X-Expected-Entity-Length"), call.body.read_bytes
     if is_digits(text) and came < int(text):
-        raise DavError(400, f"{came} bytes came, and {text} were to come")
+        raise DavError(400, f"received only {came} of the expected {text} bytes")
 
 
 def _no_directory(path: str) -> DavError:
-    return DavError(409, f"there is no directory {paths.split(path)[0]}")
+    return DavError(409, f"the directory {paths.split(path)[0]} does not exist")
 
 
 async def mkcol(call: Call) -> Response:
     """Create a directory."""
     if await call.body.buffer() != b"":
-        raise DavError(415, "a MKCOL with a body is not done")
+        raise DavError(415, "MKCOL with a request body is not supported")
     entry, locks = await call.find_with_locks()
     if entry is not None:
-        raise DavError(405, f"{call.path} exists already")
+        raise DavError(405, f"{call.path} already exists")
     await call.check(entry, locks)
     try:
         await call.store.mkdir(call.path, lease=locks.require(call.path, name=True))
@@ -151,7 +151,7 @@ async def mkcol(call: Call) -> Response:
 async def delete(call: Call) -> Response:
     """Remove a file, or a directory with all its entries."""
     if call.path == paths.ROOT:
-        raise DavError(403, "the root stays")
+        raise DavError(403, "the root directory cannot be deleted")
     found, locks = await call.find_with_locks()
     entry = call.require(found)
     if entry.type == "directory":
@@ -174,10 +174,10 @@ async def transfer(call: Call) -> Response:
     there = await view.find(call.store, target)
     await call.check(source, locks)
     if target == call.path or (moves and call.path == paths.ROOT):
-        raise DavError(403, f"{call.path} cannot be put there")
+        raise DavError(403, f"{call.path} cannot be copied or moved to that destination")
     overwrites = call.header("Overwrite").strip().upper() != "F"
     if there is not None and not overwrites:
-        raise DavError(412, f"{target} exists already")
+        raise DavError(412, f"{target} already exists")
     claim = locks.require(target, name=there is None, below=True)
     if moves:
         claim = locks.require(call.path, name=True, below=True) or claim

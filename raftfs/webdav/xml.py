@@ -23,15 +23,17 @@ class _Builder(ElementTree.TreeBuilder):
     _depth = _count = 0
 
     def doctype(self, *_: object) -> None:
-        raise DavError(400, "a document type has no place in a request")
+        raise DavError(400, "document type declarations are not allowed in a request")
 
     def start(self, tag: Any, attributes: dict[Any, Any]) -> Element:
         self._depth += 1
         self._count += 1 + len(attributes)
         if self._depth > XML_LEVELS_MAX:
-            raise DavError(400, f"the elements of a request are nested at most {XML_LEVELS_MAX} deep")
+            raise DavError(400, f"the XML in the request is nested too deeply; the limit is {XML_LEVELS_MAX} levels")
         if self._count > XML_ELEMENTS_MAX:
-            raise DavError(413, f"a request has at most {XML_ELEMENTS_MAX} elements and attributes")
+            raise DavError(
+                413, f"the XML in the request has too many elements and attributes; the limit is {XML_ELEMENTS_MAX}"
+            )
         return super().start(tag, attributes)
 
     def end(self, tag: str) -> Element:
@@ -44,7 +46,7 @@ def parse(document: bytes | str) -> Element:
     try:
         return ElementTree.fromstring(document, ElementTree.XMLParser(target=_Builder()))
     except (ElementTree.ParseError, ValueError, LookupError) as error:
-        raise DavError(400, f"the body is not XML: {error}") from None
+        raise DavError(400, f"the request body is not valid XML: {error}") from None
 
 
 def escape(text: str) -> str:

@@ -38,13 +38,17 @@ class Notifier:
                     async with self.store.lease(f"{FOLDER}/{self.name}") as lease:
                         await while_held(lease, self._post_when_writable(lease))
                 except errors.Diverged as error:
-                    log.error("%s was notified of changes that the store has lost: %s", self.name, error.detail)
+                    log.error(
+                        "webhook %s was notified of changes that the cluster has since lost: %s",
+                        self.name,
+                        error.detail,
+                    )
                 except RaftfsError as error:
                     if error.detail != said:
-                        log.warning("notifications for %s wait: %s", self.name, error.detail)
+                        log.warning("notifications to webhook %s are delayed: %s", self.name, error.detail)
                     said = error.detail
                 except Exception:
-                    log.exception("bug while notifying %s", self.name)
+                    log.exception("internal error while notifying webhook %s", self.name)
                     await asyncio.sleep(limits.WEBHOOK_PAUSE_S_MAX)
                 await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
 
@@ -53,12 +57,16 @@ class Notifier:
         while True:
             try:
                 position = await self.file.open()
-                log.info("this endpoint tells %s the changes after r%d", self.name, position.revision)
+                log.info("this gateway is now notifying webhook %s of changes after r%d", self.name, position.revision)
                 is_waiting = False
                 await _Delivery(self, lease, position).run()
             except errors.Forbidden as error:  # as at a second site, whose changes the first one has told
                 if not is_waiting:
-                    log.info("nothing is told to %s until its position can be saved: %s", self.name, error.detail)
+                    log.info(
+                        "notifications to webhook %s are paused until its delivery position can be saved: %s",
+                        self.name,
+                        error.detail,
+                    )
                 is_waiting = True
                 await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
 
@@ -118,9 +126,12 @@ class _Delivery:
         self._position = Position(old.cluster, now.revision, timeline=now.timeline)
         await self._save()
         log.error(
-            "NOTIFICATIONS ARE LOST: %s is not told the changes from r%d to r%d, as the first of them are no longer "
-            "kept. List the buckets to see what they have now", self._notifier.name, old.revision + 1, now.revision,
-        )  # fmt: skip
+            "NOTIFICATIONS ARE LOST: webhook %s will not be notified of the changes from r%d to r%d, because the "
+            "oldest of them are no longer in the history. List the buckets to get their current contents",
+            self._notifier.name,
+            old.revision + 1,
+            now.revision,
+        )
 
     def _save_within(self, wait_s: float) -> None:
         self._due_s = min(self._due_s, time.monotonic() + wait_s)

@@ -67,9 +67,11 @@ class PositionFile:
                 self._was_refused = False
                 if version is not None:
                     log.warning(
-                        "the position in %s is not part of this store's history; notifications resume after r%d",
-                        self._path, now.revision,
-                    )  # fmt: skip
+                        "the delivery position saved in %s is not part of this cluster's history; notifications "
+                        "resume after r%d",
+                        self._path,
+                        now.revision,
+                    )
                 return position
 
     async def save(self, position: Position, lease: HeldLease) -> None:

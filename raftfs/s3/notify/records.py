@@ -70,9 +70,13 @@ class Records:
                             yield change.path, found
             except errors.Pruned as error:
                 log.error(
-                    "NOTIFICATIONS ARE LOST: %s is not told all that r%d did to the objects in %s: %s",
-                    self._name, event.revision, place.path, error.detail,
-                )  # fmt: skip
+                    "NOTIFICATIONS ARE LOST: webhook %s will not be notified of all changes that r%d made to the "
+                    "objects in %s: %s",
+                    self._name,
+                    event.revision,
+                    place.path,
+                    error.detail,
+                )
 
     async def _bucket(self, name: str, revision: int) -> _Bucket:
         if name not in self._known:
@@ -87,7 +91,11 @@ class Records:
             try:
                 entry = await self._store.stat(f"/{name}", revision=revision)
             except errors.Pruned:
-                log.warning("the rules that %s had at r%d are not kept: its present ones count", name, revision)
+                log.warning(
+                    "the notification rules of bucket %s at r%d are no longer in the history; using its current rules",
+                    name,
+                    revision,
+                )
                 entry = await self._store.stat(f"/{name}")
         except errors.NotFound:
             return _Bucket(BucketSettings(), [])
@@ -95,7 +103,7 @@ class Records:
             found = rules.load(entry.metadata.get(buckets.NOTIFICATION, ""))
             return _Bucket(buckets.settings_of(entry.metadata), [one for one in found if one.receiver == self._name])
         except ValueError as error:
-            log.error("nothing is told of the bucket %s, as its settings cannot be read: %s", name, error)
+            log.error("no notifications are sent for bucket %s, because its settings cannot be read: %s", name, error)
             return _Bucket(BucketSettings(), [])
 
     async def _messages(

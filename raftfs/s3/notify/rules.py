@@ -57,9 +57,10 @@ def parse(document: Element, receivers: Collection[str]) -> list[Rule]:
     for rule in rules:
         if rule.receiver not in receivers:
             raise _invalid(
-                f"{rule.arn} is no receiver of this endpoint: `raftfs s3 run --notify NAME=URL` makes one with the ARN "
-                "arn:raftfs:sqs::NAME:webhook", rule.arn,
-            )  # fmt: skip
+                f"{rule.arn} is not a notification target of this gateway: `raftfs s3 run --notify NAME=URL` defines a "
+                "target with the ARN arn:raftfs:sqs::NAME:webhook",
+                rule.arn,
+            )
         if rule.id in ids:
             raise _invalid(f"Several configurations have the Id {rule.id}", rule.id)
         ids.add(rule.id)
@@ -69,15 +70,17 @@ def parse(document: Element, receivers: Collection[str]) -> list[Rule]:
 def _rule(kind: str, found: Element) -> Rule:
     events = [each.content.strip() for each in found.all("Event")]
     if not events:
-        raise S3Error("MalformedXML", f"{found.name} needs Event")
+        raise S3Error("MalformedXML", f"{found.name} requires an Event element")
     for event in events:
         if event not in _EVENTS:
-            raise not_implemented(f"the event {event} (there are {', '.join(_EVENTS)})")
+            raise not_implemented(f"the event {event} (supported events: {', '.join(_EVENTS)})")
     ends = dict[str, str]()
     for each in (each for said in found.all("Filter") for keys in said.all("S3Key") for each in keys.all("FilterRule")):
         name = each.required_text("Name").strip()
         if name.lower() not in ("prefix", "suffix") or name.lower() in ends:
-            raise _invalid(f"A filter has one prefix and one suffix at most, and no further rule {name}", name)
+            raise _invalid(
+                f"Unexpected filter rule {name}: a filter can have at most one prefix rule and one suffix rule", name
+            )
         ends[name.lower()] = each.required_text("Value")
     return Rule(found.text("Id") or str(uuid.uuid4()), kind, found.required_text(kind).strip(), events, **ends)
 

@@ -34,15 +34,19 @@ _SEND_BYTES_MIN: Final = 8 * 1024  # smaller pieces are joined; other requests r
 
 class ArchiveRoute(Routes):
     @operation(
-        "GET /v1/archive/{path}", "Download files and directories as one ZIP file.",
-        text=f"At most {ARCHIVE_ENTRIES_MAX:,} files. A node sends {ARCHIVES_MAX} ZIP files at a time, and rejects "
-        "further requests with 503.",
+        "GET /v1/archive/{path}",
+        "Download files and directories as one ZIP file.",
+        text=f"An archive can contain at most {ARCHIVE_ENTRIES_MAX:,} files. A node serves up to {ARCHIVES_MAX} "
+        "archives at a time and rejects further requests with 503.",
         query=(
-            *READ, Parameter("names", "Only these paths, relative to that of the request, with `//` between them."),
+            *READ,
+            Parameter(
+                "names", "Include only these paths, which are relative to the request path and separated by `//`."
+            ),
         ),
-        answers={200: Answer("The ZIP file. Its length is not announced.", _TYPE, SHOWN)},
+        answers={200: Answer("The ZIP file, streamed without a `Content-Length` header.", _TYPE, SHOWN)},
         refuses=(errors.NotFound, errors.NotADirectory, errors.Pruned, errors.TooLarge, errors.ChunkUnavailable),
-    )  # fmt: skip
+    )
     async def get(self, request: Request) -> Response:
         path, names, read = paths.normalize(request.path), request.query.get("names"), read_options(request)
         return await archive_response(self.service.files, path, names, read, is_head=request.is_head)
@@ -55,7 +59,8 @@ async def archive_response(files: Files, path: str, names: str | None, read: Rea
     number, info = await files.query(path, read, partial(_count, chosen, read.revision))
     if number > ARCHIVE_ENTRIES_MAX:
         raise errors.TooLarge(
-            f"a ZIP has at most {ARCHIVE_ENTRIES_MAX:,} files, and these are {number:,}: take parts, or raftfs get"
+            f"a ZIP download is limited to {ARCHIVE_ENTRIES_MAX:,} files, but this one would have {number:,}: download "
+            "fewer files at a time, or use raftfs get"
         )
     base = paths.split(path)[0] if names is None else path
     title = f"{paths.split(path)[1] or 'files'}.zip"
@@ -84,7 +89,7 @@ def _count(chosen: Sequence[str], revision: int | None, reader: Reader) -> int:
     for path in chosen:
         stat = reader.stat(path, revision)
         if stat is None:
-            raise errors.NotFound(f"nothing is at {path}")
+            raise errors.NotFound(f"{path} does not exist")
         quota = reader.quota(path) if stat.is_directory else None
         number += 1 if quota is None else quota.files
     return number
@@ -124,7 +129,7 @@ async def _zip(files: Files, chosen: Sequence[str], base: str, read: ReadOptions
     async for stat in _entries(files, chosen, read):
         number += 1
         if number > 2 * ARCHIVE_ENTRIES_MAX:
-            raise errors.TooLarge("there are too many directories for a ZIP")
+            raise errors.TooLarge("there are too many directories for one ZIP download")
         entry = _describe(stat, base)
         if not entry.size:
             yield writer.whole(entry, b"")

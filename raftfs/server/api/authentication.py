@@ -55,10 +55,10 @@ class Authenticator:
                 caller.require("admin", ROOT)
                 await self._access.require_valid_caller(request.remaining_s())
             if need is Need.RIGHTS and not caller.grants:
-                raise Forbidden(f"this needs rights at some path, and {caller.name} has none")
+                raise Forbidden(f"this request requires a permission on at least one path, and {caller.name} has none")
             response = await answer(request)
         if need is Need.PATHS and not caller.touched and not request.relayed and response.status < 400:
-            raise RaftfsError(f"a bug in the server: {request.method} {request.route} asked for no rights")
+            raise RaftfsError(f"internal server error: {request.method} {request.route} did not check permissions")
         return response
 
     def recognize(self, request: Request) -> Caller | None:
@@ -77,7 +77,9 @@ class Authenticator:
     async def _admit(self, request: Request) -> Caller:
         """Return the caller of a request, with the right that it needs if everybody has that. Raises Unauthorized."""
         is_open = request.route in _OPEN and not request.write
-        refusal = Unauthorized("this needs a token (Authorization: Bearer ...) or a client certificate")
+        refusal = Unauthorized(
+            "authentication required: send an access token (Authorization: Bearer ...) or a client certificate"
+        )
         try:
             caller = await self._identify(request)
         except Unauthorized as error:
@@ -131,8 +133,8 @@ class Authenticator:
             return None
         if not believed:
             raise Unauthorized(
-                "there is no token, and the server that forwarded this may not name the client's certificate: its own "
-                "names neither a member nor one of [auth] frontends"
+                "the request has no access token, and the server that forwarded it is not trusted to vouch for client "
+                "certificates: its own certificate names neither a member nor a frontend listed in [auth] frontends"
             )
         request.client.certificate = name
         return name if members and name in self._access.members else None
@@ -140,7 +142,9 @@ class Authenticator:
     async def _by_token(self, header: str, request: Request) -> Caller:
         digest = _digest(header)
         if digest is None:
-            raise Unauthorized("the Authorization header holds no token of raftfs: Bearer raftfs_...")
+            raise Unauthorized(
+                "the Authorization header does not contain a raftfs access token; expected Bearer raftfs_..."
+            )
         return self._known(digest) or await self._access.identify(digest=digest, timeout_s=request.remaining_s())
 
     def _known(self, digest: bytes | None) -> Caller | None:

@@ -52,7 +52,7 @@ def change(
 def check_empty(request: Request) -> None:
     """Raise InvalidRequest if there is a body."""
     if request.body.size != 0:
-        raise InvalidRequest(f"{request.method} takes no body here")
+        raise InvalidRequest(f"this {request.method} request must not have a body")
 
 
 def check_json(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -> None:
@@ -61,9 +61,11 @@ def check_json(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -> None:
     types = json_types(request.method)
     given = request.headers.get("Content-Type", types[0]).partition(";")[0].strip().lower()
     if given not in types:
-        raise InvalidRequest(f"Content-Type {given!r} is not {' or '.join(types)}")
+        raise InvalidRequest(f"Content-Type must be {' or '.join(types)}, not {given!r}")
     if request.body.size is not None and request.body.size > bytes_max:
-        raise TooLarge(f"the body is {request.body.size} bytes long, at most {bytes_max} are allowed here")
+        raise TooLarge(
+            f"the request body is {request.body.size} bytes long; the limit for this request is {bytes_max} bytes"
+        )
 
 
 async def read_json(request: Request, model: type[Model], bytes_max: int = JSON_BODY_BYTES_MAX) -> Model:

@@ -15,10 +15,11 @@ from raftfs.server.api.parameters import FLAG, FORWARD, REVISION
 from raftfs.server.service.access import current_caller
 from raftfs.server.service.service import Service
 
-_VERBOSE: Final = Parameter("verbose", "Show a line for each check.", FLAG)
+_VERBOSE: Final = Parameter("verbose", "Show the result of each check on its own line.", FLAG)
 _HEALTH: Final = {
-    200: Answer("All checks passed.", "text/plain"), 503: Answer("A check failed; the text says why.", "text/plain"),
-}  # fmt: skip
+    200: Answer("All checks passed.", "text/plain"),
+    503: Answer("A check failed; the response body gives the reason.", "text/plain"),
+}
 
 
 class ClusterRoutes(Routes):
@@ -31,16 +32,16 @@ class ClusterRoutes(Routes):
         metrics.registry.register(self._of_node)
 
     @operation(
-        "GET /v1/cluster", "Show members, leader and quorum, and how far each member is.",
-        answers={200: Answer("As the node that answers sees it.", "ClusterStatus", (REVISION,))},
+        "GET /v1/cluster", "Get the cluster status: members, leader, quorum and each member's replication progress.",
+        answers={200: Answer("The cluster status, as seen by the responding node.", "ClusterStatus", (REVISION,))},
     )  # fmt: skip
     async def status(self, request: Request) -> Response:
         status = await self.service.cluster.status()
         return json_response(status, headers={names.REVISION: str(status.revision)})
 
     @operation(
-        "GET /v1/cluster/leader", "Show the leader that this node knows, without asking other members.",
-        answers={200: Answer("The leader and the members that it knows.", "LeaderStatus")},
+        "GET /v1/cluster/leader", "Get the leader known to this node, without contacting other members.",
+        answers={200: Answer("The leader and the members known to this node.", "LeaderStatus")},
     )  # fmt: skip
     async def leader(self, request: Request) -> Response:
         cluster = self.service.cluster
@@ -55,8 +56,8 @@ class ClusterRoutes(Routes):
         return json_response(answer)
 
     @operation(
-        "GET /v1/cluster/members", "List the members.",
-        answers={200: Answer("All of them.", "MemberList", (REVISION,))},
+        "GET /v1/cluster/members", "List the cluster members.",
+        answers={200: Answer("The list of members.", "MemberList", (REVISION,))},
     )  # fmt: skip
     async def members(self, request: Request) -> Response:
         status = await self.service.cluster.status()
@@ -64,30 +65,45 @@ class ClusterRoutes(Routes):
 
     @operation(
         "GET /v1/cluster/scrub",
-        "Show what scrubbing has found on each member.",
+        "Get the results of scrubbing (checking stored data for corruption) on each member.",
         query=(FORWARD,),
-        answers={200: Answer("The report of each member.", "ScrubReports")},
+        answers={200: Answer("The scrub report of each member.", "ScrubReports")},
     )
     @operation(
-        "POST /v1/cluster/scrub", "Let every member begin to scrub all its data now.",
-        query=(FORWARD,), answers={200: Answer("The report of each member, which has just begun.", "ScrubReports")},
-    )  # fmt: skip
+        "POST /v1/cluster/scrub",
+        "Start a full scrub on every member now.",
+        query=(FORWARD,),
+        answers={
+            200: Answer("Scrubbing has started. The body contains the scrub report of each member.", "ScrubReports")
+        },
+    )
     async def scrub(self, request: Request) -> Response:
         found = await self.service.scrub.report_all(start=request.write)
         return json_response({"members": found})
 
-    @operation("GET /livez", "Check whether the process answers.", query=(_VERBOSE,), answers=_HEALTH)
+    @operation(
+        "GET /livez", "Check whether the process is responding (liveness probe).", query=(_VERBOSE,), answers=_HEALTH
+    )
     async def livez(self, request: Request) -> Response:
-        return health_response([("process", True, "the process answers")], verbose=request.query.get("verbose"))
+        return health_response([("process", True, "the process is responding")], verbose=request.query.get("verbose"))
 
-    @operation("GET /readyz", "Check whether the node can serve requests.", query=(_VERBOSE,), answers=_HEALTH)
+    @operation(
+        "GET /readyz",
+        "Check whether the node can serve requests (readiness probe).",
+        query=(_VERBOSE,),
+        answers=_HEALTH,
+    )
     async def readyz(self, request: Request) -> Response:
         transferring = self.service.replicas.putter.fitness.links.is_transferring or self._liveness.is_transferring
         return health_response(
             self.service.cluster.ready(), verbose=request.query.get("verbose"), transferring=transferring
         )
 
-    @operation("GET /metrics", "Metrics for Prometheus.", answers={200: Answer("All metrics.", "text/plain")})
+    @operation(
+        "GET /metrics",
+        "Get metrics in the Prometheus text format.",
+        answers={200: Answer("All metrics.", "text/plain")},
+    )
     async def metrics(self, request: Request) -> Response:
         self._of_node.status = await self.service.cluster.status()
         # A token without grants is for monitoring, and only an administrator of the whole tree can create one.
@@ -95,6 +111,6 @@ class ClusterRoutes(Routes):
         self._of_node.shows_sites = caller is None or not caller.grants or caller.may("reader", ROOT)
         return self._metrics.response(request.headers.get("Accept", ""))
 
-    @operation("GET /", "The dashboard, for people.", answers={200: Answer("HTML.", "text/html")})
+    @operation("GET /", "Open the web dashboard.", answers={200: Answer("HTML.", "text/html")})
     async def page(self, request: Request) -> Response:
         return page_response(request)

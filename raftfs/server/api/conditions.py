@@ -31,7 +31,7 @@ def parse_tags(name: str, text: str) -> list[tuple[bool, str]] | None:
     while position < len(text):
         match = _ELEMENT.match(text, position)
         if match is None:
-            raise InvalidRequest(f'{name}: {text!r} is not a list of ETags like "r12", with commas between them')
+            raise InvalidRequest(f'{name}: {text!r} is not a comma-separated list of ETags such as "r12"')
         if match[2] is not None:
             tags.append((match[1] is not None, match[2]))
         position = match.end()
@@ -86,9 +86,9 @@ def write_if_match(headers: Headers) -> tuple[bool, int | None]:
         return True, None
     revisions = {int(ours[1]) for weak, tag in tags if not weak and (ours := _OURS.fullmatch(tag))}
     if not revisions:
-        raise PreconditionFailed(f'no version has an ETag of If-Match: {text} (ours are strong, like "r12")')
+        raise PreconditionFailed(f'If-Match: {text} cannot match any version (raftfs uses strong ETags such as "r12")')
     if len(revisions) > 1:
-        raise InvalidRequest("If-Match of a write may name one version; send the ETag that you have seen last")
+        raise InvalidRequest("If-Match on a write must contain a single ETag; send the one that you saw most recently")
     return True, revisions.pop()
 
 
@@ -99,7 +99,7 @@ def write_if_absent(headers: Headers) -> bool:
     if text is None:
         return False
     if parse_tags("If-None-Match", text) is not None:
-        raise InvalidRequest("If-None-Match of a write can only be *")
+        raise InvalidRequest("If-None-Match on a write must be *")
     return True
 
 
@@ -107,7 +107,10 @@ def refuse_conditions(headers: Headers) -> None:
     """Raise InvalidRequest if a write that supports no conditions has some."""
     for name in ("If-Match", "If-None-Match"):
         if name in headers:
-            raise InvalidRequest(f"{name} is not supported here; what the body may hold for that is in /openapi.json")
+            raise InvalidRequest(
+                f"{name} is not supported on this route; see /openapi.json for the conditions that the request body "
+                "accepts"
+            )
     refuse_dates(headers)
 
 

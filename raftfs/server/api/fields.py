@@ -77,7 +77,7 @@ def parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
             continue
         key = decode(name[len(_PREFIX) :].lower(), f"header {name}")
         if key in metadata:
-            raise InvalidRequest(f"header {name} is there twice")
+            raise InvalidRequest(f"duplicate header {name}")
         metadata[key] = decode(value, f"header {name}")
     if metadata:
         check_metadata(metadata)
@@ -87,7 +87,7 @@ def parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
 def check_metadata(metadata: Mapping[str, str | None]) -> None:
     """Raise TooLarge if the metadata exceed the limits, InvalidRequest if a key is empty or a text is not UTF-8."""
     if len(metadata) > limits.METADATA_KEYS_MAX:
-        raise TooLarge(f"{len(metadata)} metadata keys, at most {limits.METADATA_KEYS_MAX} are allowed")
+        raise TooLarge(f"too many metadata keys: {len(metadata)}; the limit is {limits.METADATA_KEYS_MAX}")
     size = 0
     for key, value in metadata.items():
         if not key:
@@ -97,7 +97,7 @@ def check_metadata(metadata: Mapping[str, str | None]) -> None:
         except UnicodeEncodeError as error:
             raise InvalidRequest(f"metadata {key!r} is not UTF-8: {error.reason}") from None
     if size > limits.METADATA_BYTES_MAX:
-        raise TooLarge(f"the metadata is {size} bytes long, at most {limits.METADATA_BYTES_MAX} are allowed")
+        raise TooLarge(f"the metadata is {size} bytes long; the limit is {limits.METADATA_BYTES_MAX} bytes")
 
 
 def check_content_type(text: str | None) -> str:
@@ -107,7 +107,7 @@ def check_content_type(text: str | None) -> str:
         return "application/octet-stream"
     if len(text) > limits.CONTENT_TYPE_BYTES_MAX or not text.isascii() or not text.isprintable() or not text.strip():
         raise InvalidRequest(
-            f"the content type is not 1 to {limits.CONTENT_TYPE_BYTES_MAX} printable ASCII characters: {text[:80]!r}"
+            f"the content type must be 1 to {limits.CONTENT_TYPE_BYTES_MAX} printable ASCII characters: {text[:80]!r}"
         )
     return text
 
@@ -120,14 +120,14 @@ def parse_digest(headers: Mapping[str, str]) -> bytes | None:
     for item in text.split(","):
         match = _DIGEST.fullmatch(item)
         if match is None:
-            raise InvalidRequest(f"{names.REPR_DIGEST}: {text!r} is not like sha-256=:BASE64:")
+            raise InvalidRequest(f"{names.REPR_DIGEST}: {text!r} does not have the form sha-256=:BASE64:")
         if match[1] != "sha-256":
             continue
         digest = from_base64(names.REPR_DIGEST, match[2])
         if len(digest) != 32:
-            raise InvalidRequest(f"{names.REPR_DIGEST}: a SHA-256 is 32 bytes long, not {len(digest)}")
+            raise InvalidRequest(f"{names.REPR_DIGEST}: a SHA-256 digest must be 32 bytes long, not {len(digest)}")
         return digest
-    raise InvalidRequest(f"{names.REPR_DIGEST} names no sha-256, the one algorithm that is verified here")
+    raise InvalidRequest(f"{names.REPR_DIGEST} must include sha-256, the only supported algorithm")
 
 
 def from_base64(header: str, text: str) -> bytes:
@@ -151,5 +151,5 @@ def parse_key(headers: Mapping[str, str]) -> str | None:
     key = headers.get(names.IDEMPOTENCY_KEY)
     size_max = limits.IDEMPOTENCY_KEY_BYTES_MAX
     if key is not None and not (1 <= len(key) <= size_max and key.isascii() and key.isprintable()):
-        raise InvalidRequest(f"{names.IDEMPOTENCY_KEY} is not 1 to {size_max} printable ASCII characters long")
+        raise InvalidRequest(f"{names.IDEMPOTENCY_KEY} must be 1 to {size_max} printable ASCII characters")
     return key

@@ -19,10 +19,12 @@ class FollowRoutes(Routes):
     """The routes about a second site. The marker itself is changed by transactions."""
 
     @operation(
-        "GET /v1/follow", "Show which store this one follows, and how far targets are behind.",
-        text="The lag reports require `reader:/`. The marker is shown only with the paths that overlap yours.",
-        answers={200: Answer("As it is now.", shapes.FollowStatus)},
-    )  # fmt: skip
+        "GET /v1/follow",
+        "Get the asynchronous replication status: this cluster's source, if any, and the lag of its targets.",
+        text="Lag reports are included only if you have `reader:/`. The marker, which records what a standby cluster "
+        "replicates, lists only the paths that overlap your permissions.",
+        answers={200: Answer("The current replication status.", shapes.FollowStatus)},
+    )
     async def status(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         reader, now_ms = self.service.reader, self.service.access.lease_time_ms()
@@ -55,9 +57,9 @@ class FollowRoutes(Routes):
             })  # fmt: skip
 
     @change(
-        "POST /v1/follow/lag", "Report how far a target is behind, for metrics and the dashboard.",
-        text="This needs `reader:/`, which a replicator has at the source.",
-        body=shapes.LagRequest, answers={204: Answer("The report was taken.")},
+        "POST /v1/follow/lag", "Report a target's replication lag, for metrics and the dashboard.",
+        text="Requires `reader:/`, which a replicator has on the source cluster.",
+        body=shapes.LagRequest, answers={204: Answer("The report was recorded.")},
     )  # fmt: skip
     async def note_lag(self, request: Request, write: WriteOptions, asked: shapes.LagRequest) -> Response:
         lag = None

@@ -45,31 +45,45 @@ from raftfs.server.state.snapshots import HELD
 
 class HistoryRoutes(Routes):
     @operation(
-        "GET /v1/history/{path}", "List the versions that a path has had, the newest first.",
-        text="`recursive`: the versions of all files below it, in the order of S3 (`order=keys` of a list), and those "
-        "of directories that are keys now. `removed`: files and directories that were removed from a directory, not "
-        "renamed, and whose names are free.",
+        "GET /v1/history/{path}",
+        "List the versions of a path, newest first.",
+        text="With `recursive`, the response lists the versions of all files below the path in S3 key order (like "
+        "`order=keys` in a directory listing), including directories that currently appear as S3 keys. With "
+        "`removed`, it lists the files and directories that were deleted from a directory (not renamed) and "
+        "whose names have not been reused.",
         query=(
-            *FRESHNESS, LIMIT, Parameter("before", "`next` of the previous page.", whole()), RECURSIVE,
-            Parameter("prefix", "With `recursive`: only keys with this prefix, which has no slash."),
+            *FRESHNESS,
+            LIMIT,
+            Parameter("before", "The `next` value from the previous page.", whole()),
+            RECURSIVE,
             Parameter(
-                "after", "With `recursive` or `removed`: `after` of the previous page, or any other key or name after "
-                "which to begin.",
+                "prefix", "With `recursive`, list only keys that start with this prefix. It must not contain a slash."
             ),
-            Parameter("removed", "List what can be restored: by name, or with `recursive` by time.", FLAG),
+            Parameter(
+                "after",
+                "With `recursive` or `removed`, start after this key or name. For paging, pass the `after` value from "
+                "the previous page.",
+            ),
+            Parameter(
+                "removed",
+                "List deleted entries that can be restored, sorted by name or, with `recursive`, by time.",
+                FLAG,
+            ),
         ),
-        answers={200: Answer("One page.", models.VersionList, SHOWN)}, refuses=(NotFound, NotADirectory),
-    )  # fmt: skip
+        answers={200: Answer("One page of versions.", models.VersionList, SHOWN)},
+        refuses=(NotFound, NotADirectory),
+    )
     async def versions(self, request: Request) -> Response:
         path, query, limit = normalize(request.path), request.query, request.query.get("limit")
         before, prefix, after = query.get("before"), query.get("prefix") or "", query.get("after") or ""
         recursive, removed = query.get("recursive"), query.get("removed")
         if removed and (prefix or (after if recursive else before is not None)):
             raise InvalidRequest(
-                "the query parameter 'removed' goes with 'limit' and 'after', or with 'recursive', 'limit' and 'before'"
+                "query parameter 'removed' can be combined only with 'limit' and 'after', or with 'recursive', "
+                "'limit' and 'before'"
             )
         if (prefix or after) and not (recursive or removed):
-            raise InvalidRequest("the query parameters 'prefix' and 'after' need 'recursive'")
+            raise InvalidRequest("query parameters 'prefix' and 'after' require 'recursive'")
 
         def get(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             if recursive and removed:
@@ -98,12 +112,14 @@ class HistoryRoutes(Routes):
         return await asyncio.to_thread(show) if len(found) > PAGE_ENTRIES_DEFAULT else show()
 
     @change(
-        "POST /v1/forget", "Delete single versions of a file, whatever the settings keep.",
-        text="If one of them is the present version, the newest remaining one takes its place. If the last removal of "
-        "a file is deleted, the file is back.",
-        body=models.ForgetRequest, refuses=(IsADirectory, PreconditionFailed, QuotaExceeded),
-        answers={200: Answer("The versions and removals that were deleted.", models.Forgotten)},
-    )  # fmt: skip
+        "POST /v1/forget",
+        "Permanently delete specific versions of a file, regardless of the retention settings.",
+        text="If you delete the current version, the newest remaining version becomes current. If you delete the "
+        "record of a file's latest deletion, the file reappears.",
+        body=models.ForgetRequest,
+        refuses=(IsADirectory, PreconditionFailed, QuotaExceeded),
+        answers={200: Answer("The versions and deletion records that were deleted.", models.Forgotten)},
+    )
     async def forget(self, request: Request, write: WriteOptions, asked: models.ForgetRequest) -> Response:
         command = Forget(normalize(asked.path), asked.revisions, asked.if_match, bool(asked.as_replicator))
         result = await self.service.proposer.write(command, write)
@@ -115,18 +131,18 @@ class HistoryRoutes(Routes):
 
     @operation(
         "GET /v1/snapshots", "List the snapshots.",
-        answers={200: Answer("Those that contain something that you may read.", models.SnapshotList)},
+        answers={200: Answer("The snapshots that contain paths that you are permitted to read.", models.SnapshotList)},
     )  # fmt: skip
     async def snapshots(self, request: Request) -> Response:
         found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)
         return json_response({"snapshots": [_snapshot(one) for one in found]})
 
     @change(
-        "POST /v1/snapshots", "Take a snapshot of the whole tree, as it is now or was at a revision.",
+        "POST /v1/snapshots", "Create a snapshot of the whole file tree, at the current or an earlier revision.",
         body=models.SnapshotRequest, refuses=(AlreadyExists, Pruned),
         answers={
-            201: Answer("The snapshot was taken.", models.SnapshotEntry),
-            200: Answer("It existed, and now expires at another time.", models.SnapshotEntry),
+            201: Answer("The snapshot was created.", models.SnapshotEntry),
+            200: Answer("The snapshot already existed, and its expiry time was updated.", models.SnapshotEntry),
         },
     )  # fmt: skip
     async def take_snapshot(self, request: Request, write: WriteOptions, asked: models.SnapshotRequest) -> Response:
@@ -138,24 +154,26 @@ class HistoryRoutes(Routes):
 
     @change(
         "DELETE /v1/snapshots/{name}", "Delete a snapshot.",
-        answers={204: Answer("It was deleted.")}, refuses=(SnapshotNotFound,),
+        answers={204: Answer("The snapshot was deleted.")}, refuses=(SnapshotNotFound,),
     )  # fmt: skip
     async def delete_snapshot(self, request: Request, write: WriteOptions) -> Response:
         await self.service.proposer.write(SnapshotDelete(_unreserved(request.path)), write)
         return Response(status=204)
 
     @operation(
-        "GET /v1/cluster/settings", "Show how much history is kept.",
-        answers={200: Answer("All settings.", models.Settings)},
+        "GET /v1/cluster/settings", "Get the cluster settings, which control history retention.",
+        answers={200: Answer("The current settings.", models.Settings)},
     )  # fmt: skip
     async def settings(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         return json_response(self.service.reader.settings())
 
     @change(
-        "PATCH /v1/cluster/settings", "Change settings with a JSON merge patch; `null` restores the default.",
-        body=models.SettingsPatch, answers={200: Answer("All settings.", models.Settings)},
-    )  # fmt: skip
+        "PATCH /v1/cluster/settings",
+        "Update the cluster settings with a JSON merge patch; `null` resets a setting to its default.",
+        body=models.SettingsPatch,
+        answers={200: Answer("The updated settings.", models.Settings)},
+    )
     async def change_settings(self, request: Request, write: WriteOptions, asked: models.SettingsPatch) -> Response:
         command = SetSettings(asked.model_dump(exclude_unset=True))
         await self.service.proposer.write(command, write)
@@ -165,7 +183,7 @@ class HistoryRoutes(Routes):
 def _unreserved(name: str) -> str:
     """Return the name of a client's snapshot. Raises InvalidRequest if only the leader may use it."""
     if name.startswith(HELD):
-        raise InvalidRequest(f"a snapshot's name has no slash: {name!r}", outcome="not_applied")
+        raise InvalidRequest(f"a snapshot name must not contain a slash: {name!r}", outcome="not_applied")
     return name
 
 

@@ -19,14 +19,18 @@ class LeaseRoutes(Routes):
     """Leases have names like paths, but there need be no file. Each client that may write to the path may take the
     lease."""
 
-    @operation("GET /v1/leases", "List the leases that are held.", answers={200: Answer("All of them.", LeaseList)})
+    @operation(
+        "GET /v1/leases",
+        "List the leases that are currently held.",
+        answers={200: Answer("The list of leases.", LeaseList)},
+    )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         return json_response({"leases": [_entry(one) for one in self.service.access.leases()]})
 
     @change(
-        "POST /v1/leases", "Acquire a lease that is free.",
-        body=LeaseRequest, answers={201: Answer("You hold it.", LeaseEntry)}, refuses=(LeaseHeld,),
+        "POST /v1/leases", "Acquire a lease, if no one else holds it.",
+        body=LeaseRequest, answers={201: Answer("The lease was acquired.", LeaseEntry)}, refuses=(LeaseHeld,),
     )  # fmt: skip
     async def acquire(self, request: Request, write: WriteOptions, asked: LeaseRequest) -> Response:
         command = LeaseAcquire(normalize(asked.name), asked.holder, round(asked.ttl_s * 1000))
@@ -34,17 +38,26 @@ class LeaseRoutes(Routes):
 
     @change(
         "PATCH /v1/leases/{name}", "Renew a lease.",
-        body=LeaseRenewal, answers={200: Answer("You still hold it.", LeaseEntry)}, refuses=(LeaseLost,),
+        body=LeaseRenewal, answers={200: Answer("The lease was renewed.", LeaseEntry)}, refuses=(LeaseLost,),
     )  # fmt: skip
     async def renew(self, request: Request, write: WriteOptions, asked: LeaseRenewal) -> Response:
         command = LeaseRenew(normalize(request.path), asked.token, round(asked.ttl_s * 1000))
         return json_response(_entry((await self.service.proposer.write(command, write)).lease))
 
     @change(
-        "DELETE /v1/leases/{name}", "Release a lease, your own or that of another client.",
-        query=(Parameter("token", "The holder's token; without it, any holder loses the lease.", whole(1)),),
-        answers={204: Answer("The lease is free.")}, refuses=(LeaseLost, NotFound),
-    )  # fmt: skip
+        "DELETE /v1/leases/{name}",
+        "Release your own lease, or break another client's lease.",
+        query=(
+            Parameter(
+                "token",
+                "Release the lease only if it has this fencing token. If omitted, the lease is released no matter who "
+                "holds it.",
+                whole(1),
+            ),
+        ),
+        answers={204: Answer("The lease was released.")},
+        refuses=(LeaseLost, NotFound),
+    )
     async def release(self, request: Request, write: WriteOptions) -> Response:
         command = LeaseRelease(normalize(request.path), request.query.get("token"))
         await self.service.proposer.write(command, write)

@@ -102,9 +102,9 @@ def directory(place: Place, page: Page) -> bytes:
     """Return the page of a directory with these entries."""
     base = f"{quote(place.last, safe='%')}/" if place.last else ""
     rows = "".join(_row(base, stat) for stat in page.entries)
-    parts = [f"<ul>{rows}</ul>" if rows else "<p>Nothing is in this directory.</p>"]
+    parts = [f"<ul>{rows}</ul>" if rows else "<p>This directory is empty.</p>"]
     if page.next is not None:
-        parts.append(f'<a class="more" href="?after={quote(page.next, safe="")}">More</a>')
+        parts.append(f'<a class="more" href="?after={quote(page.next, safe="")}">Next page</a>')
     return _document(place.names[-1], _header(place, "Download all as ZIP"), *parts)
 
 
@@ -117,7 +117,7 @@ def file(place: Place, stat: Stat, beginning: bytes) -> bytes:
 def refusal(error: errors.RaftfsError) -> bytes:
     """Return the page for an error. If the password is missing or wrong, it asks for that."""
     if not isinstance(error, errors.Unauthorized):
-        title = "Nothing here" if isinstance(error, errors.NotFound) else error.title
+        title = "Not found" if isinstance(error, errors.NotFound) else error.title
         detail = error.detail[:1].upper() + error.detail[1:]
         return _document(title, f"<header><h1>{escape(title)}</h1></header>", f"<p>{escape(detail)}.</p>")
     return _document(
@@ -179,7 +179,7 @@ def _preview(stat: Stat, beginning: bytes) -> str:
         return f'<{kind} src="?view" controls preload="metadata"></{kind}>'
     if not beginning:
         return ""
-    rest = f"<p>The first {SHARE_TEXT_BYTES_MAX // 1024} KiB are shown.</p>" if stat.size > len(beginning) else ""
+    rest = f"<p>Showing the first {SHARE_TEXT_BYTES_MAX // 1024} KiB.</p>" if stat.size > len(beginning) else ""
     return f"<pre>\n{escape(_decode(beginning, stat.content_type or ''))}</pre>{rest}"
 
 

@@ -36,7 +36,7 @@ _COOKIE: Final = "raftfs_link"
 _FOLDER: Final = re.compile(r"(?:/[A-Za-z0-9._~-]+)*")
 _HIDDEN: Final = (errors.NotFound, errors.NotADirectory, errors.Forbidden, errors.Unauthorized, errors.InvalidPath)
 """Errors of reads that tell a visitor no more than that nothing is there."""
-_NOTHING: Final = "there is nothing at this address, or not any more"
+_NOTHING: Final = "this link is invalid or has expired, or the file is no longer available"
 
 
 class Visit(NamedTuple):
@@ -59,30 +59,36 @@ class LinkRoutes(Routes):
         self._passwords = PasswordChecker()
 
     @operation(
-        "GET /s/{secret}", "Show what is shared by a link.",
-        text="Browsers, which accept `text/html`, get a page; other programs get the bytes of a file. Conditions and "
-        "ranges work as for `/v1/files`. If the link has a password, send it with basic authentication.",
+        "GET /s/{secret}",
+        "Open a share link.",
+        text="Browsers (clients that accept `text/html`) receive a web page; other clients receive the file's "
+        "content. Conditional and range requests work as they do for `/v1/files`. If the link has a password, "
+        "send it with HTTP Basic authentication.",
         query=(
-            Parameter("download", "The bytes of a file, or a ZIP of a directory, to be saved.", FLAG),
-            Parameter("view", "The bytes of a file, also for a browser.", FLAG),
-            Parameter("after", "Go on with the page of a directory after this key."),
+            Parameter("download", "Download the file as an attachment, or the directory as a ZIP file.", FLAG),
+            Parameter("view", "Return the file's content instead of a web page, even to a browser.", FLAG),
+            Parameter("after", "Continue the directory listing after this key."),
         ),
         answers={
-            200: Answer("A page, or the bytes.", "*/*"), 206: Answer("The part that `Range` asked for.", "*/*"),
-            304: Answer("Unchanged since the version that the conditions name."),
+            200: Answer("A web page, or the file's content.", "*/*"),
+            206: Answer("The requested byte range.", "*/*"),
+            304: Answer("The file has not been modified."),
         },
         refuses=(
-            errors.NotFound, errors.PreconditionFailed, errors.RangeNotSatisfiable, errors.TooLarge,
+            errors.NotFound,
+            errors.PreconditionFailed,
+            errors.RangeNotSatisfiable,
+            errors.TooLarge,
             errors.ChunkUnavailable,
         ),
-    )  # fmt: skip
+    )
     async def get(self, request: Request) -> Response:
         return await self._answer(request, self._show)
 
     @operation(
-        "POST /s/{secret}", "Enter the password of a link.",
-        text="The answer sets a cookie with which the link can be used.", body="application/x-www-form-urlencoded",
-        answers={303: Answer("It is right: the page is at the same address.")}, refuses=(errors.NotFound,),
+        "POST /s/{secret}", "Submit the password for a share link.",
+        text="The response sets a cookie that grants access to the link.", body="application/x-www-form-urlencoded",
+        answers={303: Answer("The password is correct. Redirects to the link's page.")}, refuses=(errors.NotFound,),
     )  # fmt: skip
     async def enter(self, request: Request) -> Response:
         return await self._answer(request, self._enter)
@@ -146,9 +152,9 @@ class LinkRoutes(Routes):
         assert share.password is not None
         assert share.digest is not None
         if not password:
-            raise errors.Unauthorized("this link has a password")
+            raise errors.Unauthorized("this link requires a password")
         if not await self._passwords.is_right(password, share.password, share.digest):
-            raise errors.Unauthorized("this is not the password of the link")
+            raise errors.Unauthorized("the password is incorrect")
 
     async def _read(self, visit: Visit) -> Response:
         request, path = visit.request, visit.path

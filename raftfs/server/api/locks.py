@@ -27,26 +27,28 @@ class LockRoutes(Routes):
         query=(
             Parameter("path", "The path of the file.", required=True),
             Parameter("inode", "The file's inode number, as in `POST /v1/locks`.", whole()),
-            Parameter("revision", "With `inode`: a revision at which the file had that path.", whole()),
+            Parameter("revision", "With `inode`, a revision at which the file had the given path.", whole()),
         ),
-        answers={200: Answer("All of them, by position.", LockList)},
+        answers={200: Answer("The locks, sorted by position in the file.", LockList)},
     )  # fmt: skip
     async def list(self, request: Request) -> Response:
         if not (asked := request.query.get("path")):
-            raise InvalidRequest("which file? The query parameter 'path' names it")
+            raise InvalidRequest("query parameter 'path' is required")
         locks = await self.service.locking.locks(
             normalize(asked), request.remaining_s(), request.query.get("inode"), request.query.get("revision")
         )
         return json_response({"locks": list(map(_entry, locks))})
 
     @change(
-        "POST /v1/locks", "Lock a range of a file, or unlock it.",
-        text="You need `writer` at the name of the lease. At the file, a read lock under your own lease needs "
-        "`reader`; write locks and other clients' leases need `writer`. If the locks of the file are delegated, this "
-        "waits until they are given back.",
-        body=LockRequest, answers={204: Answer("The range is locked or unlocked.", None, (REVISION,))},
+        "POST /v1/locks",
+        "Lock or unlock a byte range of a file.",
+        text="Requires the `writer` role on the lease's name. On the file, a read lock under your own lease requires "
+        "`reader`; a write lock, or a lock under another client's lease, requires `writer`. If another client "
+        "holds a delegation for the file, the request waits until it is returned.",
+        body=LockRequest,
+        answers={204: Answer("The range was locked or unlocked.", None, (REVISION,))},
         refuses=(LeaseHeld, LeaseLost),
-    )  # fmt: skip
+    )
     async def set(self, request: Request, write: WriteOptions, asked: LockRequest) -> Response:
         command = LockSet(
             normalize(asked.path), _claim(asked), asked.owner, asked.type, asked.start, asked.stop, asked.inode
@@ -55,29 +57,36 @@ class LockRoutes(Routes):
         return Response(status=204, headers=revision_headers(done))
 
     @change(
-        "POST /v1/delegations", "Decide all locks of a file without asking.",
-        text="Until it is given back or its lease ends, other clients' requests for these locks wait. So the delegate "
-        "has to ask for recalls several times a second.",
-        body=DelegationRequest, answers={204: Answer("The locks are delegated.", None, (REVISION,))},
+        "POST /v1/delegations",
+        "Acquire a delegation, which lets a client grant all locks on a file locally.",
+        text="Other clients' lock requests for the file wait until the delegation is returned or its lease expires. "
+        "The holder must therefore poll for recalls several times per second.",
+        body=DelegationRequest,
+        answers={204: Answer("The delegation was granted.", None, (REVISION,))},
         refuses=(LeaseHeld, LeaseLost),
-    )  # fmt: skip
+    )
     async def delegate(self, request: Request, write: WriteOptions, asked: DelegationRequest) -> Response:
         command = Delegate(normalize(asked.path), _claim(asked), asked.number, asked.inode)
         done = await self.service.locking.delegate(command, write, asked.revision)
         return Response(status=204, headers=revision_headers(done))
 
     @operation(
-        "GET /v1/delegations", "List the delegations of a lease, and which of them are recalled.",
+        "GET /v1/delegations",
+        "List a lease's delegations and whether they have been recalled.",
         query=(
             Parameter("lease", "The name of the lease.", required=True),
-            Parameter("token", "Its fencing token.", whole(), required=True),
+            Parameter("token", "The fencing token of the lease.", whole(), required=True),
         ),
-        answers={200: Answer("All of them, by path; none if the lease is over.", DelegationList)},
-    )  # fmt: skip
+        answers={
+            200: Answer(
+                "The delegations, sorted by path. The list is empty if the lease is no longer held.", DelegationList
+            )
+        },
+    )
     async def delegations(self, request: Request) -> Response:
         name, token = request.query.get("lease"), request.query.get("token")
         if not name or token is None:
-            raise InvalidRequest("which lease? The query parameters 'lease' and 'token' name it")
+            raise InvalidRequest("query parameters 'lease' and 'token' are required")
         found = await self.service.locking.delegations(Claim(normalize(name), token), request.remaining_s())
         return json_response({"delegations": [
             {"path": one.path, "number": one.number, "recalled": is_recalled}
@@ -86,8 +95,8 @@ class LockRoutes(Routes):
         ]})  # fmt: skip
 
     @change(
-        "POST /v1/delegations/return", "Give a delegation back, with the locks that were decided under it.",
-        body=DelegationReturn, answers={204: Answer("The lease has no such delegation any more.")},
+        "POST /v1/delegations/return", "Return a delegation, together with the locks that were granted under it.",
+        body=DelegationReturn, answers={204: Answer("The lease no longer holds the delegation.")},
         refuses=(LeaseLost,),
     )  # fmt: skip
     async def give_back(self, request: Request, write: WriteOptions, asked: DelegationReturn) -> Response:

@@ -13,9 +13,9 @@ from raftfs.server.service import WriteOptions
 
 class MemberRoutes(Routes):
     @change(
-        "POST /v1/cluster/members", "Add a member; it votes when it has caught up.", headers=(),
+        "POST /v1/cluster/members", "Add a member, which becomes a voter once it has caught up.", headers=(),
         body=MemberRequest, refuses=(Conflict,),
-        answers={201: Answer("It was added.", Member), 200: Answer("It existed already.", Member)},
+        answers={201: Answer("The member was added.", Member), 200: Answer("The member already exists.", Member)},
     )  # fmt: skip
     async def add(self, request: Request, write: WriteOptions, asked: MemberRequest) -> Response:
         request.subject = asked.id
@@ -24,8 +24,8 @@ class MemberRoutes(Routes):
 
     @change(
         "DELETE /v1/cluster/members/{id}", "Remove a member.", headers=(),
-        query=(FORCE, Parameter("uuid", "Only if its data directory has this UUID.")),
-        answers={204: Answer("It was removed.")}, refuses=(NotFound, Conflict),
+        query=(FORCE, Parameter("uuid", "Remove the member only if its data directory has this UUID.")),
+        answers={204: Answer("The member was removed.")}, refuses=(NotFound, Conflict),
     )  # fmt: skip
     async def remove(self, request: Request, write: WriteOptions) -> Response:
         force, uuid = request.query.get("force"), request.query.get("uuid")
@@ -33,10 +33,14 @@ class MemberRoutes(Routes):
         return Response(status=204)
 
     @change(
-        "POST /v1/cluster/members/{id}/replace", "Replace a lost member by an empty node.", headers=(),
-        query=(FORCE,), body=MoveMemberRequest, answers={200: Answer("The new member.", Member)},
+        "POST /v1/cluster/members/{id}/replace",
+        "Replace a failed member with a node that has an empty data directory.",
+        headers=(),
+        query=(FORCE,),
+        body=MoveMemberRequest,
+        answers={200: Answer("The new member.", Member)},
         refuses=(NotFound, Conflict),
-    )  # fmt: skip
+    )
     async def replace(self, request: Request, write: WriteOptions, asked: MoveMemberRequest) -> Response:
         await self.service.members.replace(
             request.path, asked.peer, asked.url, uuid=asked.uuid, force=request.query.get("force"),
@@ -45,9 +49,13 @@ class MemberRoutes(Routes):
         return await self._answer(request.path, status=200)
 
     @change(
-        "POST /v1/cluster/members/{id}/move", "Tell the cluster a member's new addresses; it keeps its data.",
-        headers=(), body=MoveMemberRequest, answers={200: Answer("The member.", Member)}, refuses=(NotFound, Conflict),
-    )  # fmt: skip
+        "POST /v1/cluster/members/{id}/move",
+        "Change a member's addresses, keeping its data.",
+        headers=(),
+        body=MoveMemberRequest,
+        answers={200: Answer("The updated member.", Member)},
+        refuses=(NotFound, Conflict),
+    )
     async def move(self, request: Request, write: WriteOptions, asked: MoveMemberRequest) -> Response:
         await self.service.members.move(
             request.path, asked.peer, asked.url, uuid=asked.uuid, timeout_s=request.remaining_s()
@@ -55,7 +63,7 @@ class MemberRoutes(Routes):
         return await self._answer(request.path, status=200)
 
     @change(
-        "POST /v1/cluster/leader", "Transfer the leadership to another member.", headers=(), body=TransferRequest,
+        "POST /v1/cluster/leader", "Transfer leadership to another member.", headers=(), body=TransferRequest,
         answers={200: Answer("The new leader.", NewLeader)}, refuses=(NotFound, Conflict),
     )  # fmt: skip
     async def transfer(self, request: Request, write: WriteOptions, asked: TransferRequest) -> Response:
@@ -67,5 +75,5 @@ class MemberRoutes(Routes):
         members = (await self.service.cluster.status()).members
         found = next((member for member in members if member.id == name), None)
         if found is None:
-            raise InvalidRequest(f"{name} was removed meanwhile", outcome="applied")
+            raise InvalidRequest(f"{name} was removed while the request was in progress", outcome="applied")
         return json_response(found, status=status)

@@ -30,16 +30,20 @@ class NodeMetrics(Collector):
             yield from _follow_metrics(self._service, shows_sites=self.shows_sites)
         chunks, scrub, report = self._replicas.counters, self._scrub, self._scrub.report()
         for name, text, value in (
-            ("chunks_damaged", "Chunks of which the copy here was found damaged", chunks.damaged),
-            ("chunks_repaired", "Damaged chunks that came again from another member, or by an upload", chunks.repaired),
-            ("chunks_fetched", "Chunks that came from another member because they lacked here", chunks.fetched),
-            ("chunks_fetched_bytes", "Bytes of these chunks", chunks.fetched_bytes),
+            ("chunks_damaged", "Chunks found corrupt on this node", chunks.damaged),
+            ("chunks_repaired", "Corrupt chunks repaired from another member or by a new upload", chunks.repaired),
+            ("chunks_fetched", "Missing chunks fetched from other members", chunks.fetched),
+            ("chunks_fetched_bytes", "Bytes of missing chunks fetched from other members", chunks.fetched_bytes),
             ("contents_repaired", "Small files repaired from another member", self._service.repair.repaired),
-            ("scrub_bytes", "Bytes read from the disk to find damage", scrub.bytes_read),
-            ("scrub_damages", "Damage that was found in log, database and packs", scrub.found),
+            ("scrub_bytes", "Bytes read from disk by scrubbing", scrub.bytes_read),
+            (
+                "scrub_damages",
+                "Instances of corruption that scrubbing found in the Raft log, state database and packs",
+                scrub.found,
+            ),
         ):
             yield CounterMetricFamily(f"raftfs_{name}", text, value=value)
-        text = "When all data had last been read (or began to be, the first time), in seconds since the epoch"
+        text = "Time at which the last full scrub finished (or the first one started), in seconds since the Unix epoch"
         read_ms = report.finished_ms or report.began_ms or 0
         yield GaugeMetricFamily("raftfs_scrub_finished_seconds", text, value=read_ms / 1000)
         yield _fsync_times()
@@ -52,35 +56,59 @@ def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
     lag = next((member.lag for member in status.members if member.id == node.id), None) or 0
     for name, text, value in (
         ("raft_term", "Current Raft term", status.term),
-        ("raft_is_leader", "1 if this node leads", leader is not None and leader.id == node.id),
-        ("raft_has_leader", "1 if this node knows a leader", leader is not None),
-        ("raft_has_quorum", "1 if this node sees a quorum", status.quorum),
-        ("raft_commit_index", "Index of the last entry known to be committed", applied + lag),
-        ("raft_applied_index", "Index of the last entry applied here", applied),
-        ("format_version", "Format version that is active here", status.format),
-        ("revision", "Revision of the namespace here", status.revision),
+        ("raft_is_leader", "1 if this node is the leader", leader is not None and leader.id == node.id),
+        ("raft_has_leader", "1 if this node knows of a leader", leader is not None),
+        ("raft_has_quorum", "1 if this node sees a quorum of the cluster", status.quorum),
+        ("raft_commit_index", "Index of the last Raft log entry known to be committed", applied + lag),
+        ("raft_applied_index", "Index of the last Raft log entry applied on this node", applied),
+        ("format_version", "Data format version that is active on this node", status.format),
+        ("revision", "Current revision of the file tree on this node", status.revision),
         (
             "time_ahead_seconds",
-            "How far the time of the state is ahead of the members' clocks",
+            "Seconds by which the time recorded in the cluster's state is ahead of the members' clocks",
             status.time_ahead_ms / 1e3,
         ),
-        ("slots_short", "Slots of which too few holders are reachable with every chunk", status.slots_short),
-        ("forgotten_in_snapshots", "Forgotten versions that snapshots still keep", status.forgotten_in_snapshots),
-        ("cluster_size_bytes", "Bytes of large files that the members can hold, each counted once", status.total_bytes),
-        ("cluster_free_bytes", "How much of that is free", status.free_bytes),
-        ("disk_free_bytes", "Bytes that this node may still write to the disk of its data directory", node.free_bytes),
-        ("disk_size_bytes", "Size of the disk of its data directory", node.total_bytes),
-        ("disk_reserve_bytes", "Free bytes there that this node keeps for itself", node.reserve_bytes),
+        (
+            "slots_short",
+            "Placement slots (of 256) with too few complete replicas on reachable members",
+            status.slots_short,
+        ),
+        (
+            "forgotten_in_snapshots",
+            "Permanently deleted versions that cannot be erased because snapshots still contain them",
+            status.forgotten_in_snapshots,
+        ),
+        (
+            "cluster_size_bytes",
+            "Capacity of the cluster for large files, not counting additional replicas",
+            status.total_bytes,
+        ),
+        (
+            "cluster_free_bytes",
+            "Free capacity of the cluster for large files, not counting additional replicas",
+            status.free_bytes,
+        ),
+        (
+            "disk_free_bytes",
+            "Free space available to this node on the disk that holds its data directory",
+            node.free_bytes,
+        ),
+        ("disk_size_bytes", "Size of the disk that holds this node's data directory", node.total_bytes),
+        (
+            "disk_reserve_bytes",
+            "Free space that this node reserves so that it can keep running when the disk is full",
+            node.reserve_bytes,
+        ),
         (
             "rollback_timestamp_seconds",
-            "When this node last found that it runs on an older copy of its data directory; 0 if never",
+            "Time at which this node last detected a start from an older copy of its data directory; 0 if never",
             (node.rollback_ms or 0) / 1e3,
         ),
-        ("disk_full", "1 if this node takes no new bytes, as only its reserve is left", node.full),
+        ("disk_full", "1 if this node accepts no new data because only its reserved disk space is left", node.full),
     ):
         if value is not None:
             yield GaugeMetricFamily(f"raftfs_{name}", text, value=value)
-    checks = GaugeMetricFamily("raftfs_check_ok", "1 if what /readyz looks at is as it should be", labels=["check"])
+    checks = GaugeMetricFamily("raftfs_check_ok", "1 if the readiness check (see /readyz) passes", labels=["check"])
     for check in node.checks:
         checks.add_metric([check.name], check.ok)
     yield checks
@@ -90,33 +118,37 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
     """Yield metrics with a series for each member. A value that this node does not know has no series."""
     clocks = GaugeMetricFamily(
         "raftfs_member_clock_ahead_seconds",
-        "How far a member's clock is ahead of the cluster's time",
+        "Seconds by which the member's clock is ahead of the cluster time",
         labels=["member"],
     )
     for member in status.members:
         if member.clock_ahead_ms is not None:
             clocks.add_metric([member.id], member.clock_ahead_ms / 1000)
     yield clocks
-    text = "1 if this node rejects a running clone of the member"
+    text = "1 if this node is rejecting a running clone of the member"
     clones = GaugeMetricFamily("raftfs_member_cloned", text, labels=["member"])
     for member in status.members:
         clones.add_metric([member.id], member.clone_host is not None)
     yield clones
-    text = "1 until a member has erased the bytes of all forgotten versions"
+    text = "1 while the member has yet to erase the data of permanently deleted versions"
     erasing = GaugeMetricFamily("raftfs_member_erasing", text, labels=["member"])
     for member in status.members:
         erasing.add_metric([member.id], member.erasing is not None)
     yield erasing
     for name, text, field in (
-        ("format_version_max", "Newest format that a member's code understands", "formats"),
-        ("lag_entries", "Entries that a member is behind the commit index", "lag"),
-        ("missing_chunks", "Chunks that a member has still to fetch", "missing_chunks"),
-        ("missing_bytes", "Bytes of these chunks", "missing_bytes"),
-        ("lost_chunks", "Those of which no member has an undamaged copy", "lost_chunks"),
-        ("damaged_contents", "Damaged small files that a member could not repair", "damaged_contents"),
-        ("state_differs", "1 if a member has come to another state than this node", "differs"),
-        ("erasure_blocked", "1 if a member cannot erase forgotten versions without an operator", "erasure_blocked"),
-        ("reachable", "1 if this node reaches the member", "reachable"),
+        ("format_version_max", "Newest data format version that the member's release supports", "formats"),
+        ("lag_entries", "Raft log entries by which the member is behind the commit index", "lag"),
+        ("missing_chunks", "Chunks that the member has yet to fetch", "missing_chunks"),
+        ("missing_bytes", "Bytes of the chunks that the member has yet to fetch", "missing_bytes"),
+        ("lost_chunks", "Chunks missing on the member for which no member has an intact replica", "lost_chunks"),
+        ("damaged_contents", "Corrupt small files that the member could not repair", "damaged_contents"),
+        ("state_differs", "1 if the member's state has diverged from that of this node", "differs"),
+        (
+            "erasure_blocked",
+            "1 if the member cannot erase permanently deleted versions without action by an operator",
+            "erasure_blocked",
+        ),
+        ("reachable", "1 if this node can reach the member", "reachable"),
     ):
         family = GaugeMetricFamily(f"raftfs_member_{name}", text, labels=["member"])
         for member in status.members:
@@ -127,16 +159,28 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
 
 def _follow_metrics(service: Service, *, shows_sites: bool) -> Iterator[Metric]:
     """Yield the last reports of replicators, with a series for each pair of sites."""
-    text = "1 if this cluster follows another one"
+    text = "1 if this cluster is a read-only standby of another cluster"
     yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.is_read_only())
     reports, now_ms = service.reader.lags() if shows_sites else [], service.access.lease_time_ms()
     for name, text, values in (
-        ("lag_seconds", "Age of the oldest change that the target lacks", [one.lag.ms / 1000 for one in reports]),
-        ("lag_revisions", "Revisions of the source that the target lacks", [one.lag.revisions for one in reports]),
-        ("lag_bytes", "Bytes of the files that these revisions write", [one.lag.size for one in reports]),
+        (
+            "lag_seconds",
+            "Age of the oldest change not yet replicated to the target",
+            [one.lag.ms / 1000 for one in reports],
+        ),
+        (
+            "lag_revisions",
+            "Revisions of the source not yet replicated to the target",
+            [one.lag.revisions for one in reports],
+        ),
+        ("lag_bytes", "Total size of the files not yet replicated to the target", [one.lag.size for one in reports]),
         ("failed_files", "Files that replication has skipped", [one.lag.failed_files for one in reports]),
         ("diverged", "1 if the source has lost changes that the target has", [one.lag.is_diverged for one in reports]),
-        ("report_age_seconds", "Time since a replicator told that", [(now_ms - one.time_ms) / 1000 for one in reports]),
+        (
+            "report_age_seconds",
+            "Seconds since a replicator last reported the replication lag",
+            [(now_ms - one.time_ms) / 1000 for one in reports],
+        ),
     ):
         family = GaugeMetricFamily(f"raftfs_follow_{name}", text, labels=["source", "target"])
         for one, value in zip(reports, values, strict=True):
@@ -149,4 +193,4 @@ def _fsync_times() -> Metric:
     counts, sum_s = fsync.times.read()
     bounds = [*map(floatToGoString, fsync.TIMES_S), "+Inf"]
     buckets = list(zip(bounds, map(float, itertools.accumulate(counts)), strict=True))
-    return HistogramMetricFamily("raftfs_fsync_seconds", "Time of one fsync", buckets=buckets, sum_value=sum_s)
+    return HistogramMetricFamily("raftfs_fsync_seconds", "Latency of fsync calls", buckets=buckets, sum_value=sum_s)

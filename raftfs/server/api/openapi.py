@@ -31,15 +31,18 @@ from raftfs.server.api.operations import (
 from raftfs.server.api.parameters import FORWARD, IN_PATHS, TIMEOUT
 
 _JSON: Final = "application/json"
-_LOCATION: Final = Parameter("Location", "The same request at the leader.", required=True)
+_LOCATION: Final = Parameter("Location", "The URL of the same request on the leader.", required=True)
 _TEXT: Final = (
-    "A consistent file store on three or five servers. Every node and every frontend answers the same API. Errors are "
-    "RFC 9457 problems with a stable `code`; that of a write says its `outcome`."
+    "The HTTP API of raftfs, a strongly consistent distributed file store replicated with Raft. Every node and every "
+    "frontend serves the same API. Errors use the RFC 9457 problem details format and have a stable `code`. The error "
+    "for a write also has an `outcome`, which says whether the write may have been applied."
 )
 
 
 class DocumentRoute(Routes):
-    @operation("GET /openapi.json", "This document.", answers={200: Answer("OpenAPI 3.1", _JSON)})
+    @operation(
+        "GET /openapi.json", "Get the OpenAPI description of this API.", answers={200: Answer("OpenAPI 3.1", _JSON)}
+    )
     async def get(self, request: Request) -> Response:
         shown = await asyncio.to_thread(document)
         folder = request.client.folder or request.headers.get(names.FOLDER, "")
@@ -101,7 +104,7 @@ def answers(one: Operation) -> dict[int, Answer]:
     """Return all responses that the operation can have, by status."""
     found = dict(one.answers)
     if FORWARD in one.query:
-        found[307] = Answer("Another node has to do this, and `forward` is `never`.", _JSON, (_LOCATION,))
+        found[307] = Answer("Another node must handle the request, and `forward` is `never`.", _JSON, (_LOCATION,))
     for status, errors in one.refusals().items():
         text = "; ".join(f"`{error.code}`: {error.title}" for error in errors)
         text = f"{found[status].text} {text}" if status in found else text

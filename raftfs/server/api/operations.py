@@ -137,7 +137,9 @@ def _declared() -> Iterator[Operation]:
                 yield found
             elif method == "HEAD" and (get := _by_route.get((name, "GET"))) is not None:
                 bare = {status: msgspec.structs.replace(answer, content=None) for status, answer in get.answers.items()}
-                yield msgspec.structs.replace(get, method=method, text="Headers only, as of `GET`.", answers=bare)
+                yield msgspec.structs.replace(
+                    get, method=method, text="Returns the same headers as `GET`, without a body.", answers=bare
+                )
 
 
 class Handler(NamedTuple):

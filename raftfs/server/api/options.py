@@ -18,7 +18,7 @@ def read_options(request: Request) -> ReadOptions:
     query = request.query
     consistency = query.get("consistency")
     if "max_staleness" in query and consistency != "bounded":
-        raise InvalidRequest("query parameter 'max_staleness' needs consistency=bounded")
+        raise InvalidRequest("query parameter 'max_staleness' requires consistency=bounded")
     return ReadOptions(consistency, query.get("max_staleness"), query.get("revision"), request.remaining_s())
 
 
@@ -27,11 +27,12 @@ def upload_options(query: Query) -> tuple[str | None, int]:
     begins. Raises InvalidRequest."""
     name, offset = query.get("upload"), query.get("offset") or 0
     if name is None and offset:
-        raise InvalidRequest("query parameter 'offset' needs upload=NAME")
+        raise InvalidRequest("query parameter 'offset' requires upload=NAME")
     if name is not None and names.UPLOAD_NAME.fullmatch(name) is None:
         raise InvalidRequest(
-            f"query parameter upload={name!r} is not 22 to {UPLOAD_NAME_BYTES_MAX} letters, digits, - and _; make it "
-            "of at least 16 random bytes, as every client that knows it may write"
+            f"query parameter upload={name!r} must consist of 22 to {UPLOAD_NAME_BYTES_MAX} letters, digits, - and _; "
+            "generate it from at least 16 random bytes, because any client that knows the name can write to the "
+            "upload"
         )
     return name, offset
 
@@ -53,9 +54,13 @@ def parse_claim(request: Request) -> Claim | None:
         return None
     name, _, token = text.strip().rpartition("=")
     if not (name and is_digits(token, 18)):
-        raise InvalidRequest(f"{names.LEASE}: {text!r} is not the name of a lease, =, and its token")
+        raise InvalidRequest(
+            f"{names.LEASE}: {text!r} does not have the form NAME=TOKEN (a lease's name and fencing token)"
+        )
     if request.need is Need.ADMIN:
-        raise InvalidRequest(f"{names.LEASE} is not supported here: members do not change under a lease")
+        raise InvalidRequest(
+            f"{names.LEASE} is not supported on this route: cluster administration cannot be fenced by a lease"
+        )
     try:
         return Claim(normalize(decode_path(name)), int(token))
     except InvalidPath as error:

@@ -25,31 +25,44 @@ def choice(*values: str) -> Schema:
 
 # Parameters of a query.
 CONSISTENCY: Final = Parameter(
-    "consistency", "How current the answer must be.", choice("linearizable", "bounded", "stale")
+    "consistency",
+    "The consistency level of the read. `linearizable` sees every completed write, `bounded` can be up to "
+    "`max_staleness` seconds out of date, and `stale` returns the node's local state.",
+    choice("linearizable", "bounded", "stale"),
 )
 MAX_STALENESS: Final = Parameter(
-    "max_staleness", "With `consistency=bounded`: how many seconds ago the node must have been up to date.",
+    "max_staleness", "With `consistency=bounded`, the maximum staleness in seconds.",
     {"type": "number", "minimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX, "default": 10},
 )  # fmt: skip
-REVISION_AT: Final = Parameter("revision", "Read the tree as it was at this revision.", whole())
+REVISION_AT: Final = Parameter("revision", "Read the file tree as it was at this revision.", whole())
 FRESHNESS: Final = (CONSISTENCY, MAX_STALENESS)
 READ: Final = (*FRESHNESS, REVISION_AT)
 
-PUBLIC: Final = Parameter("public", "Only if everybody may read it, also for a client with a token.", FLAG)
+PUBLIC: Final = Parameter(
+    "public", "Succeed only if the path is publicly readable, even if the request has an access token.", FLAG
+)
 
-ACK: Final = Parameter("ack", "Whose disks must have it: those of a majority, or of every member.",
-                       choice("quorum", "all"))  # fmt: skip
-FORWARD: Final = Parameter("forward", "`never`: answer 307 with another node's URL instead of passing the request on.",
-                           choice("always", "never"))  # fmt: skip
+ACK: Final = Parameter(
+    "ack",
+    "Respond once the write is durable on a majority of the members (`quorum`) or on every member (`all`).",
+    choice("quorum", "all"),
+)
+FORWARD: Final = Parameter(
+    "forward",
+    "With `never`, redirect (307) to the node that must handle the request instead of forwarding it.",
+    choice("always", "never"),
+)
 WRITE: Final = (ACK, FORWARD)
 
-PARENTS: Final = Parameter("parents", "Create missing directories above it.", FLAG)
-RECURSIVE: Final = Parameter("recursive", "Include all that is below.", FLAG)
+PARENTS: Final = Parameter("parents", "Create missing parent directories.", FLAG)
+RECURSIVE: Final = Parameter("recursive", "Include everything below the path.", FLAG)
 FORCE: Final = Parameter(
-    "force", "Do not wait until the others have its chunks. Those of which it has the only copy are lost.", FLAG
+    "force",
+    "Do not wait until the other members have the member's chunks. Chunks that have no other replica are lost.",
+    FLAG,
 )
-CURSOR: Final = Parameter("cursor", "`next` of the previous page.")
-LIMIT: Final = Parameter("limit", "The largest number of entries on a page.",
+CURSOR: Final = Parameter("cursor", "The `next` value from the previous page.")
+LIMIT: Final = Parameter("limit", "The maximum number of entries per page.",
                          whole(1, limits.PAGE_ENTRIES_MAX, limits.PAGE_ENTRIES_DEFAULT))  # fmt: skip
 
 UPLOAD_NAME: Final = {"type": "string", "pattern": f"^{names.UPLOAD_NAME.pattern}$"}
@@ -58,51 +71,73 @@ UPLOAD_NAME: Final = {"type": "string", "pattern": f"^{names.UPLOAD_NAME.pattern
 IN_PATHS: Final = {
     parameter.name: parameter
     for parameter in (
-        Parameter("path", "A path of the store, percent-encoded; its slashes may be written as they are.",
-                  {"type": "string", "minLength": 1, "maxLength": limits.PATH_BYTES_MAX}),
-        Parameter("name", "The name of a snapshot, a token, a share or a lease.", {"type": "string", "minLength": 1}),
-        Parameter("secret", "The secret of a link; after it, if a directory is shared, perhaps a path below that.",
-                  {"type": "string", "minLength": 1}),
-        Parameter("id", "A member's `id`.", {"type": "string", "minLength": 1}),
-        Parameter("upload", "The upload's name, as in `Location`.", UPLOAD_NAME),
+        Parameter(
+            "path",
+            "A percent-encoded path in the file tree. Slashes do not need to be encoded.",
+            {"type": "string", "minLength": 1, "maxLength": limits.PATH_BYTES_MAX},
+        ),
+        Parameter("name", "The name of the snapshot, token, share or lease.", {"type": "string", "minLength": 1}),
+        Parameter(
+            "secret",
+            "The secret of the share link. For a shared directory, it can be followed by a path within that directory.",
+            {"type": "string", "minLength": 1},
+        ),
+        Parameter("id", "The member's ID.", {"type": "string", "minLength": 1}),
+        Parameter("upload", "The name of the upload, as returned in the `Location` header.", UPLOAD_NAME),
     )
-}  # fmt: skip
+}
 
 # Headers of a request.
 TIMEOUT: Final = Parameter(
-    names.TIMEOUT, "The timeout of the request in seconds.",
+    names.TIMEOUT, "The request timeout in seconds.",
     {"type": "number", "exclusiveMinimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX},
 )  # fmt: skip
 KEY: Final = Parameter(
-    names.IDEMPOTENCY_KEY, "A name for this write. If it is repeated under the same key, it is done once.",
+    names.IDEMPOTENCY_KEY,
+    "A unique key for this write. A write that is retried with the same key is applied only once.",
     {"type": "string", "pattern": f"^[!-~]([ -~]{{0,{limits.IDEMPOTENCY_KEY_BYTES_MAX - 2}}}[!-~])?$"},
-)  # fmt: skip
-IF_VERSION: Final = Parameter("If-Match", "Only if the present version has this ETag.")
-IF_ABSENT: Final = Parameter("If-None-Match", "Only if the path does not exist.", {"type": "string", "const": "*"})
+)
+IF_VERSION: Final = Parameter("If-Match", "Proceed only if the current version has this ETag.")
+IF_ABSENT: Final = Parameter(
+    "If-None-Match", "Proceed only if the path does not exist.", {"type": "string", "const": "*"}
+)
 CONDITIONS: Final = (
-    Parameter("If-Match", "Only if it has one of these ETags; `*`: only if it is there."),
-    Parameter("If-None-Match", "Only if it has none of these ETags."),
-    Parameter("If-Modified-Since", "Only if it was changed after this date."),
-    Parameter("If-Unmodified-Since", "Only if it was not changed after this date."),
+    Parameter("If-Match", "Proceed only if the entry has one of these ETags; `*` matches any existing entry."),
+    Parameter("If-None-Match", "Proceed only if the entry has none of these ETags."),
+    Parameter("If-Modified-Since", "Proceed only if the entry was modified after this date."),
+    Parameter("If-Unmodified-Since", "Proceed only if the entry was not modified after this date."),
 )
 DIGEST: Final = Parameter(
-    names.REPR_DIGEST, "The body's SHA-256 as `sha-256=:BASE64:`. Another body is refused.",
+    names.REPR_DIGEST, "The SHA-256 digest of the body, as `sha-256=:BASE64:`. A body that does not match is rejected.",
     {"type": "string", "pattern": "^sha-256=:[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=:$"},
 )  # fmt: skip
 
 # Headers of a response.
-ETAG: Final = Parameter("ETag", 'The version, as `"r12"`.', {"type": "string", "pattern": '^"r[0-9]+"$'}, required=True)
-REVISION: Final = Parameter(names.REVISION, "The revision that the answer shows, or that the write made.", whole(),
+ETAG: Final = Parameter(
+    "ETag",
+    'The version of the entry, for example `"r12"`.',
+    {"type": "string", "pattern": '^"r[0-9]+"$'},
+    required=True,
+)
+REVISION: Final = Parameter(names.REVISION, "The revision that was read, or that the write created.", whole(),
                             required=True)  # fmt: skip
-REPLAYED: Final = Parameter(names.REPLAYED, "`true`: an earlier request with this idempotency key has done it.")
-STALE: Final = Parameter(names.STALE, "`true`: a newer state may exist.")
-AGE: Final = Parameter(names.AGE_MS, "If the answer may be stale: how many milliseconds ago the node was up to date.",
-                       whole())  # fmt: skip
-TYPE: Final = Parameter(names.ENTRY_TYPE, "The type of the entry.", {"enum": ["file", "directory"]}, required=True)
+REPLAYED: Final = Parameter(
+    names.REPLAYED, "`true` if an earlier request with the same idempotency key already applied the write."
+)
+STALE: Final = Parameter(names.STALE, "`true` if the response may be out of date.")
+AGE: Final = Parameter(
+    names.AGE_MS,
+    "For a response that may be stale, the number of milliseconds since the node was last known to be up to date.",
+    whole(),
+)
+TYPE: Final = Parameter(
+    names.ENTRY_TYPE, "Whether the entry is a file or a directory.", {"enum": ["file", "directory"]}, required=True
+)
 SHOWN: Final = (REVISION, STALE, AGE)
 """Headers of every response that shows the tree."""
 _ENTRY: Final = tuple(
-    Parameter(name, f"`{field}` of the `Entry`.", whole(), required=True) for field, name in ENTRY_HEADERS.items()
+    Parameter(name, f"The `{field}` field of the `Entry`.", whole(), required=True)
+    for field, name in ENTRY_HEADERS.items()
 )
 FILE: Final = (ETAG, TYPE, *_ENTRY, *SHOWN)
 CHANGED: Final = (ETAG, REVISION, REPLAYED)

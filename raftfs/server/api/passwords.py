@@ -62,7 +62,9 @@ class PasswordChecker:
             free_s = max(link.free_s, now_s) + limits.SHARE_TRY_S
             wait_s = max(link.free_s - now_s, 0) - (limits.SHARE_TRIES_MAX - 1) * limits.SHARE_TRY_S
             if wait_s > 0:
-                raise TooManyRequests("there were too many wrong passwords for this link", retry_after_s=wait_s)
+                raise TooManyRequests(
+                    "too many incorrect passwords were entered for this link; try again later", retry_after_s=wait_s
+                )
             before_s, link.free_s = link.free_s, free_s  # counts even if the visitor does not wait for the result
             given = hmac.digest(self._key, _encode(password), "sha256")
             if link.right is None:

@@ -14,22 +14,26 @@ from raftfs.server.api.parameters import FLAG, whole
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.placing import Wish
 
-_PLAN: Final = Parameter("plan", "Plan with the members and disks as they are now.", FLAG)
+_PLAN: Final = Parameter("plan", "Plan a rebalancing for the current members and disks.", FLAG)
 _COPIES: Final = Parameter(
-    "copies", "Plan for so many copies of each large content; 0: one on every member.", whole(0, limits.MEMBERS_MAX)
+    "copies",
+    "Plan for this replication factor for large files; 0 keeps a replica on every member.",
+    whole(0, limits.MEMBERS_MAX),
 )
-_WITHOUT: Final = Parameter("without", "Plan without these members, which are to be removed: their ids, with commas.")
-_WITH: Final = Parameter("with_members", "Plan with these members, which are draining now: their ids, with commas.")
+_WITHOUT: Final = Parameter("without", "Plan to drain these members (comma-separated IDs) so that they can be removed.")
+_WITH: Final = Parameter("with_members", "Plan to stop draining these members (comma-separated IDs).")
 
 
 class PlacementRoutes(Routes):
     @operation(
-        "GET /v1/cluster/placement", "Show which members hold large contents, and how much the cluster can hold.",
-        text="With `plan`, `copies` or `without`, the answer says what a change would move, and the capacity after it.",
+        "GET /v1/cluster/placement",
+        "Get the placement of large files on the members, and the cluster's capacity.",
+        text="With `plan`, `copies` or `without`, the response also shows how much data the change would move and the "
+        "resulting capacity. Nothing is changed.",
         query=(_PLAN, _COPIES, _WITHOUT, _WITH),
-        answers={200: Answer("As the node that answers sees it.", "PlacementReport")},
+        answers={200: Answer("The placement, as seen by the responding node.", "PlacementReport")},
         refuses=(Conflict,),
-    )  # fmt: skip
+    )
     async def show(self, request: Request) -> Response:
         copies, without = request.query.get("copies"), request.query.get("without")
         kept = _names(request.query.get("with_members") or "")
@@ -39,11 +43,15 @@ class PlacementRoutes(Routes):
         return json_response(await self.service.placing.report(Wish(copies, members, kept)))
 
     @change(
-        "POST /v1/cluster/placement", "Change on which members large contents lie.", headers=(),
-        text="The members then fetch what they should have, and give up the rest when the others have it.",
-        body=PlacementRequest, refuses=(Conflict, PreconditionFailed),
-        answers={200: Answer("What was there before, and as its plan what holds from now on.", PlacementReport)},
-    )  # fmt: skip
+        "POST /v1/cluster/placement",
+        "Change the replication factor, drain members, or rebalance large files.",
+        headers=(),
+        text="Each member then fetches the chunks that are assigned to it, and evicts its surplus replicas once the "
+        "other members have them.",
+        body=PlacementRequest,
+        refuses=(Conflict, PreconditionFailed),
+        answers={200: Answer("The previous placement, with the new placement as its `plan`.", PlacementReport)},
+    )
     async def place(self, request: Request, write: WriteOptions, asked: PlacementRequest) -> Response:
         wish = Wish(asked.copies, asked.without, asked.with_members or ())
         return json_response(await self.service.placing.place(wish, asked.number, timeout_s=write.timeout_s))

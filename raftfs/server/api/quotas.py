@@ -17,7 +17,7 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.access import readable
 from raftfs.server.state import Quota, Reader, SetQuota
 
-_SHOWN = Answer("As it is now.", models.Quota)
+_SHOWN = Answer("The directory's quota and current usage.", models.Quota)
 
 
 class QuotaRoutes(Routes):
@@ -25,10 +25,10 @@ class QuotaRoutes(Routes):
     the directory itself are bound by it."""
 
     @operation(
-        "GET /v1/quotas", "List the directories with a quota that you may read.",
-        text="A page may be short, even empty, and still have a `next`.",
-        query=(*FRESHNESS, LIMIT, Parameter("after", "`next` of the previous page.")),
-        answers={200: Answer("One page, by path.", models.QuotaList)},
+        "GET /v1/quotas", "List the quotas of the directories that you are permitted to read.",
+        text="A page can be short, or even empty, and still be followed by another page; check `next`.",
+        query=(*FRESHNESS, LIMIT, Parameter("after", "The `next` value from the previous page.")),
+        answers={200: Answer("One page of quotas, sorted by path.", models.QuotaList)},
     )  # fmt: skip
     async def list(self, request: Request) -> Response:
         after, limit = request.query.get("after"), request.query.get("limit")
@@ -39,7 +39,7 @@ class QuotaRoutes(Routes):
         return json_response({"quotas": [_quota_fields(one) for one in found], "next": following})
 
     @operation(
-        "GET /v1/quotas/{path}", "Show the quota of a directory, and how much is below it.", query=FRESHNESS,
+        "GET /v1/quotas/{path}", "Get a directory's quota and current usage.", query=FRESHNESS,
         answers={200: _SHOWN}, refuses=(NotFound, NotADirectory),
     )  # fmt: skip
     async def get(self, request: Request) -> Response:
@@ -60,7 +60,7 @@ def _quota_response(path: str, reader: Reader) -> Response:
     """Return the quota of a directory as a response. Raises NotFound, NotADirectory."""
     quota = reader.quota(path)
     if quota is None:
-        raise NotFound(f"nothing is at {path}") if reader.stat(path) is None else NotADirectory(f"{path} is a file")
+        raise NotFound(f"{path} does not exist") if reader.stat(path) is None else NotADirectory(f"{path} is a file")
     return json_response(_quota_fields(quota))
 
 

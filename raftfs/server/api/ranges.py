@@ -23,23 +23,23 @@ def parse_range(text: str | None, size: int) -> tuple[int, int] | None:
         return None
     unit, equals, specs = text.partition("=")
     if not equals:
-        raise InvalidRequest(f"Range: {text!r} is not like bytes=0-99, bytes=100- or bytes=-100")
+        raise InvalidRequest(f"Range: {text!r} does not have the form bytes=0-99, bytes=100- or bytes=-100")
     if unit.strip().lower() != "bytes":
         return None
     ranges = [_parse_spec(spec, text) for spec in specs.split(",") if spec.strip()]
     if not ranges:
-        raise InvalidRequest(f"Range: {text!r} names no range")
+        raise InvalidRequest(f"Range: {text!r} does not specify a range")
     if len(ranges) > 1:
         return None
     start, last = ranges[0]
     if start is None:
         assert last is not None
         if last == 0:
-            raise RangeNotSatisfiable("the last 0 bytes of a file are nothing")
+            raise RangeNotSatisfiable("the range is empty: it requests the last 0 bytes of the file")
         # An empty file is sent as a whole, as Content-Range cannot express a part without bytes.
         return (max(0, size - last), size) if size else None
     if start >= size:
-        raise RangeNotSatisfiable(f"the range begins at byte {start}, the file has {size} bytes")
+        raise RangeNotSatisfiable(f"the range starts at byte {start}, but the file is only {size} bytes long")
     return start, size if last is None else min(last + 1, size)
 
 
@@ -47,7 +47,9 @@ def _parse_spec(spec: str, text: str) -> tuple[int | None, int | None]:
     """Parse one range; returns (first, last). ``first`` is None for the last ``last`` bytes of a file."""
     match = _SPEC.fullmatch(spec)
     if match is None:
-        raise InvalidRequest(f"Range: {text!r} has {spec.strip()!r}, which is not like 0-99, 100- or -100")
+        raise InvalidRequest(
+            f"Range: {text!r} contains {spec.strip()!r}, which does not have the form 0-99, 100- or -100"
+        )
     if match[3] is not None:
         return None, int(match[3])
     first, last = int(match[1]), int(match[2]) if match[2] else None

@@ -23,20 +23,33 @@ class ShareRoutes(Routes):
     """The routes for shares. Clients make the secret of a link themselves, and send only its SHA-256, as for tokens."""
 
     @operation(
-        "GET /v1/shares", "List the shares that you may revoke.", answers={200: Answer("By path.", ShareList)},
-        query=(Parameter("token", "Only those that `DELETE /v1/tokens/{name}?shares` would revoke for this name."),),
-    )  # fmt: skip
+        "GET /v1/shares",
+        "List the shares that you are permitted to revoke.",
+        answers={200: Answer("The shares, sorted by path.", ShareList)},
+        query=(
+            Parameter(
+                "token",
+                "List only the shares that `DELETE /v1/tokens/{name}?shares` would revoke for the token with this "
+                "name.",
+            ),
+        ),
+    )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         return json_response({"shares": list(map(_entry, self.service.access.shares(request.query.get("token"))))})
 
     @change(
-        "POST /v1/shares", "Create a link to a file or directory, or let everybody read it.",
-        text="You need `writer` there. The link is `/s/SECRET`; its secret is 32 random bytes in base64url, which "
-        "you make. The share expires no later than your token.",
-        body=ShareRequest, refuses=(AlreadyExists, NotFound, PreconditionFailed),
-        answers={201: Answer("It was created.", ShareEntry), 200: Answer("It existed already.", ShareEntry)},
-    )  # fmt: skip
+        "POST /v1/shares",
+        "Create a share link for a file or directory, or make it publicly readable.",
+        text="Requires the `writer` role on the path. The link is `/s/SECRET`, where the secret is 32 random bytes "
+        "that the client generates and encodes in base64url. The share expires no later than your access token.",
+        body=ShareRequest,
+        refuses=(AlreadyExists, NotFound, PreconditionFailed),
+        answers={
+            201: Answer("The share was created.", ShareEntry),
+            200: Answer("The share already exists.", ShareEntry),
+        },
+    )
     async def create(self, request: Request, write: WriteOptions, asked: ShareRequest) -> Response:
         path, caller, expires_s = normalize(asked.path), current_caller(), asked.expires_s
         digest = None if asked.sha256 is None else bytes.fromhex(asked.sha256)
@@ -57,13 +70,16 @@ class ShareRoutes(Routes):
         result = await self.service.proposer.write(command, write)
         found = self.service.reader.share(name=name)
         if found is None:
-            raise NotFound(f"the share of {path} was revoked meanwhile", outcome="applied")
+            raise NotFound(f"the share of {path} was revoked while the request was in progress", outcome="applied")
         return json_response(_entry(found), status=201 if result.code is Code.CREATED else 200)
 
     @change(
-        "DELETE /v1/shares/{name}", "End a share.", answers={204: Answer("It has ended.")}, refuses=(NotFound,),
-        text="From the next request on, its link shows nothing.",
-    )  # fmt: skip
+        "DELETE /v1/shares/{name}",
+        "Revoke a share.",
+        answers={204: Answer("The share was revoked.")},
+        refuses=(NotFound,),
+        text="The share stops working immediately.",
+    )
     async def revoke(self, request: Request, write: WriteOptions) -> Response:
         await self.service.proposer.write(ShareRevoke(request.path), write)
         return Response(status=204)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raftfs.server.service.service import Service
 
 _TYPE: Final = "image/webp"
-_ETAG: Final = Parameter("ETag", "Changes with the bytes of the picture.", required=True)
+_ETAG: Final = Parameter("ETag", "Changes whenever the content of the image changes.", required=True)
 
 
 class ThumbnailRoute(Routes):
@@ -26,18 +26,25 @@ class ThumbnailRoute(Routes):
         self._thumbnails = Thumbnails()
 
     @operation(
-        "GET /v1/thumbnails/{path}", "Show a picture in small.",
-        text=f"It is made when it is asked for, and fits into a square of {limits.THUMBNAIL_SIDE_PIXELS} pixels.",
-        query=READ, headers=(Parameter("If-None-Match", "Only if it has none of these ETags."),),
+        "GET /v1/thumbnails/{path}",
+        "Get a thumbnail of an image.",
+        text=f"The thumbnail is generated on demand and is at most {limits.THUMBNAIL_SIDE_PIXELS} pixels wide and "
+        "high.",
+        query=READ,
+        headers=(Parameter("If-None-Match", "Return the thumbnail only if it has none of these ETags."),),
         answers={
             200: Answer("The thumbnail.", _TYPE, (_ETAG, *SHOWN)),
-            304: Answer("Unchanged since the thumbnail that the condition names.", headers=(_ETAG, *SHOWN)),
+            304: Answer("The thumbnail has not been modified.", headers=(_ETAG, *SHOWN)),
         },
         refuses=(
-            errors.NotFound, errors.NotADirectory, errors.IsADirectory, errors.Pruned, errors.NoThumbnail,
+            errors.NotFound,
+            errors.NotADirectory,
+            errors.IsADirectory,
+            errors.Pruned,
+            errors.NoThumbnail,
             errors.ChunkUnavailable,
         ),
-    )  # fmt: skip
+    )
     async def get(self, request: Request) -> Response:
         opened = await self.service.files.open(request.path, read_options(request))
         tag = f'"t{opened.stat.inode}-{opened.stat.contents_revision}"'

@@ -17,9 +17,11 @@ from raftfs.server.service.access import EVERYTHING, current_caller, require
 from raftfs.server.state import Code, Grant, Token, TokenCreate, TokenRevoke
 
 _SHARES: Final = Parameter(
-    "shares", "Also revoke the shares that the token created, atomically. If no token has the name any more, revoke "
-    "the shares of all tokens that had it.", FLAG,
-)  # fmt: skip
+    "shares",
+    "Also revoke the shares that the token created, atomically. If no token has this name any longer, revoke the "
+    "shares of all tokens that previously had it.",
+    FLAG,
+)
 
 
 class TokenRoutes(Routes):
@@ -27,9 +29,17 @@ class TokenRoutes(Routes):
     a log, or get lost with a response."""
 
     @operation(
-        "GET /v1/tokens", "List the tokens that you may revoke.", answers={200: Answer("By name.", TokenList)},
-        query=(Parameter("hashes", "Add the SHA-256 of each token, for a second site. Needs `admin:/`.", FLAG),),
-    )  # fmt: skip
+        "GET /v1/tokens",
+        "List the access tokens that you are permitted to revoke.",
+        answers={200: Answer("The tokens, sorted by name.", TokenList)},
+        query=(
+            Parameter(
+                "hashes",
+                "Include the SHA-256 hash of each token, for replication to a standby cluster. Requires `admin:/`.",
+                FLAG,
+            ),
+        ),
+    )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         tokens = self.service.access.tokens()
@@ -38,18 +48,27 @@ class TokenRoutes(Routes):
         require("admin", ROOT)
         return json_response({"tokens": [self._entry(t) | {"sha256": t.digest and t.digest.hex()} for t in tokens]})
 
-    @operation("GET /v1/whoami", "Show your name and your rights.", answers={200: Answer("Name and rights.", Whoami)})
+    @operation(
+        "GET /v1/whoami",
+        "Get the caller's name and permissions.",
+        answers={200: Answer("The caller's name and permissions.", Whoami)},
+    )
     async def whoami(self, request: Request) -> Response:
         caller = current_caller()
         name, grants = (None, EVERYTHING) if caller is None else (caller.name, caller.grants)
         return json_response({"name": name, "grants": _grants(grants)})
 
     @change(
-        "POST /v1/tokens", "Create a token, or give rights to a client certificate.",
-        text="To create or revoke a token, you must be `admin` at each path where it has rights.",
-        body=TokenRequest, refuses=(AlreadyExists, NotFound),
-        answers={201: Answer("It was created.", TokenEntry), 200: Answer("It existed already.", TokenEntry)},
-    )  # fmt: skip
+        "POST /v1/tokens",
+        "Create an access token, or grant permissions to a client certificate.",
+        text="To create or revoke a token, you need the `admin` role on every path on which the token has permissions.",
+        body=TokenRequest,
+        refuses=(AlreadyExists, NotFound),
+        answers={
+            201: Answer("The token was created.", TokenEntry),
+            200: Answer("The token already exists.", TokenEntry),
+        },
+    )
     async def create(self, request: Request, write: WriteOptions, asked: TokenRequest) -> Response:
         request.subject = asked.name
         command = TokenCreate(
@@ -63,12 +82,12 @@ class TokenRoutes(Routes):
         result = await self.service.proposer.write(command, write)
         found = self.service.reader.token(name=asked.name)
         if found is None:
-            raise NotFound(f"{asked.name} was revoked meanwhile", outcome="applied")
+            raise NotFound(f"{asked.name} was revoked while the request was in progress", outcome="applied")
         return json_response(self._entry(found), status=201 if result.code is Code.CREATED else 200)
 
     @operation(
-        "GET /v1/tokens/{name}/s3", "Return the secret with which an S3 client signs, for S3 endpoints.",
-        answers={200: Answer("The secret of the key.", S3Secret)}, refuses=(NotFound,),
+        "GET /v1/tokens/{name}/s3", "Get the secret of an S3 key, which S3 gateways use to verify signatures.",
+        answers={200: Answer("The secret of the S3 key.", S3Secret)}, refuses=(NotFound,),
     )  # fmt: skip
     async def s3_secret(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
@@ -78,9 +97,12 @@ class TokenRoutes(Routes):
         return json_response({"secret": secret})
 
     @change(
-        "DELETE /v1/tokens/{name}", "Revoke a token.", answers={204: Answer("It was revoked.")}, refuses=(NotFound,),
+        "DELETE /v1/tokens/{name}",
+        "Revoke an access token.",
+        answers={204: Answer("The token was revoked.")},
+        refuses=(NotFound,),
         query=(_SHARES,),
-    )  # fmt: skip
+    )
     async def revoke(self, request: Request, write: WriteOptions) -> Response:
         """Revoke a token. After the response, the token is worth nothing, except for stale reads on nodes that have not
         applied this yet."""

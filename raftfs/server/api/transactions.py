@@ -29,35 +29,52 @@ _COMPOSING: Final = (*_REFUSES, errors.UploadNotFound)
 
 class TransactionRoutes(Routes):
     @change(
-        "POST /v1/rename", "Move a file or a directory of any size, at once.", query=(ACK,), body=MoveRequest,
-        answers={200: THERE}, refuses=_REFUSES,
-    )  # fmt: skip
+        "POST /v1/rename",
+        "Atomically rename or move a file, or a directory of any size.",
+        query=(ACK,),
+        body=MoveRequest,
+        answers={200: THERE},
+        refuses=_REFUSES,
+    )
     async def rename(self, request: Request, write: WriteOptions, asked: MoveRequest) -> Response:
         return entry_response(await self.service.proposer.write(_move_command(state.Rename, asked), write), status=200)
 
     @change(
-        "POST /v1/copy", "Copy a file or a directory without moving bytes.", query=(ACK,), body=MoveRequest,
-        answers={200: THERE}, refuses=_REFUSES,
-    )  # fmt: skip
+        "POST /v1/copy",
+        "Copy a file or directory on the server, without duplicating its data.",
+        query=(ACK,),
+        body=MoveRequest,
+        answers={200: THERE},
+        refuses=_REFUSES,
+    )
     async def copy(self, request: Request, write: WriteOptions, asked: MoveRequest) -> Response:
         return entry_response(await self.service.proposer.write(_move_command(state.Copy, asked), write), status=200)
 
     @change(
-        "POST /v1/undelete", "Restore what was removed, or an older version.", query=(ACK,), body=UndeleteRequest,
-        answers={201: MADE, 200: REPLACED}, refuses=(*_REFUSES, errors.Pruned),
-    )  # fmt: skip
+        "POST /v1/undelete",
+        "Restore a deleted file or directory, or an older version.",
+        query=(ACK,),
+        body=UndeleteRequest,
+        answers={201: MADE, 200: REPLACED},
+        refuses=(*_REFUSES, errors.Pruned),
+    )
     async def undelete(self, request: Request, write: WriteOptions, asked: UndeleteRequest) -> Response:
         target = None if asked.target is None else normalize(asked.target)
         command = state.Undelete(normalize(asked.source), asked.revision, target, asked.replace, asked.parents)
         return entry_response(await self.service.proposer.write(command, write))
 
     @change(
-        "POST /v1/transactions", "Make several changes with preconditions, all or nothing.",
-        text="Each change sees those before it. The error is that of the first precondition or change that fails; its "
-        "`detail` begins with the number of that, from 0: `if[0]: ...`, `do[3]: ...`.",
-        query=(ACK,), body=shapes.TransactionRequest, bytes_max=TRANSACTION_BODY_BYTES_MAX, refuses=_COMPOSING,
-        answers={200: Answer("All changes were made.", shapes.TransactionResult, (REVISION, REPLAYED))},
-    )  # fmt: skip
+        "POST /v1/transactions",
+        "Apply several operations atomically, subject to preconditions.",
+        text="Each operation sees the results of the preceding ones. If a precondition or operation fails, nothing is "
+        "applied and the first error is returned. Its `detail` starts with the zero-based index of the item that "
+        "failed, such as `if[0]: ...` or `do[3]: ...`.",
+        query=(ACK,),
+        body=shapes.TransactionRequest,
+        bytes_max=TRANSACTION_BODY_BYTES_MAX,
+        refuses=_COMPOSING,
+        answers={200: Answer("All operations were applied.", shapes.TransactionResult, (REVISION, REPLAYED))},
+    )
     async def run(self, request: Request, write: WriteOptions, asked: shapes.TransactionRequest) -> Response:
         command, uploads, composed = _parse_transaction(asked)
         result = await self.service.transactions.run(command, uploads, write, composed)
@@ -68,12 +85,17 @@ class TransactionRoutes(Routes):
         return json_response({"revision": result.revision, "results": results}, headers=revision_headers(result))
 
     @change(
-        "POST /v1/compose", "Compose a file of parts of others, of uploads and of new bytes.",
-        text="Bytes that the cluster holds are neither sent nor copied again, except for small pieces. The other files "
-        "are taken as they are at the instant at which the new file appears, unless a part names a revision.",
-        query=(ACK,), body=shapes.ComposeRequest, bytes_max=TRANSACTION_BODY_BYTES_MAX, refuses=_COMPOSING,
+        "POST /v1/compose",
+        "Compose a file from ranges of other files, uploads and new data.",
+        text="Data that the cluster already stores is not transferred or copied again, except for small fragments. "
+        "Source files are read as of the moment when the new file is created, unless a part specifies a "
+        "revision.",
+        query=(ACK,),
+        body=shapes.ComposeRequest,
+        bytes_max=TRANSACTION_BODY_BYTES_MAX,
+        refuses=_COMPOSING,
         answers={201: MADE, 200: REPLACED},
-    )  # fmt: skip
+    )
     async def compose(self, request: Request, write: WriteOptions, asked: shapes.ComposeRequest) -> Response:
         return entry_response(await self.service.composer.compose(_file(asked), _parts(asked), write))
 
@@ -92,7 +114,9 @@ def _parse_transaction(
         for number, operation in enumerate(asked.operations):
             where = f"do[{number}]"
             if isinstance(operation, shapes.RevertOperation) and asked.marker is None:
-                raise errors.InvalidRequest("only replicators revert files in a transaction: use POST /v1/undelete")
+                raise errors.InvalidRequest(
+                    "only replicators can revert files in a transaction; use POST /v1/undelete instead"
+                )
             operations.append(_operation(operation))
             if isinstance(operation, shapes.WriteOperation | shapes.AppendOperation) and operation.upload is not None:
                 uploads[number] = _upload(operation.upload)
@@ -111,7 +135,7 @@ def _condition(asked: shapes.Precondition) -> state.Condition:
 
 def _upload(name: str) -> str:
     if names.UPLOAD_NAME.fullmatch(name) is None:
-        raise errors.InvalidRequest(f"{name!r} is not the name of an upload")
+        raise errors.InvalidRequest(f"{name!r} is not a valid upload name")
     return name
 
 

@@ -35,28 +35,37 @@ _TEXTS: Final = ("path", "filename", "filetype")  # keys of Upload-Metadata that
 _PAIR: Final = re.compile(r"([\x21-\x2b\x2d-\x7e]+)(?: ([A-Za-z0-9+/]*={0,2}))?")
 
 _BYTES: Final = whole(0, limits.FILE_BYTES_MAX)
-_VERSION: Final = Parameter("Tus-Resumable", "The version of tus.", {"const": names.TUS_VERSION})
-_LENGTH: Final = Parameter("Upload-Length", "Size of the file in bytes.", _BYTES, required=True)
-_OFFSET: Final = Parameter("Upload-Offset", "How many of its bytes are durable.", _BYTES, required=True)
-_EXPIRES: Final = Parameter("Upload-Expires", "When the upload expires, if nothing is added.")
-_LOCATION: Final = Parameter(
-    "Location", "The upload's URL; relative if the request had `Tus-Resumable`.", required=True
+_VERSION: Final = Parameter("Tus-Resumable", "The tus protocol version.", {"const": names.TUS_VERSION})
+_LENGTH: Final = Parameter("Upload-Length", "The size of the file in bytes.", _BYTES, required=True)
+_OFFSET: Final = Parameter(
+    "Upload-Offset", "The number of bytes of the upload that are stored durably.", _BYTES, required=True
 )
-_BECAME: Final = Parameter("Content-Location", "The file that the upload has become.")
-_NOTE: Final = Parameter("Upload-Metadata", "Pairs of a key and a value in base64, with commas between them.")
-_CHECKSUM: Final = Parameter("Upload-Checksum", "`sha1` or `sha256`, and the body's digest in base64.")
+_EXPIRES: Final = Parameter("Upload-Expires", "When the upload expires unless more data is added.")
+_LOCATION: Final = Parameter(
+    "Location", "The URL of the upload. It is relative if the request had a `Tus-Resumable` header.", required=True
+)
+_BECAME: Final = Parameter("Content-Location", "The URL of the file that the completed upload created.")
+_NOTE: Final = Parameter("Upload-Metadata", "Comma-separated pairs, each a key and a base64-encoded value.")
+_CHECKSUM: Final = Parameter(
+    "Upload-Checksum", "The algorithm (`sha1` or `sha256`), followed by the base64-encoded digest of the body."
+)
 _SEEN: Final = (_EXPIRES, _BECAME)
 _NAMED: Final = Parameter(
-    "upload", "A name for the upload, of at least 16 random bytes; by default, the server makes one.", UPLOAD_NAME
+    "upload",
+    "A name for the upload, generated from at least 16 random bytes. By default, the server generates one.",
+    UPLOAD_NAME,
 )
 _HELD: Final = (
-    Parameter("path", "The path for which the data are meant.", {"type": "string", "minLength": 1}, required=True),
-    Parameter("upload", "A name for the upload, of at least 16 random bytes.", UPLOAD_NAME, required=True),
-    Parameter("offset", "The body continues the upload from this byte on.", _BYTES),
-    Parameter("sizes", f"Up to {limits.UPLOADS_TOGETHER_MAX} sizes with commas between them: the body is so many "
-              "contents, one behind the other, which become the uploads `NAME-0`, `NAME-1` and so on.",
-              {"type": "string", "pattern": "^[0-9]+(,[0-9]+)*$"}),
-)  # fmt: skip
+    Parameter("path", "The path that the data will be written to.", {"type": "string", "minLength": 1}, required=True),
+    Parameter("upload", "A name for the upload, generated from at least 16 random bytes.", UPLOAD_NAME, required=True),
+    Parameter("offset", "Resume the upload at this byte offset.", _BYTES),
+    Parameter(
+        "sizes",
+        f"Up to {limits.UPLOADS_TOGETHER_MAX} comma-separated sizes. The body is split into consecutive parts of these "
+        "sizes, which become the uploads `NAME-0`, `NAME-1` and so on.",
+        {"type": "string", "pattern": "^[0-9]+(,[0-9]+)*$"},
+    ),
+)
 _FINISHING: Final = (
     errors.NotFound, errors.AlreadyExists, errors.IsADirectory, errors.NotADirectory, errors.PreconditionFailed,
     errors.QuotaExceeded, errors.Conflict,
@@ -67,13 +76,17 @@ _FINISHING: Final = (
 class UploadRoutes(Routes):
     @operation(
         "OPTIONS /v1/uploads",
-        "Show which extensions of tus 1.0 are supported.",
-        answers={204: Answer("See the headers `Tus-Extension`, `Tus-Checksum-Algorithm` and `Tus-Max-Size`.")},
+        "List the supported tus 1.0 extensions.",
+        answers={
+            204: Answer(
+                "The `Tus-Extension`, `Tus-Checksum-Algorithm` and `Tus-Max-Size` headers describe what is supported."
+            )
+        },
     )
     @operation(
         "OPTIONS /v1/uploads/{upload}",
-        "Show which extensions of tus 1.0 are supported.",
-        answers={204: Answer("As for `/v1/uploads`.")},
+        "List the supported tus 1.0 extensions.",
+        answers={204: Answer("The same headers as for `OPTIONS /v1/uploads`.")},
         refuses=(errors.NoSuchRoute,),
     )
     async def options(self, request: Request) -> Response:
@@ -85,13 +98,15 @@ class UploadRoutes(Routes):
         return Response(status=204, headers=headers)
 
     @change(
-        "POST /v1/uploads", "Begin an upload in several requests, with tus 1.0.",
-        text="The file's path is `path` in the query or in `Upload-Metadata`, else the metadata's `filename`.",
+        "POST /v1/uploads",
+        "Start a resumable upload (tus 1.0).",
+        text="The destination is `path` in the query or in `Upload-Metadata`. If neither is set, `filename` in "
+        "`Upload-Metadata` is used.",
         query=(ACK, PARENTS, Parameter("path", "The path of the file."), _NAMED),
         headers=(_VERSION, _LENGTH, _NOTE, KEY, IF_VERSION, IF_ABSENT),
-        answers={201: Answer("The upload has begun.", headers=(_LOCATION, _OFFSET, *_SEEN))},
+        answers={201: Answer("The upload was created.", headers=(_LOCATION, _OFFSET, *_SEEN))},
         refuses=(*_FINISHING, TooLarge),
-    )  # fmt: skip
+    )
     async def create(self, request: Request, write: WriteOptions) -> Response:
         name = upload_options(request.query)[0]
         if "Upload-Concat" in request.headers:
@@ -99,16 +114,18 @@ class UploadRoutes(Routes):
                 "Upload-Concat is not supported: send the file in one upload, not in parallel ones (parallelUploads: 1)"
             )
         if "Upload-Defer-Length" in request.headers:
-            raise InvalidRequest("Upload-Defer-Length is not supported: say the file's size in Upload-Length")
+            raise InvalidRequest("Upload-Defer-Length is not supported: specify the file's size in Upload-Length")
         size = _number(request, "Upload-Length")
         if size > limits.FILE_BYTES_MAX:
-            raise TooLarge(f"the file is {size} bytes long, at most {limits.FILE_BYTES_MAX} are allowed")
+            raise TooLarge(f"the file is {size} bytes long; the limit is {limits.FILE_BYTES_MAX} bytes")
         note = request.headers.get("Upload-Metadata", "")
         pairs = _parse_pairs(note)
         filename, path = pairs.pop("filename", None), pairs.pop("path", None)
         path = request.query.get("path") or path or filename
         if not path:
-            raise InvalidRequest("where to? Upload-Metadata has neither path nor filename, and the query no path")
+            raise InvalidRequest(
+                "the upload has no destination: set path or filename in Upload-Metadata, or path in the query"
+            )
         content_type = check_content_type(pairs.pop("filetype", None) or None)
         metadata = pairs | parse_metadata(request.headers)
         check_metadata(metadata)
@@ -128,16 +145,26 @@ class UploadRoutes(Routes):
         return Response(status=201, headers={"Location": f"{above}/v1/uploads/{begun.name}", **_headers(begun)})
 
     @operation(
-        "PUT /v1/uploads", "Upload data for a transaction, which makes files of them.",
-        text="They are invisible until then. If the body breaks off, the bytes that arrived are kept.",
-        query=(*WRITE, *_HELD), body="*/*",
-        answers={204: Answer("So many bytes are durable.", headers=(_OFFSET, *_SEEN))}, refuses=(errors.Conflict,),
-    )  # fmt: skip
+        "PUT /v1/uploads",
+        "Upload data that a later transaction turns into files.",
+        text="The data is not visible until the transaction commits. If the request is interrupted, the bytes "
+        "received so far are kept.",
+        query=(*WRITE, *_HELD),
+        body="*/*",
+        answers={
+            204: Answer(
+                "The data is stored durably; the response reports the number of bytes.", headers=(_OFFSET, *_SEEN)
+            )
+        },
+        refuses=(errors.Conflict,),
+    )
     def stage(self, request: Request) -> Write:
         name, offset = upload_options(request.query)
         path, text = request.query.get("path"), request.query.get("sizes")
         if name is None or not path:
-            raise InvalidRequest("a PUT here needs upload=NAME, and in path where the bytes are to go")
+            raise InvalidRequest(
+                "PUT /v1/uploads requires the query parameters upload=NAME and path (the destination of the data)"
+            )
         sizes = None if text is None else _parse_sizes(name, offset, text)
 
         async def run() -> Response:
@@ -147,7 +174,9 @@ class UploadRoutes(Routes):
                 return Response(status=204, headers=_headers(await uploads.stage(name, path, body, write)))
             data = await request.body.read_all(limits.UPLOADS_TOGETHER_BYTES_MAX)
             if len(data) != sum(sizes):
-                raise InvalidRequest(f"the body has {len(data)} bytes, the sizes make {sum(sizes)}")
+                raise InvalidRequest(
+                    f"the request body is {len(data)} bytes long, but the sizes add up to {sum(sizes)}"
+                )
             rest = BytesIO(data)
             await uploads.stage_many(name, path, [rest.read(size) for size in sizes], write)
             return Response(status=204, headers={"Upload-Offset": str(len(data))})
@@ -155,12 +184,18 @@ class UploadRoutes(Routes):
         return run
 
     @change(
-        "HEAD /v1/uploads/{upload}", "Show how much of an upload is durable.",
-        query=(ACK, Parameter("peek", "Answer at once, even while another request is adding bytes.", FLAG)),
+        "HEAD /v1/uploads/{upload}",
+        "Get the offset at which an upload can be resumed.",
+        query=(
+            ACK,
+            Parameter("peek", "Respond immediately, even while another request is writing to the upload.", FLAG),
+        ),
         headers=(_VERSION,),
-        answers={200: Answer("See `Upload-Offset`.", headers=(_OFFSET, *_SEEN))},
+        answers={
+            200: Answer("`Upload-Offset` contains the number of bytes stored durably.", headers=(_OFFSET, *_SEEN))
+        },
         refuses=(errors.UploadNotFound, *_FINISHING),
-    )  # fmt: skip
+    )
     async def head(self, request: Request, write: WriteOptions) -> Response:
         uploads, name = self.service.uploads, request.path
         seen = uploads.peek(name) if request.query.get("peek") else await uploads.progress(name, write)
@@ -171,15 +206,18 @@ class UploadRoutes(Routes):
         return Response(headers=headers)
 
     @operation(
-        "PATCH /v1/uploads/{upload}", "Add bytes to an upload. The last byte makes the file.", query=WRITE,
-        headers=(_VERSION, _OFFSET, _CHECKSUM), body=_BODY_TYPE,
+        "PATCH /v1/uploads/{upload}",
+        "Append data to an upload. The file is created when the last byte arrives.",
+        query=WRITE,
+        headers=(_VERSION, _OFFSET, _CHECKSUM),
+        body=_BODY_TYPE,
         answers={
-            204: Answer("The bytes are durable.", headers=(_OFFSET, *_SEEN)),
-            415: Answer("The body has another type.", "Problem"),
-            _CHECKSUM_MISMATCH: Answer("The body does not match its checksum, and counts for nothing.", "Problem"),
+            204: Answer("The data is stored durably.", headers=(_OFFSET, *_SEEN)),
+            415: Answer("The request has an unsupported `Content-Type`.", "Problem"),
+            _CHECKSUM_MISMATCH: Answer("The body does not match its checksum and was discarded.", "Problem"),
         },
         refuses=(errors.UploadNotFound, *_FINISHING),
-    )  # fmt: skip
+    )
     def patch(self, request: Request) -> Write:
         given = request.headers.get("Content-Type", "")
         offset = _number(request, "Upload-Offset")
@@ -187,7 +225,7 @@ class UploadRoutes(Routes):
 
         async def run() -> Response:
             if given != _BODY_TYPE:
-                error = InvalidRequest(f"Content-Type {given!r} is not {_BODY_TYPE}")
+                error = InvalidRequest(f"Content-Type must be {_BODY_TYPE}, not {given!r}")
                 return problem_response(error, write=True, status=415)
             body = Body(aiter(request.body), request.body.size, start=offset)
             try:
@@ -202,8 +240,8 @@ class UploadRoutes(Routes):
 
     @change(
         "DELETE /v1/uploads/{upload}", "Abort an upload.",
-        text="If it has already become a file, the file stays.", query=(ACK,), headers=(_VERSION,),
-        answers={204: Answer("It was aborted, or is a file.")},
+        text="If the upload has already completed, the file is kept.", query=(ACK,), headers=(_VERSION,),
+        answers={204: Answer("The upload was aborted, or had already completed.")},
         refuses=(errors.UploadNotFound, errors.PreconditionFailed),
     )  # fmt: skip
     async def delete(self, request: Request, write: WriteOptions) -> Response:
@@ -215,13 +253,17 @@ def _parse_sizes(name: str, offset: int, text: str) -> list[int]:
     """Return the lengths of the contents that one body has. Raises InvalidRequest."""
     sizes = text.split(",")
     if len(sizes) > limits.UPLOADS_TOGETHER_MAX:
-        raise InvalidRequest(f"sizes has {len(sizes)} numbers, at most {limits.UPLOADS_TOGETHER_MAX} are allowed")
+        raise InvalidRequest(
+            f"query parameter 'sizes' has {len(sizes)} values; the limit is {limits.UPLOADS_TOGETHER_MAX}"
+        )
     if not all(is_digits(size) and int(size) for size in sizes):
-        raise InvalidRequest(f"query parameter sizes={text!r} is not made of numbers above 0 with commas between them")
+        raise InvalidRequest(f"query parameter sizes={text!r} is not a comma-separated list of positive integers")
     if offset:
-        raise InvalidRequest("sizes and offset exclude each other: what comes together is sent as a whole")
+        raise InvalidRequest(
+            "query parameters 'sizes' and 'offset' cannot be combined: a batch of uploads must be sent in one request"
+        )
     if names.UPLOAD_NAME.fullmatch(part_name(name, limits.UPLOADS_TOGETHER_MAX)) is None:
-        raise InvalidRequest(f"upload={name!r} is too long for the names of its parts")
+        raise InvalidRequest(f"upload={name!r} is too long to add the suffixes (-0, -1, ...) that name its parts")
     return [int(size) for size in sizes]
 
 
@@ -250,7 +292,7 @@ def _parse_pairs(text: str) -> dict[str, str]:
         match = _PAIR.fullmatch(item.strip())
         if match is None or match[1] in pairs:
             raise InvalidRequest(
-                f"Upload-Metadata: {item!r} is not a key with a value in base64, or the key is there twice"
+                f"Upload-Metadata: {item!r} is not a key with a base64-encoded value, or the key is a duplicate"
             )
         key, encoded = match[1], match[2] or ""
         try:
@@ -273,9 +315,11 @@ def _parse_checksum(request: Request) -> tuple[str, bytes]:
         raise InvalidRequest(f"Upload-Checksum: {algorithm!r} is not one of {', '.join(_ALGORITHMS)}")
     digest = from_base64("Upload-Checksum", encoded)
     if len(digest) != _ALGORITHMS[algorithm]:
-        raise InvalidRequest(f"Upload-Checksum: a {algorithm} has {_ALGORITHMS[algorithm]} bytes, not {len(digest)}")
+        raise InvalidRequest(
+            f"Upload-Checksum: a {algorithm} digest must be {_ALGORITHMS[algorithm]} bytes long, not {len(digest)}"
+        )
     if request.body.size is None or request.body.size > limits.UPLOAD_CHECKED_BYTES_MAX:
         raise TooLarge(
-            f"a body with Upload-Checksum needs a Content-Length of at most {limits.UPLOAD_CHECKED_BYTES_MAX}"
+            f"a request with Upload-Checksum must have a Content-Length of at most {limits.UPLOAD_CHECKED_BYTES_MAX}"
         )
     return algorithm, digest

@@ -27,21 +27,27 @@ _HEADERS: Final = {
 }
 _encode: Final = msgspec.json.Encoder().encode
 _TIMELINE: Final = Parameter(
-    "timeline", "The timeline that came with `since`. The request is rejected if the store has a different history.",
+    "timeline",
+    "The timeline that was returned together with the `since` revision. The request is rejected if the cluster's "
+    "history has diverged from it.",
     {"type": "string", "pattern": "^[0-9a-f]{32}$"},
-)  # fmt: skip
+)
 
 
 class WatchRoute(Routes):
     @operation(
-        "GET /v1/bookmark", "Get the current position in the store's history, and verify an earlier one.",
-        text="A client that remembers state calls this before it deletes or overwrites anything based on that state.",
+        "GET /v1/bookmark",
+        "Get the current position in the cluster's history, and optionally verify an earlier one.",
+        text="A client that keeps local state, such as a sync client, calls this before it deletes or overwrites "
+        "anything based on that state.",
         query=(
-            Parameter("since", "The revision of an earlier bookmark.", whole()), _TIMELINE,
+            Parameter("since", "The revision of an earlier bookmark.", whole()),
+            _TIMELINE,
             Parameter("at", "Get the bookmark of this revision instead of the current one.", whole()),
         ),
-        answers={200: Answer("The current position.", "Bookmark")}, refuses=(Diverged,),
-    )  # fmt: skip
+        answers={200: Answer("The current position.", "Bookmark")},
+        refuses=(Diverged,),
+    )
     async def bookmark(self, request: Request) -> Response:
         since, timeline = request.query.get("since"), _timeline_of(request)
         await self.service.freshness.authorize_and_sync(None, ReadOptions(timeout_s=request.remaining_s()))
@@ -57,20 +63,28 @@ class WatchRoute(Routes):
             return json_response({"revision": revision, "timeline": reader.timeline(revision)})
 
     @operation(
-        "GET /v1/watch", "Watch every change below a path, once and in order, as it happens.",
-        text="Server-sent events without end. The `id` of each is a revision; its data is a `WatchEvent`.",
+        "GET /v1/watch",
+        "Stream every change below a path, exactly once and in order.",
+        text="The response is an open-ended stream of server-sent events. Each event's `id` is a revision, and its "
+        "data is a `WatchEvent`.",
         query=(
-            Parameter("prefix", "Watch this path and all below it.", {"type": "string", "default": "/"}),
-            Parameter("since", "Begin after this revision; by default, with the next change.", whole()),
+            Parameter("prefix", "Watch this path and everything below it.", {"type": "string", "default": "/"}),
+            Parameter(
+                "since", "Start after this revision. By default, the stream starts with the next change.", whole()
+            ),
             _TIMELINE,
-            Parameter("progress", "Also tell at once of revisions in which nothing below the path has changed.", FLAG),
+            Parameter("progress", "Also report, without delay, revisions that changed nothing below the path.", FLAG),
         ),
         headers=(
-            Parameter(names.LAST_EVENT_ID, "Overrides `since`.", {"type": "string", "pattern": "^[0-9]{1,18}$"}),
+            Parameter(
+                names.LAST_EVENT_ID,
+                "The ID of the last event received. Overrides `since`.",
+                {"type": "string", "pattern": "^[0-9]{1,18}$"},
+            ),
         ),
-        answers={200: Answer("The stream.", _HEADERS["Content-Type"], (REVISION,))},
+        answers={200: Answer("The event stream.", _HEADERS["Content-Type"], (REVISION,))},
         refuses=(Pruned, Diverged, Overloaded),
-    )  # fmt: skip
+    )
     async def watch(self, request: Request) -> Response:
         # When a browser connects again, it repeats the old query, and says in a header which event it got last.
         is_told = bool(request.headers.get(names.LAST_EVENT_ID))
@@ -87,7 +101,7 @@ class WatchRoute(Routes):
 def _timeline_of(request: Request) -> str | None:
     timeline: str | None = request.query.get("timeline")
     if timeline is not None and "since" not in request.query:
-        raise InvalidRequest("timeline needs since, the revision that came with it")
+        raise InvalidRequest("query parameter 'timeline' requires 'since', the revision that was returned with it")
     return timeline
 
 

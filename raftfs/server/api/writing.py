@@ -54,30 +54,44 @@ from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Result,
 if TYPE_CHECKING:
     from raftfs import models
 
-MADE: Final = Answer("It was created.", "Entry", CHANGED)
-REPLACED: Final = Answer("It was replaced.", "Entry", CHANGED)
-THERE: Final = Answer("As it is now.", "Entry", CHANGED)
-_GONE: Final = Answer("It was removed.", headers=(REVISION, REPLAYED))
+MADE: Final = Answer("The entry was created.", "Entry", CHANGED)
+REPLACED: Final = Answer("An existing entry was replaced.", "Entry", CHANGED)
+THERE: Final = Answer("The updated entry.", "Entry", CHANGED)
+_GONE: Final = Answer("The entry was deleted.", headers=(REVISION, REPLAYED))
 _CONDITIONS: Final = (KEY, IF_VERSION)
 _UPLOAD: Final = (
-    Parameter("upload", "A name for this upload, which can be continued under it if it breaks off.", UPLOAD_NAME),
-    Parameter("offset", "With `upload`: the body begins at this byte of the file.", whole(0, limits.FILE_BYTES_MAX)),
-    Parameter("size", "With `upload`: the file's size, or empty if that is not known. A shorter body is a part.",
-              {"type": "string", "pattern": "^[0-9]*$"}),
-)  # fmt: skip
-_HELD: Final = Answer("The part is durable.", headers=(Parameter("Upload-Offset", "How many bytes are.", whole()),))
+    Parameter("upload", "A name for this upload, under which it can be resumed if it is interrupted.", UPLOAD_NAME),
+    Parameter(
+        "offset",
+        "With `upload`, the byte offset in the file at which the body starts.",
+        whole(0, limits.FILE_BYTES_MAX),
+    ),
+    Parameter(
+        "size",
+        "With `upload`, the total size of the file, or empty if it is not known yet. A body that ends before this "
+        "size is stored as a partial upload.",
+        {"type": "string", "pattern": "^[0-9]*$"},
+    ),
+)
+_HELD: Final = Answer(
+    "The partial upload is stored durably.",
+    headers=(Parameter("Upload-Offset", "The number of bytes of the upload that are stored durably.", whole()),),
+)
 _OUTSIDE: Final = (errors.NotFound, errors.NotADirectory, errors.PreconditionFailed, errors.QuotaExceeded)
 
 
 class WriteRoutes(Routes):
     @operation(
-        "PUT /v1/files/{path}", "Create or replace a file; the body is its content.",
-        text="`Content-Type` is kept, and `Raftfs-Meta-NAME` headers become metadata. The new version appears at one "
-        "instant, when all of it is durable.",
-        query=(*WRITE, PARENTS, *_UPLOAD), headers=(*_CONDITIONS, IF_ABSENT, DIGEST), body="*/*",
+        "PUT /v1/files/{path}",
+        "Create or replace a file with the request body as its content.",
+        text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
+        "version becomes visible atomically, once all of it is durable.",
+        query=(*WRITE, PARENTS, *_UPLOAD),
+        headers=(*_CONDITIONS, IF_ABSENT, DIGEST),
+        body="*/*",
         answers={201: MADE, 200: REPLACED, 204: _HELD},
         refuses=(*_OUTSIDE, errors.IsADirectory, errors.DigestMismatch, errors.Conflict),
-    )  # fmt: skip
+    )
     def put_file(self, request: Request) -> Write:
         upload, offset = upload_options(request.query)
         more, size = _parse_part(request, upload, offset)
@@ -104,15 +118,15 @@ class WriteRoutes(Routes):
         return run
 
     @change(
-        "PUT /v1/dirs/{path}", "Make a directory.", query=(ACK, PARENTS), headers=(KEY, IF_ABSENT),
-        answers={201: MADE, 200: Answer("It existed already.", "Entry", CHANGED)},
+        "PUT /v1/dirs/{path}", "Create a directory.", query=(ACK, PARENTS), headers=(KEY, IF_ABSENT),
+        answers={201: MADE, 200: Answer("The directory already exists.", "Entry", CHANGED)},
         refuses=(*_OUTSIDE, errors.AlreadyExists),
     )  # fmt: skip
     async def put_directory(self, request: Request, write: WriteOptions) -> Response:
         if_absent = write_if_absent(request.headers)
         refuse_dates(request.headers)
         if "If-Match" in request.headers:
-            raise InvalidRequest("If-Match is not supported when a directory is made")
+            raise InvalidRequest("If-Match is not supported when creating a directory")
         command = MakeDirectory(normalize(request.path), request.query.get("parents"), exist_ok=not if_absent)
         try:
             return entry_response(await self.service.proposer.write(command, write))
@@ -122,14 +136,14 @@ class WriteRoutes(Routes):
             return problem_response(error, write=True, status=412)
 
     @change(
-        "DELETE /v1/files/{path}", "Remove a file.", query=(ACK,), headers=_CONDITIONS, answers={204: _GONE},
+        "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITIONS, answers={204: _GONE},
         refuses=(*_OUTSIDE, errors.IsADirectory),
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
         return await self._remove(request, "file", write)
 
     @change(
-        "DELETE /v1/dirs/{path}", "Remove a directory.", query=(ACK, RECURSIVE), headers=_CONDITIONS,
+        "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITIONS,
         answers={204: _GONE}, refuses=(*_OUTSIDE, errors.DirectoryNotEmpty),
     )  # fmt: skip
     async def delete_directory(self, request: Request, write: WriteOptions) -> Response:
@@ -144,22 +158,32 @@ class WriteRoutes(Routes):
         return Response(status=204, headers=revision_headers(result))
 
     @operation(
-        "PATCH /v1/files/{path}", "Change metadata with a JSON merge patch, or append.",
-        text="With `Raftfs-Append: true`, the body comes behind the last byte, in one piece and at one instant. A "
-        "missing file is made.",
+        "PATCH /v1/files/{path}",
+        "Update a file's metadata with a JSON merge patch, or append to the file.",
+        text="With `Raftfs-Append: true`, the body is appended to the file atomically. The file is created if it does "
+        "not exist.",
         query=(*WRITE, PARENTS),
         headers=(
-            *_CONDITIONS, DIGEST, Parameter(names.APPEND, "Whether the body is appended.", {"enum": ["true", "false"]}),
-            Parameter(names.OFFSET, "To append: only if the file has this size.", whole(0, limits.FILE_BYTES_MAX)),
+            *_CONDITIONS,
+            DIGEST,
+            Parameter(
+                names.APPEND,
+                "If `true`, append the body to the file instead of updating its metadata.",
+                {"enum": ["true", "false"]},
+            ),
+            Parameter(
+                names.OFFSET, "Append only if the file currently has this size.", whole(0, limits.FILE_BYTES_MAX)
+            ),
         ),
-        body=("MetadataPatch", "*/*"), answers={200: THERE, 201: MADE},
+        body=("MetadataPatch", "*/*"),
+        answers={200: THERE, 201: MADE},
         refuses=(*_OUTSIDE, errors.IsADirectory, errors.DigestMismatch),
-    )  # fmt: skip
+    )
     def patch_file(self, request: Request) -> Write:
         if parse_append(request.headers):
             return self._append(request)
         if names.OFFSET in request.headers or "parents" in request.query:
-            raise InvalidRequest(f"{names.OFFSET} and the query's 'parents' go with {names.APPEND}: true")
+            raise InvalidRequest(f"{names.OFFSET} and the query parameter 'parents' require {names.APPEND}: true")
         must_exist, if_match = _if_match_alone(request)
         check_json(request)
 
@@ -179,7 +203,7 @@ class WriteRoutes(Routes):
         offset = request.number(names.OFFSET, limits.FILE_BYTES_MAX)
         content_type, sha256 = check_content_type(request.headers.get("Content-Type")), parse_digest(request.headers)
         if parse_metadata(request.headers):
-            raise InvalidRequest("metadata is changed by a PATCH of its own, not by one that appends")
+            raise InvalidRequest("a PATCH that appends cannot also change metadata; send a separate PATCH")
         _check_content(request)
 
         async def run() -> Response:
@@ -238,7 +262,7 @@ def _if_match_errors(must_exist: bool) -> Iterator[None]:
         yield
     except errors.NotFound as error:
         if must_exist:
-            detail = f"{error.detail}, so what If-Match asks for does not hold"
+            detail = f"{error.detail}, so the If-Match precondition failed"
             raise errors.PreconditionFailed(detail, outcome="not_applied") from None
         raise
 
@@ -254,11 +278,15 @@ def _if_match_alone(request: Request) -> tuple[bool, int | None]:
 def _check_content(request: Request) -> None:
     """Raise InvalidRequest for a body that would not be stored as the client means it."""
     if request.headers.get("Content-Encoding", "identity").lower() != "identity":
-        raise InvalidRequest("Content-Encoding is not supported: bytes are stored and given back as they are")
+        raise InvalidRequest("Content-Encoding is not supported: data is stored and returned unchanged")
     if "Content-Range" in request.headers:
-        raise InvalidRequest("Content-Range is not supported: a PUT replaces the whole file, a PATCH can append to it")
+        raise InvalidRequest(
+            "Content-Range is not supported: use PUT to replace the whole file, or PATCH to append to it"
+        )
     if request.headers.get("Upload-Complete", "").endswith("0"):  # "?0" is false in a header
-        raise InvalidRequest("Upload-Complete says that more is to come: send the whole body, or use /v1/uploads")
+        raise InvalidRequest(
+            "partial uploads with Upload-Complete are not supported: send the whole body, or use /v1/uploads"
+        )
 
 
 def _parse_part(request: Request, upload: str | None, offset: int) -> tuple[bool, int | None]:
@@ -267,7 +295,7 @@ def _parse_part(request: Request, upload: str | None, offset: int) -> tuple[bool
     if (text := request.query.get("size")) is None:
         return False, None
     if upload is None:
-        raise InvalidRequest("query parameter 'size' needs upload=NAME")
+        raise InvalidRequest("query parameter 'size' requires upload=NAME")
     if text and not is_digits(text):
         raise InvalidRequest(f"query parameter size={text!r} is not a number of bytes")
     size = int(text) if text else None
