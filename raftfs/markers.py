@@ -1,4 +1,4 @@
-"""The JSON objects about a second site. The rules of ``raftfs.models`` apply to them, too."""
+"""The JSON objects of asynchronous replication. The rules of ``raftfs.models`` apply to them, too."""
 
 from __future__ import annotations
 
@@ -15,15 +15,18 @@ _Site = Annotated[str, Field(min_length=1, max_length=limits.SITE_NAME_BYTES_MAX
 
 
 class Marker(_Answer):
-    """A target's record of its source: it has the ``paths`` of the cluster ``source`` as they were at ``revision``, at
-    the time ``time_ms``. Both are null until the first copy is complete. ``goal`` is the revision of the source at
-    which a change ends that takes several transactions.
+    """A standby cluster's record of what it has replicated from its source.
 
-    ``source_identity`` is the identity of that cluster. ``timeline`` is that of ``revision``, or of ``goal`` during the
-    first copy. Both are null while either cluster uses data format 4.
-
-    ``turn`` grows by one whenever the sites change their roles. With ``is_returning``, this store was the source, and
-    may have changes that the other one lacks. With ``is_promoted``, it is a store of its own again.
+    - ``source``, ``paths``: the ID of the source cluster, and the replicated paths.
+    - ``revision``, ``time_ms``: the revision and time on the source up to which these paths are replicated. Both are
+      null until the initial copy is complete.
+    - ``goal``: while a change is being applied in several transactions, the source's revision at which it ends.
+    - ``source_identity``: the ``identity`` of the source cluster.
+    - ``timeline``: the timeline of ``revision``, or of ``goal`` during the initial copy. This field and
+      ``source_identity`` are null while either cluster uses data format 4.
+    - ``turn``: increases by one each time the two clusters swap roles.
+    - ``is_returning``: true if this cluster used to be the source and may have changes that the other cluster lacks.
+    - ``is_promoted``: true if this cluster has been promoted and is no longer a standby.
     """
 
     source: _Site
@@ -48,8 +51,12 @@ class Marker(_Answer):
 
 
 class Copied(_Answer):
-    """The snapshots and tokens that replicators have made at a target, and delete when the source does. ``snapshots``
-    has the revision that each one has at the source. ``extras`` names what travels besides files and snapshots."""
+    """The snapshots and tokens that replicators have created on a standby cluster, and will delete when they are
+    deleted on the source.
+
+    - ``snapshots``: maps the name of each snapshot to its revision on the source.
+    - ``extras``: what is replicated in addition to files and snapshots.
+    """
 
     extras: list[str] = Field(default_factory=list)
     snapshots: dict[str, _Number] = Field(default_factory=dict)
@@ -57,8 +64,9 @@ class Copied(_Answer):
 
 
 class FailedPath(_Answer):
-    """A path at or below which the target may differ from the source, because replicators have skipped about so many
-    ``files`` there. ``reason`` explains the first of them."""
+    """A path at or below which replication has skipped files, so that the target may differ from the source. ``files``
+    is the approximate number of skipped files, and ``reason`` explains why the first one was skipped.
+    """
 
     path: str
     reason: str = Field(max_length=limits.FAILURE_REASON_CHARACTERS_MAX)
@@ -66,11 +74,16 @@ class FailedPath(_Answer):
 
 
 class MarkerChange(_Request):
-    """The marker after a replicator's transaction. ``if_match`` is the version that the marker must have before, 0 if
-    there is none; the new one is higher by one. With ``is_hidden``, readers go on seeing the tree as it was, until a
-    transaction without it. ``copied`` and ``failures`` stay as they are if they are left out; ``failures`` needs data
-    format 5. Each of ``dates`` has the number of an operation, and ``created_ms`` and ``modified_ms`` for the file or
-    directory that it writes."""
+    """An update of a standby cluster's marker, applied as part of a replicator's transaction.
+
+    - ``if_match``: the version that the marker must have before the update, or 0 if there is no marker yet. The update
+      increments the version.
+    - ``is_hidden``: if true, readers continue to see the previous file tree until a transaction without this flag is
+      applied.
+    - ``copied``, ``failures``: stay unchanged if omitted. ``failures`` requires data format 5.
+    - ``dates``: each item is the index of an operation, followed by the ``created_ms`` and ``modified_ms`` to set on
+      the file or directory that the operation writes.
+    """
 
     if_match: _Number
     marker: Marker
@@ -83,10 +96,14 @@ class MarkerChange(_Request):
 
 
 class Lag(_Answer):
-    """The changes of the source that a target lacks: the age of the oldest one, how many revisions they take, and the
-    sizes of the files that they write. Fewer bytes may have to travel. With ``is_diverged``, replication has stopped,
-    because the source has lost changes that the target has. ``failed_files``: how many files replicators have skipped;
-    the other numbers do not include them."""
+    """The replication lag: the changes on the source that have not yet reached the target.
+
+    - ``seconds``: the age of the oldest such change.
+    - ``revisions``: the number of revisions that the target is behind.
+    - ``bytes``: the total size of the files that these revisions write. The amount of data to transfer can be smaller.
+    - ``is_diverged``: true if replication has stopped because the source has lost changes that the target has.
+    - ``failed_files``: the number of files that replication has skipped. The other fields do not include them.
+    """
 
     seconds: float = Field(ge=0, le=limits.CLOCK_MS_MAX / 1000, allow_inf_nan=False)
     revisions: _Number
@@ -96,8 +113,9 @@ class Lag(_Answer):
 
 
 class LagRequest(_Request):
-    """The body of ``POST /v1/follow/lag``. ``source`` and ``target`` are cluster ids, or the URL of a bucket. Without
-    ``lag``, the report about them is deleted."""
+    """The body of ``POST /v1/follow/lag``. ``source`` and ``target`` are each a cluster ID or the URL of a bucket. If
+    ``lag`` is omitted, the stored report for this pair is deleted.
+    """
 
     source: _Site
     target: _Site
@@ -105,7 +123,7 @@ class LagRequest(_Request):
 
 
 class LagReport(_Answer):
-    """The last report of a replicator, which came ``age_s`` seconds ago."""
+    """A replicator's most recent lag report, which was received ``age_s`` seconds ago."""
 
     source: str
     target: str
@@ -114,11 +132,19 @@ class LagReport(_Answer):
 
 
 class FollowStatus(_Answer):
-    """A store's part in following. ``marker`` is null, and ``version`` 0, if it has never been a target. ``shown`` is
-    its own revision for which the marker is true, and ``newest`` its newest one. With ``is_hidden``, readers do not see
-    the changes after ``shown`` yet. ``copied`` is empty unless an administrator asks. ``lags`` has the reports about
-    this store as a source and as a target. ``identity``: as in ``ClusterStatus``. ``failures``: the paths that were
-    skipped up to the marker's revision, as far as the caller may read them; null in data format 4."""
+    """The asynchronous replication status of a cluster.
+
+    - ``marker``, ``version``: the cluster's record of what it has replicated, and the version of that record; null and
+      0 if the cluster has never been a standby.
+    - ``shown``: this cluster's own revision that corresponds to the marker.
+    - ``newest``: this cluster's latest revision.
+    - ``is_hidden``: true if the changes after ``shown`` are not yet visible to readers.
+    - ``copied``: the replicated snapshots and tokens; empty unless the caller is an administrator.
+    - ``lags``: the lag reports in which this cluster is the source or the target.
+    - ``identity``: as in ``ClusterStatus``.
+    - ``failures``: the paths that were skipped up to the marker's revision, limited to those that the caller is
+      permitted to read; null in data format 4.
+    """
 
     cluster_id: str
     marker: Marker | None
