@@ -36,7 +36,7 @@ def test_new_bytes_leave_the_reserve_alone_and_the_log_lives_on_it(tmp_path: Pat
     with space.taking(CHUNK_BYTES):
         volume.free_bytes -= CHUNK_BYTES
     volume.free_bytes = 3 * MIB
-    with pytest.raises(StorageFull, match=r"takes no new bytes until 116 MiB are free") as caught:
+    with pytest.raises(StorageFull, match=r"accepts no new data until 116 MiB are free") as caught:
         space.taking(CHUNK_BYTES).__enter__()
     assert caught.value.outcome == "not_applied"
     volume.free_bytes = 0
@@ -147,7 +147,7 @@ def test_a_disk_without_inodes_is_full_and_the_log_gets_the_last_ones(small_disk
         except OSError:
             break
         made += 1
-    with pytest.raises(StorageFull, match=r"0 of \d+ files \(inodes\) can still be made") as caught:
+    with pytest.raises(StorageFull, match=r"0 of \d+ inodes are free") as caught:
         space.taking(CHUNK_BYTES).__enter__()
     assert caught.value.outcome == "not_applied"
     for number in range(RESERVE_FILES):
@@ -172,11 +172,11 @@ def test_a_disk_that_refuses_against_its_figures_is_full_until_it_takes_a_file(t
         resource.RLIMIT_FSIZE, (MIB // 2, limit[1])
     )  # no figure of the disk shows it, as with some quotas
     try:
-        with pytest.raises(StorageFull, match="no room for"):
+        with pytest.raises(StorageFull, match="no space left for"):
             store.put(hash_chunk(data), data)
         space.measure()
         assert space.full
-        assert "refuses to write more" in space.describe()
+        assert "the file system rejects writes" in space.describe()
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limit)
     space.measure()

@@ -30,9 +30,9 @@ def test_each_reader_takes_each_form(tmp_path: Path, encoding: str, end: str) ->
 @pytest.mark.parametrize(
     ("data", "cause"),
     [
-        (CONFIG.encode("cp1252"), "byte 0xf6 in line 2 is no UTF-8.*code page"),
+        (CONFIG.encode("cp1252"), "byte 0xf6 in line 2 is not valid UTF-8.*code page"),
         (CONFIG.encode("utf-16")[:-1], "begins as UTF-16"),
-        (CONFIG.encode() + b"\0", "byte 0 in line 3"),
+        (CONFIG.encode() + b"\0", "line 3 contains a NUL byte"),
     ],
 )
 def test_what_is_no_text_is_named_with_its_cause(tmp_path: Path, data: bytes, cause: str) -> None:

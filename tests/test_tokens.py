@@ -20,7 +20,7 @@ def test_a_token_is_read_whatever_the_editor_put_around_it(tmp_path: Path, encod
 
 def test_a_file_without_one_is_named(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("secret")
-    with pytest.raises(ConfigError, match=f"{tmp_path}/token holds no token"):
+    with pytest.raises(ConfigError, match=f"{tmp_path}/token does not contain a raftfs access token"):
         read_token(f"@{tmp_path}/token")
 
 

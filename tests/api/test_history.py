@@ -84,7 +84,7 @@ async def test_snapshots_and_settings(api: Api, cluster: InProcessCluster) -> No
     assert await api("GET", "files/f?revision=1") == (200, b"old")
     status, problem = await api("GET", "files/f?revision=2")
     assert (status, problem["code"]) == (410, "pruned")
-    assert problem["detail"] == "revision 2 was pruned; everything is there from revision 3 on"
+    assert problem["detail"] == "revision 2 was pruned; the history is complete from revision 3 on"
     assert (await api("DELETE", "snapshots/before"))[0] == 204
     assert (await api("DELETE", "snapshots/before"))[1]["code"] == "snapshot_not_found"
     await node.service.expiry.prune_history()
@@ -98,10 +98,10 @@ REFUSED: list[tuple[str, str, Any, int, str]] = [
     ("GET", "history/f?revision=1", None, 400, "unknown query parameter 'revision'"),
     ("POST", "undelete", {"path": "/f"}, 400, "from: Field required"),
     ("POST", "undelete", {"from": "/f", "revision": -1}, 400, "revision: Input should be greater than or equal to 0"),
-    ("POST", "undelete", {"from": "/f"}, 404, "nothing that was removed from /f is known"),
+    ("POST", "undelete", {"from": "/f"}, 404, "the history contains no deleted file or directory at /f"),
     ("POST", "forget", {"path": "/f", "revisions": []}, 400, "revisions: List should have at least 1 item"),
     ("POST", "forget", {"path": "/", "revisions": [1]}, 409, "/ is a directory"),
-    ("POST", "snapshots", {"name": "a/b"}, 400, "a snapshot's name has no slash"),
+    ("POST", "snapshots", {"name": "a/b"}, 400, "a snapshot name must not be empty or contain a slash"),
     ("POST", "snapshots", {"name": "a", "revision": 99}, 400, "revision"),
     ("PATCH", "cluster/settings", {"colour": 1}, 400, "colour: there is no such field; there are history_age_s"),
     ("PATCH", "cluster/settings", {"history_versions": -1}, 400, "history_versions"),

@@ -58,11 +58,11 @@ async def test_a_plan_says_what_would_fit_and_what_would_move(cluster: InProcess
 @pytest.mark.parametrize(
     ("wish", "error", "reason"),
     [
-        ({"copies": 1}, InvalidRequest, "lost with its disk"),
-        ({"copies": 5}, Conflict, "5 copies need 5 members"),
-        ({"copies": 3, "without": ["n1", "n2"]}, Conflict, "there are n3, n4"),
-        ({"without": ["n9"]}, InvalidRequest, "n9 is no member"),
-        ({"copies": 0, "without": ["n1"]}, InvalidRequest, "none can leave"),
+        ({"copies": 1}, InvalidRequest, "would lose data when a disk fails"),
+        ({"copies": 5}, Conflict, "factor of 5 requires 5 members"),
+        ({"copies": 3, "without": ["n1", "n2"]}, Conflict, "available members: n3, n4"),
+        ({"without": ["n9"]}, InvalidRequest, "not a member: n9"),
+        ({"copies": 0, "without": ["n1"]}, InvalidRequest, "a member cannot be drained"),
     ],
 )
 async def test_what_cannot_be_is_refused(client: AsyncClient, wish, error, reason) -> None:
@@ -87,7 +87,7 @@ async def test_a_placement_is_changed_and_changed_back(cluster: InProcessCluster
     assert (await client.cluster_place()).number == 1  # nothing has changed, so it stays as it is
     assert (await client.cluster_placement()).number == 1
 
-    with pytest.raises(PreconditionFailed, match="number 1 by now, not 0"):
+    with pytest.raises(PreconditionFailed, match="number is now 1, not 0"):
         await client.cluster_place(without=["n4"], number=0)
     await client.cluster_place(without=["n4"])
     now = await client.cluster_placement()
@@ -105,11 +105,11 @@ async def test_a_drain_lasts_until_it_is_cancelled(cluster: InProcessCluster, cl
     await client.cluster_place(copies=2, without=["n4"])
     await client.cluster_place(without=["n3"])
     assert await draining() == ["n3", "n4"]
-    with pytest.raises(Conflict, match="n3, n4 is draining, which --with cancels"):
+    with pytest.raises(Conflict, match=r"n3, n4 is draining \(use --with to cancel"):
         await client.cluster_place(copies=3)
-    with pytest.raises(InvalidRequest, match="n3 is named both"):
+    with pytest.raises(InvalidRequest, match="n3 cannot be given to both"):
         await client.cluster_place(without=["n3"], with_members=["n3"])
-    with pytest.raises(InvalidRequest, match="n9 is no member"):
+    with pytest.raises(InvalidRequest, match="not a member: n9"):
         await client.cluster_place(with_members=["n9"])
     planned = await client.cluster_placement(with_members=["n3"])
     assert [bool(member.planned_slots) for member in planned.members] == [True, True, True, False]

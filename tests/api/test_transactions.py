@@ -90,9 +90,9 @@ async def test_contents_that_come_together(api: Api) -> None:
 
 
 LAST: list[tuple[dict[str, Any], int, str, str]] = [
-    ({"op": "remove", "path": "/no"}, 404, "not_found", "do[1]: nothing is at /no"),
+    ({"op": "remove", "path": "/no"}, 404, "not_found", "do[1]: /no does not exist"),
     ({"op": "mkdir", "path": "/a/../b"}, 400, "invalid_path", "do[1]: path '/a/../b' has the component '..'"),
-    ({"op": "write", "path": "/f", "text": "", "if_match": 7}, 412, "precondition_failed", "do[1]: nothing is at /f"),
+    ({"op": "write", "path": "/f", "text": "", "if_match": 7}, 412, "precondition_failed", "do[1]: /f does not exist"),
     ({"op": "write", "path": "/f"}, 400, "invalid_request", "do.1.write: give either data, or text"),
     (
         {"op": "write", "path": "/f", "data": "a"},
@@ -126,7 +126,7 @@ async def test_what_is_wrong_is_named_and_nothing_is_done(api: Api) -> None:
 
 async def test_conditions_and_limits(api: Api) -> None:
     for wrong, status, detail in (
-        ({"if": [{"path": "/"}, {"path": "/f"}]}, 412, "if[1]: nothing is at /f"),
+        ({"if": [{"path": "/"}, {"path": "/f"}]}, 412, "if[1]: /f does not exist"),
         ({"if": [{"path": "/f", "exists": False, "revision": 1}]}, 400, "if.0: what does not exist"),
         ({"do": [{"op": "mkdir", "path": "/d"}] * 1001}, 400, "do: List should have at most 1000 items"),
     ):

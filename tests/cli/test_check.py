@@ -122,7 +122,7 @@ url = "http://127.0.0.1:7401"
 @pytest.mark.parametrize(
     ("change", "word"),
     [
-        (lambda text: f"# größe\n{text}".encode("cp1252"), "line 1 is no UTF-8"),
+        (lambda text: f"# größe\n{text}".encode("cp1252"), "line 1 is not valid UTF-8"),
         (lambda text: MEMBERS.encode() + b"auto_switch = false\n", "auto_switch stands below [[members]]"),
         (lambda text: text.replace("127.0.0.1:7402", "::1:7402").encode(), "needs brackets"),
         (lambda text: text.replace("127.0.0.1:7411", "::1").encode(), "[::1]:PORT"),
@@ -162,7 +162,7 @@ def test_certificates_are_loaded_when_asked_for(check: Check, tmp_path: Path) ->
 
 def test_the_data_directory_is_looked_at_and_left_as_it_is(check: Check, tmp_path: Path) -> None:
     config = node(tmp_path)
-    assert "not there yet" in check("node", "check", "--files", "--config", config).out
+    assert "does not exist yet" in check("node", "check", "--files", "--config", config).out
     data = with_data(tmp_path)
     before = {path: path.read_bytes() for path in data.rglob("*")}
     assert check("node", "check", "--files", "--config", config).code == 0

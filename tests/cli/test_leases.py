@@ -30,7 +30,7 @@ def test_a_command_runs_while_nobody_else_has_the_lease(raftfs: Raftfs, cluster:
     (lease,) = json.loads(listed)["leases"]
     assert claim == f"/nightly={lease['token']}"
     assert refused == str(exitcodes.CONFLICT)
-    assert "has the lease /nightly" in done.err
+    assert "holds the lease /nightly" in done.err
     assert raftfs("lease", "list").out == ""
     with cluster.client() as fs:
         assert fs.lease_acquire("nightly").token > lease["token"]

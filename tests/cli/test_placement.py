@@ -33,9 +33,9 @@ def test_large_files_are_placed_on_two_of_three_members_and_back(raftfs: Raftfs)
 def test_mistakes_are_named(raftfs: Raftfs) -> None:
     for words, reason in (
         (("--copies", "two"), '--copies takes a number or "all"'),
-        (("--copies", "4"), "4 copies need 4 members"),
-        (("--copies", "1"), "one copy would be lost with its disk"),
-        (("--without", "n9"), "n9 is no member"),
+        (("--copies", "4"), "factor of 4 requires 4 members"),
+        (("--copies", "1"), "a replication factor of 1 would lose data"),
+        (("--without", "n9"), "not a member: n9"),
         (("--without", "n1", "--with-all"), "exclude each other"),
     ):
         done = raftfs("cluster", "place", *words)

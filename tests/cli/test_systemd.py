@@ -82,7 +82,7 @@ def test_a_node_says_that_it_serves_that_it_leads_that_it_lives_and_that_it_stop
         with urllib.request.urlopen(f"{url}/livez", timeout=WAIT_S_MAX) as answer:
             assert answer.status == 200
         # A status is told once, perhaps beside the first sign of life; those go on.
-        assert "n1 of c" in manager.until(lambda line: line.startswith("STATUS=") and "leads, term" in line)
+        assert "n1 of c" in manager.until(lambda line: line.startswith("STATUS=") and "leader, term" in line)
         manager.until(lambda line: line == "WATCHDOG=1")
     finally:
         said = end(process)

@@ -172,7 +172,7 @@ def test_a_command_that_was_cut_off_runs_again_and_the_others_do_not(home: Path)
                 words, env=environment, cwd=home, capture_output=True, text=True, timeout=30, check=False
             )
             assert (other.returncode, other.stderr) == (
-                exitcodes.CONFLICT, "raftfs: another process does the same at the moment\n"
+                exitcodes.CONFLICT, "raftfs: another process is already running the same operation\n"
             )  # fmt: skip
             process.send_signal(signal.SIGTERM)
             assert process.wait(30) == -signal.SIGTERM
@@ -236,9 +236,9 @@ def test_events_are_posted_signed_and_in_order_until_they_are_taken(
         (["--post", "http://127.0.0.1:1"], "--post and --secret go together"),
         (["--settle", "5s"], "need --exec"),
         (["--exec", "true", "--settle", "5 parsecs"], "a duration such as 10s"),
-        (["--post", "127.0.0.1", "--secret", "short"], "begins with http://"),
+        (["--post", "127.0.0.1", "--secret", "short"], "must begin with http://"),
         (["--post", "http://127.0.0.1:1", "--secret", "short"], "under 24 bytes"),
-        (["--post", "http://127.0.0.1:1", "--secret", "missing"], "no secret can be read from missing"),
+        (["--post", "http://127.0.0.1:1", "--secret", "missing"], "cannot read the secret from missing"),
     ],
 )
 def test_what_cannot_be_posted_is_refused_at_once(raftfs: Raftfs, home: Path, words: list[str], said: str) -> None:

@@ -16,7 +16,7 @@ async def test_a_lease_is_renewed_until_it_is_given_back(fs: AsyncClient, folder
     async with fs.lease(f"{folder}/job", ttl_s=1.5, holder="first") as lease:
         (taken,) = [one for one in await fs.lease_list() if one.name == f"{folder}/job"]
         assert (taken.holder, taken.token) == ("first", lease.token)
-        with pytest.raises(LeaseHeld, match="first has the lease"):
+        with pytest.raises(LeaseHeld, match="first holds the lease"):
             async with fs.lease(f"{folder}/job", timeout=0):
                 pass
         async with asyncio.timeout(60):
@@ -49,9 +49,9 @@ async def test_a_lost_lease_is_told(fs: AsyncClient, folder: str) -> None:
     async def lose(error: Exception | None) -> None:
         async with fs.lease(f"{folder}/job", ttl_s=3) as lease:
             await fs.lease_release(f"{folder}/job")
-            with pytest.raises(LeaseLost, match="it is free now"):  # the server's word: we did not know yet
+            with pytest.raises(LeaseLost, match="nobody holds it now"):  # the server's word: we did not know yet
                 await fs.mkdir(folder, lease=lease)
-            with pytest.raises(LeaseLost, match="it is free now"):  # and not that something is there
+            with pytest.raises(LeaseLost, match="nobody holds it now"):  # and not that something is there
                 await fs.write(f"{folder}/f", b"", if_absent=True, parents=True, lease=lease)
             async with asyncio.timeout(60):
                 await lease.wait_lost()

@@ -105,7 +105,7 @@ async def test_a_member_that_knows_none_of_the_present_ones_says_so_and_finds_th
     new = {"a": old["a"], "d": free_address()}
     away, d = await start("a", old, configured=old), await start("d", new, index=9)
     await until(lambda: d.refusal("a") is not None)
-    assert "a was away while the members changed" in (d.refusal("a") or "")
+    assert "a was offline while the membership changed" in (d.refusal("a") or "")
     assert "cluster add" not in (d.refusal("a") or "")
 
     await away.stop()

@@ -41,8 +41,8 @@ def test_neighbours_work_together(mine: Versions, theirs: Versions) -> None:
 @pytest.mark.parametrize(
     ("a", "b", "reason"),
     [
-        (code(6, 6), code(5, 5), "switched to format 6, and the raftfs of b understands 4 to 5: install one there"),
-        (code(7, UNDECIDED), code(5, 5), "the cluster has format 5, and the raftfs of a understands 6 to 7: upgrade"),
+        (code(6, 6), code(5, 5), "data format 6, but the release on b supports format 4 to 5: install a release there"),
+        (code(7, UNDECIDED), code(5, 5), "uses data format 5, but the release on a supports format 6 to 7: upgrade"),
         (code(7, UNDECIDED), code(5, UNDECIDED), "format 6 to 7.* 4 to 5: upgrade b"),
         (Versions(2, 3, 5, 5, 5), Versions(1, 1, 5, 5, 5), "a speaks peer protocol 2 to 3, b 1: upgrade b"),
     ],

@@ -202,7 +202,7 @@ def test_damage_before_the_tail_is_refused_with_file_and_offset(tmp_path: Path) 
     journal.close()
     record = segments.SEGMENT_HEADER_BYTES + segments.RECORD_HEADER_BYTES + 100
     damage(segment(tmp_path), record + 50)
-    with pytest.raises(CorruptData, match=rf"{segment(tmp_path).name}: damaged record at offset {record};"):
+    with pytest.raises(CorruptData, match=rf"{segment(tmp_path).name}: corrupt record at offset {record};"):
         open_journal(tmp_path)
 
 
@@ -251,7 +251,7 @@ def test_a_log_that_ends_before_the_applied_state_is_refused(tmp_path: Path) -> 
     fill(journal, 5)
     journal.flush()
     journal.close()
-    with pytest.raises(CorruptData, match="ends at index 5, but the state has applied 6"):
+    with pytest.raises(CorruptData, match="ends at index 5, but the state database has applied index 6"):
         open_journal(tmp_path, commit_floor=6)
 
 
@@ -294,7 +294,7 @@ def test_term_and_vote_survive_one_damaged_copy_and_refuse_two(tmp_path: Path) -
     journal.close()
     damage(term, 14)
     damage(term, 4096 + 14)
-    with pytest.raises(CorruptData, match="both copies of the term and vote are damaged"):
+    with pytest.raises(CorruptData, match="both copies of the Raft term and vote are corrupt"):
         open_journal(tmp_path)
 
 
@@ -342,7 +342,7 @@ def test_a_term_that_is_lost_beside_a_log_is_refused(tmp_path: Path, lost: str) 
     term.unlink()
     if lost == "empty":
         term.touch()
-    with pytest.raises(CorruptData, match="term and vote are missing from offset 0 on"):
+    with pytest.raises(CorruptData, match=r"term and vote are missing \(from offset 0 on\)"):
         open_journal(tmp_path)
 
 

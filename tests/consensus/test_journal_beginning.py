@@ -86,7 +86,9 @@ def test_a_state_that_lacks_what_was_cut_is_refused(tmp_path: Path) -> None:
     journal.unlink(journal.cut(keep_segments=2, below=60))
     first = journal.first_index
     journal.close()
-    with pytest.raises(CorruptData, match=f"begins at index {first}, but the state has applied only 3"):
+    with pytest.raises(
+        CorruptData, match=f"begins at index {first}, but the state database has applied only up to index 3"
+    ):
         open_journal(tmp_path, commit_floor=3)
 
 

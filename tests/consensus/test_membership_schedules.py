@@ -212,9 +212,9 @@ def two_leaders_change_the_members(cluster: GuardedCluster) -> None:
 
 
 def test_a_leader_changes_members_only_once_its_term_has_a_committed_entry(guarded: GuardedMaker) -> None:
-    with pytest.raises(SafetyViolation, match="is committed"):
+    with pytest.raises(SafetyViolation, match="has committed one with term"):
         two_leaders_change_the_members(guarded("abcde", voters="abcd", raft=TooNew))
-    with pytest.raises(ValueError, match="too new"):
+    with pytest.raises(ValueError, match="just elected"):
         two_leaders_change_the_members(guarded("abcde", voters="abcd"))
 
 

@@ -125,7 +125,7 @@ async def test_a_handlers_error_reaches_the_asker_as_its_class() -> None:
             await a.request("b", "refuse", b"", timeout_s=5)
         with pytest.raises(errors.RaftfsError, match="see that node's log"):
             await a.request("b", "break", b"", timeout_s=5)
-        with pytest.raises(errors.InvalidRequest, match="not known"):
+        with pytest.raises(errors.InvalidRequest, match="does not support requests of kind"):
             await a.request("b", "no such kind", b"", timeout_s=5)
 
 
@@ -138,7 +138,7 @@ async def test_a_request_without_an_answer_ends_and_a_broken_connection_ends_all
         b.handle("never", never)
         b.handle("echo", echo)
         await retried(lambda: a.request("b", "echo", b"", timeout_s=5))
-        with pytest.raises(errors.Unavailable, match="did not answer"):
+        with pytest.raises(errors.Unavailable, match="did not respond"):
             await a.request("b", "never", b"", timeout_s=0.05)
         waiting = asyncio.create_task(a.request("b", "never", b"", timeout_s=60))
         await asyncio.sleep(0.05)
@@ -196,7 +196,7 @@ async def test_garbage_closes_the_connection_without_an_answer(garbage: bytes) -
         ({"sender": "a"}, "'a' is not a member"),
         ({"receiver": "n7"}, "this is member 'a', not 'n7'"),
         ({"versions": {**SAID, "protocol_min": 98, "protocol_max": 99}}, "b 98 to 99: upgrade a"),
-        ({"versions": {**SAID, "format_min": 97, "format_max": 98, "format": 98}}, "install one there that"),
+        ({"versions": {**SAID, "format_min": 97, "format_max": 98, "format": 98}}, "install a release there that"),
     ],
 )
 async def test_a_wrong_greeting_is_refused_with_the_reason(changes: dict[str, object], reason: str) -> None:
@@ -284,7 +284,7 @@ async def test_mutual_tls_connects_members(tmp_path: Path, authority: trustme.CA
 async def test_a_certificate_for_another_name_is_refused(tmp_path: Path, authority: trustme.CA) -> None:
     async with pair(tls=lambda me: contexts(authority, tmp_path, "a" if me == "a" else "mallory")) as (a, b):
         await until(lambda: b.refusal("a") is not None)
-        assert "does not name 'b'" in (b.refusal("a") or "")
+        assert "is not issued for 'b'" in (b.refusal("a") or "")
         assert not a.connected("b"), "a checks b's name, too"
 
 

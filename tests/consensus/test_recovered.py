@@ -73,7 +73,7 @@ async def test_not_even_where_new_members_have_their_names_and_addresses(at: dic
     n1, n2, n3 = await meet(("new", grown), old, at)
     assert (n1.heard, n2.heard, n3.heard) == ({"n2"}, {"n1"}, set())
     for name in ("n1", "n2"):
-        assert "another data directory" in str(n3.port.refusal(name))
+        assert "a different data directory" in str(n3.port.refusal(name))
     assert n3.roster.configuration == grown
     assert n1.roster.configuration == old
     assert (n1.roster.other_members["n3"].uuid, n3.roster.other_members["n1"].uuid) == ("uuid-3", "new-1"), (

@@ -204,7 +204,7 @@ def test_nobody_is_heard_before_the_terms_are_known(guarded: GuardedMaker) -> No
     cluster.run(0.3)
     assert not write.acknowledged
     assert cluster.states["b"].mark.stage == "terms"
-    assert "waiting to hear the term of c" in str(cluster.nodes["b"].raft.rejoin.progress())
+    assert "waiting for c to report the current Raft term" in str(cluster.nodes["b"].raft.rejoin.progress())
     cluster.network.connect_all()
     cluster.run(5.0)
     assert cluster.states["b"].mark.stage is None
@@ -412,7 +412,7 @@ def test_of_three_two_without_their_terms_wait_for_each_other(guarded: GuardedMa
         cluster.restart(name)
     cluster.run(5.0)
     assert [cluster.states[name].mark.stage for name in "bc"] == ["terms", "terms"]
-    assert "waiting to hear the term of c" in str(cluster.nodes["b"].raft.rejoin.progress())
+    assert "waiting for c to report the current Raft term" in str(cluster.nodes["b"].raft.rejoin.progress())
 
 
 def test_the_adopted_term_outlives_a_power_loss(guarded: GuardedMaker) -> None:

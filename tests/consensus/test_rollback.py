@@ -108,7 +108,10 @@ def test_it_does_not_vote_for_a_member_that_lacks_an_acknowledged_write(
     cluster.restart(rolled_back)
     cluster.run(8.0)
     assert not any(map(cluster.is_leader, cluster.nodes))
-    assert cluster.progress(rolled_back) == f"its data directory is an older copy; waiting to hear the term of {holder}"
+    assert (
+        cluster.progress(rolled_back)
+        == f"its data directory is an older copy; waiting for {holder} to report the current Raft term"
+    )
     cluster.restart(holder)
     cluster.require_recovered(["on all", "on a and b"])
 
@@ -198,7 +201,7 @@ def test_it_does_not_wait_for_a_voter_that_is_removed(imaged: Maker) -> None:
     cluster.roll_back("b")
     cluster.restart("b")
     cluster.run(3.0)
-    assert cluster.progress("b") == "its data directory is an older copy; waiting to hear the term of e"
+    assert cluster.progress("b") == "its data directory is an older copy; waiting for e to report the current Raft term"
     cluster.nodes["a"].raft.change(Configuration.of("abcd"))
     cluster.require_recovered(["first"])
 

@@ -129,7 +129,7 @@ def test_a_learner_whose_copies_count_keeps_its_name_for_its_disk() -> None:
     counts = {"b"}
     known = records(a="ua").with_member(learner("b", "ub"))
     found = Roster(me="a", uuid="ua", configuration=known, index=5, has_copies=counts.__contains__)
-    assert "bring that directory back" in (found.admit("b", "empty", True) or "")
+    assert "restore the original directory" in (found.admit("b", "empty", True) or "")
     assert found.with_bindings(gone).get("b") == learner("b", "ub")
     assert found.admit("b", "ub", False) is None
     assert found.admit("b", "empty", True) is not None
@@ -241,7 +241,7 @@ def test_a_node_with_a_configuration_votes() -> None:
         (records(a="ua", b="ub", c="uc", d="", e=""), "at a time"),
         (records(a="ua"), "at a time"),
         (Configuration((learner("a"),)), "needs a voting member"),
-        (records(a="ua", b="ub", c="another"), "data directory cannot become another"),
+        (records(a="ua", b="ub", c="another"), "data directory cannot be changed"),
         (Configuration(tuple(MemberRecord(f"n{n}", "", "") for n in range(10))), "at most"),
         (Configuration((*records(a="ua", b="ub", c="uc").members, learner("b"))), "same id"),
     ],

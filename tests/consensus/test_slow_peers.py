@@ -63,7 +63,7 @@ async def test_a_request_ends_when_its_bytes_stop_moving() -> None:
         request = asyncio.create_task(a.request("b", "echo", bytes(4 * MIB), timeout_s=0.3))
         await until(lambda: network.received("b") > 16 * 1024)
         network.flowing.clear()
-        with pytest.raises(Unavailable, match="did not answer"):
+        with pytest.raises(Unavailable, match="did not respond"):
             await request
 
 

@@ -50,5 +50,5 @@ async def test_a_node_with_another_state_is_mended(tmp_path: Path, leads: bool) 
             for path in ledger.acknowledged:
                 assert await group.get(name, path, "linearizable") in ledger.possible(path)
         (damage,) = group.running("n3").service.scrub.report().damages
-        assert "the state here differs from that of n1, n2 at entry" in damage.what
+        assert "state database differs from that of n1, n2 at log entry" in damage.what
         assert damage.repaired_from in ("n1", "n2")

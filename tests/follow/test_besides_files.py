@@ -88,7 +88,7 @@ async def test_tokens_travel_and_only_an_administrator_changes_the_marker(tmp_pa
                 assert [(await one.whoami()).name for one in (alice, both)] == ["alice", "both"]
                 assert (await read_status(alice)).copied.tokens == []
                 for refused in (alice.write("/f", b""), alice.write("/f", bytes(2**21))):
-                    with pytest.raises(errors.Forbidden, match="read-only here"):
+                    with pytest.raises(errors.Forbidden, match="read-only, because this cluster is a standby"):
                         await refused
                 for refused in (promote(alice), follow(source, alice)):
                     with pytest.raises(errors.Forbidden, match="admin:/"):

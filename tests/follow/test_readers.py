@@ -44,7 +44,7 @@ async def test_only_replicators_write_at_the_followed_paths_until_the_promotion(
         await fs.forget("/team/in/f", revision)
 
     for write in (*WRITES, *(partial(forget, one.revision) for one in (new, old))):
-        with pytest.raises(errors.Forbidden, match="/team/in is read-only here, as it follows the cluster a"):
+        with pytest.raises(errors.Forbidden, match="/team/in is read-only, because this cluster is a standby of a"):
             await write(target)
     asked = Transaction()
     asked.write("/own", b"x")

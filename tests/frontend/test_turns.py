@@ -47,7 +47,7 @@ async def test_who_had_no_turn_changed_nothing(http: aiohttp.ClientSession, meth
             problem = await answer.json()
             assert (answer.status, problem["code"]) == (503, "overloaded")
             assert problem.get("outcome") == (None if method == "GET" else "not_applied")
-            assert "waits for 1 answers" in problem["detail"]
+            assert "waiting for 1 responses" in problem["detail"]
         goes_on.set()
         async with await first as answer, http.request(method, url) as another:
             assert (answer.status, another.status) == (200, 200)
@@ -64,7 +64,7 @@ async def test_who_had_no_connection_changed_nothing(http: aiohttp.ClientSession
             async with http.put(f"{server.url}/v1/files/a", data=b"x", headers=headers) as answer:
                 problem = await answer.json()
                 assert (answer.status, problem["outcome"]) == (503, "not_applied")
-                assert problem["detail"].endswith("did not answer in time")
+                assert problem["detail"].endswith("did not respond in time")
         await directory.close()
         await upstream.close()
 

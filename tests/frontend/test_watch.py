@@ -68,7 +68,7 @@ async def test_what_cannot_be_watched(cluster: InProcessCluster, url: str, http:
             await fs.write(f"/{name}", b"")
         with pytest.raises(Pruned):
             await anext(aiter(fs.watch(since=1)))
-        with pytest.raises(InvalidRequest, match="still to come"):
+        with pytest.raises(InvalidRequest, match="does not exist yet"):
             await anext(aiter(fs.watch(since=5)))
     for query, headers, status in (
         ("since=1", {}, 410), ("", {"Last-Event-ID": "1"}, 410), ("", {"Last-Event-ID": "x"}, 400),

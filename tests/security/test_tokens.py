@@ -264,7 +264,7 @@ async def test_uploads_are_their_owners(cluster: InProcessCluster) -> None:
             UploadAbort(upload),
             CommitFile("/mine/stolen", 0, upload=upload),
         ):
-            with pytest.raises(errors.Forbidden, match="writer where the upload goes"):
+            with pytest.raises(errors.Forbidden, match="writer at the upload's destination"):
                 await service.proposer.propose(command)
 
 
@@ -353,7 +353,11 @@ async def test_the_library_shows_tokens_to_servers_alone(cluster: InProcessClust
         for grants in (["owner:/"], ["reader"], "reader:mine"):
             with pytest.raises(errors.InvalidRequest, match="what may be done where"):
                 await root.token_create("x", grants)
-    for wrong, says in ((f"@{tmp_path}/none", "cannot be read"), ("secret", "holds no token"), ("", "holds no token")):
+    for wrong, says in (
+        (f"@{tmp_path}/none", "cannot be read"),
+        ("secret", "does not contain a raftfs access token"),
+        ("", "does not contain a raftfs access token"),
+    ):
         with pytest.raises(errors.ConfigError, match=says):
             AsyncClient(url, token=wrong)
     with pytest.raises(errors.ConfigError, match="could be read on the network"):

@@ -127,5 +127,5 @@ async def test_composed_files_in_a_transaction_are_there_with_the_rest_or_not_at
     with pytest.raises(errors.NotFound):
         await three.read("n1", "/e")
     changed = Transaction([], [CommitFile("/a", 1, data=b"x"), CommitFile("/e", 0)])
-    with pytest.raises(errors.Conflict, match=r"^do\[1\]: /a does not have revision"):
+    with pytest.raises(errors.Conflict, match=r"^do\[1\]: /a has changed and is no longer at revision"):
         await three.leader.transactions.run(changed, {}, WriteOptions(), {1: [Slice("/a")]})

@@ -73,7 +73,7 @@ async def test_the_scrub_repairs_all_members_at_once(three: Trio) -> None:
         flip(three, [name], FILES[path])
     for report in await scrub(three):
         (damage,) = report.damages
-        assert "1.pack is damaged at offset" in damage.what
+        assert "1.pack is corrupt at offset" in damage.what
         assert damage.repaired_from in set(three.names) - {report.id}
         assert (damaged_on_disk(three, report.id), three.services[report.id].scrub.found) == (0, 1)
         assert three.services[report.id].context.consensus.rejoining is None
@@ -88,7 +88,7 @@ async def test_an_export_has_the_right_bytes(three: Trio) -> None:
 
 async def test_a_file_without_a_good_copy_fails_alone(three: Trio, caplog: pytest.LogCaptureFixture) -> None:
     flip(three, three.names, FILES["/1"])
-    with pytest.raises(CorruptData, match=r"/1 is damaged, and no member has an undamaged copy.*backup"):
+    with pytest.raises(CorruptData, match=r"/1 is corrupt, and no member has an intact replica.*backup"):
         await three.read("n2", "/1")
     for report in await scrub(three):
         (damage,) = report.damages
@@ -270,6 +270,6 @@ async def test_the_only_member_continues_without_the_file(three: Trio) -> None:
         flip(one, ["n1"], FILES["/1"])
         await append(one, "/copy", b"another way")
         for path in ("/1", "/copy"):
-            with pytest.raises(CorruptData, match=f"{path} is damaged, and no member"):
+            with pytest.raises(CorruptData, match=f"{path} is corrupt, and no member"):
                 await one.read("n1", path)
         assert await one.read("n1", "/2") == FILES["/2"]

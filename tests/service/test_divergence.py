@@ -108,7 +108,9 @@ async def test_who_differs_from_a_majority_stops_serving_and_gets_their_state(th
     await _diverge(three, odd)
     others = ", ".join(name for name in three.names if name != odd)
     await _compare(three)
-    said = f"the state here differs from that of {others} at entry {three.machines[odd].applied_index}"
+    said = (
+        f"this member's state database differs from that of {others} at log entry {three.machines[odd].applied_index}"
+    )
     assert _rejoining(three).keys() == {odd}
     assert said in _rejoining(three)[odd]
     with pytest.raises(Unavailable, match="differs from that of"):
@@ -133,7 +135,7 @@ async def test_who_differs_again_soon_stays_out_for_a_while(three: Trio) -> None
     three.clock.advance(600)
     again = await three.restart("n3")
     await again.divergence.round()
-    await until(lambda: "again: no reads here for 50 minutes" in _rejoining(three)["n3"])
+    await until(lambda: "second time: this member serves no reads for 50 minutes" in _rejoining(three)["n3"])
     assert not again.snapshots.ready.is_set()
 
 
@@ -143,10 +145,10 @@ async def test_without_a_majority_nothing_is_guessed(three: Trio, caplog: pytest
     await _compare(three)
     assert _rejoining(three) == {}
     assert [member.differs for member in (await three.leader.cluster.status()).members] == [False, True, True]
-    assert caplog.text.count("no majority says which is right") == 3, "each member says it once"
+    assert caplog.text.count("no majority to decide which is correct") == 3, "each member says it once"
     for name in three.names:
         assert await three.read(name, "/d/a/f") == b"1"
-    with pytest.raises(Unavailable, match="no majority says which is right"):
+    with pytest.raises(Unavailable, match="no majority to decide which is correct"):
         await three.services["n3"].snapshots._transport.request("n1", "snapshot.open", b"", timeout_s=30.0)
 
 

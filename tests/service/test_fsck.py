@@ -87,7 +87,7 @@ def contents(data_dir: Path) -> dict[str, bytes]:
 
 def break_journal(data_dir: Path) -> str:
     flip(segments(data_dir)[0], 100)
-    return "damaged record at offset 32"
+    return "corrupt record at offset 32"
 
 
 def lose_last_segments(data_dir: Path) -> str:
@@ -98,17 +98,17 @@ def lose_last_segments(data_dir: Path) -> str:
 
 def break_term(data_dir: Path) -> str:
     flip(data_dir / "journal" / "term", 14, 4096 + 14)
-    return r"both copies of the term and vote are damaged \(offsets 0 and 4096\)"
+    return r"both copies of the Raft term and vote are corrupt \(offsets 0 and 4096\)"
 
 
 def lose_term(data_dir: Path) -> str:
     (data_dir / "journal" / "term").unlink()
-    return "term and vote are missing from offset 0 on"
+    return r"term and vote are missing \(from offset 0 on\)"
 
 
 def break_state(data_dir: Path) -> str:
     flip(data_dir / "state.db", 4096 * 3 + 50)
-    return "page 4, at offset 12288, is damaged"
+    return "page 4, at offset 12288, is corrupt"
 
 
 def lose_state(data_dir: Path) -> str:
@@ -119,14 +119,14 @@ def lose_state(data_dir: Path) -> str:
 
 def lose_journal(data_dir: Path) -> str:
     shutil.rmtree(data_dir / "journal")
-    return "term and vote are missing from offset 0 on"
+    return r"term and vote are missing \(from offset 0 on\)"
 
 
 def lose_log_and_state(data_dir: Path) -> str:
     """Somebody "resets" a node, and leaves its name and its votes."""
     for path in (*segments(data_dir), *data_dir.glob("state.db*")):
         path.unlink()
-    return "the log is empty, from index 1 on, although this member took part before"
+    return r"the Raft log is empty \(from index 1 on\), although this member has run before"
 
 
 def empty_log_and_state(data_dir: Path) -> str:
@@ -154,7 +154,7 @@ def check_repaired(data_dir: Path, stage: str, *, log_kept: bool, state_kept: bo
     assert mark.stage == stage
     report = examine(data_dir)
     assert not report.findings
-    assert any("this member rejoins" in note for note in report.notes)
+    assert any("is rejoining the cluster" in note for note in report.notes)
     check_identity(config_of(data_dir))
     state = StateMachine(data_dir / "state.db")
     journal = Journal(data_dir / "journal", commit_floor=state.applied_index)
@@ -248,7 +248,7 @@ def test_a_damaged_small_file_is_named_and_left_to_the_running_node(node: Path) 
     flip(node / "state.db-packs" / "1.pack", 500)
     before = contents(node)
     (finding,) = examine(node).findings
-    assert (finding.part, "1.pack is damaged at offset 0: /small (file of" in finding.detail) == ("pack", True)
+    assert (finding.part, "1.pack is corrupt at offset 0: /small (file of" in finding.detail) == ("pack", True)
     repair(examine(node), config_of(node, MEMBERS[:1]))
     after = contents(node)
     assert b'"hurried":true' in after.pop("scrub.json")
@@ -258,7 +258,7 @@ def test_a_damaged_small_file_is_named_and_left_to_the_running_node(node: Path) 
 def test_a_member_with_a_damaged_log_can_be_recovered_as_the_last_resort(node: Path) -> None:
     break_journal(node)
     repair(examine(node), None)
-    with pytest.raises(Conflict, match="Damage on all members"), survivor(node):
+    with pytest.raises(Conflict, match="Corruption on all members"), survivor(node):
         pass
     (node / "rejoin.json").unlink()
     with survivor(node) as found:
@@ -402,7 +402,7 @@ def test_chunks_that_are_gone_are_told(node: Path) -> None:
     state.close()
     report = examine(node, chunks=True)
     assert (report.findings, report.chunks) == ([], 1)
-    assert report.notes == ["1 chunks of 4 bytes are not here; the node gets them from the others"]
+    assert report.notes == ["1 chunks (4 bytes) are missing; the node will fetch them from the other members"]
 
 
 def test_a_damaged_announcement_of_a_snapshot_goes_with_the_snapshot(node: Path) -> None:

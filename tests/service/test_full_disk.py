@@ -77,10 +77,10 @@ async def with_full_disks(folder: Path, full: set[str]) -> AsyncIterator[Trio]:
 
 async def test_a_full_leader_says_that_another_one_takes_over(tmp_path: Path) -> None:
     async with with_full_disks(tmp_path, {"n1"}) as three:
-        with pytest.raises(errors.Unavailable, match="a member that has room takes over") as caught:
+        with pytest.raises(errors.Unavailable, match="transferred to a member with free space") as caught:
             await three.put("/f", BIG)
         assert caught.value.outcome == "not_applied"
-        with pytest.raises(errors.Unavailable, match="a member that has room takes over"):
+        with pytest.raises(errors.Unavailable, match="transferred to a member with free space"):
             await three.put("/small", b"fits")
 
 
@@ -109,7 +109,7 @@ async def test_small_contents_that_come_together_meet_full_disks(tmp_path: Path)
 
 async def test_a_full_majority_refuses(tmp_path: Path) -> None:
     async with with_full_disks(tmp_path, {"n2", "n3"}) as three:
-        with pytest.raises(errors.StorageFull, match="no room: n2, n3") as caught:
+        with pytest.raises(errors.StorageFull, match="out of disk space: n2, n3") as caught:
             await three.put("/f", BIG)
         assert caught.value.outcome == "not_applied"
         with pytest.raises(errors.NotFound):
@@ -155,10 +155,10 @@ async def test_one_full_member_is_no_obstacle_and_does_not_lead(tmp_path: Path) 
     async with trio(tmp_path) as three:
         await three.put("/before", BIG)
         fill(three, "n1")
-        with pytest.raises(errors.Unavailable, match="n1, which leads, is full") as caught:
+        with pytest.raises(errors.Unavailable, match="the leader n1 is full") as caught:
             await three.put("/f", b"small")
         assert caught.value.outcome == "not_applied"
-        with pytest.raises(errors.Unavailable, match="n1, which leads, is full"):
+        with pytest.raises(errors.Unavailable, match="the leader n1 is full"):
             await three.put("/f", BIG)
         await look(three)
         assert three.log.leader in ("n2", "n3")
@@ -186,7 +186,7 @@ async def test_a_full_majority_takes_no_new_bytes_and_deletes(tmp_path: Path, fu
         await look(three)
         assert three.log.leader == "n1"
         for body in (b"small", BIG[::-1]):
-            with pytest.raises(errors.StorageFull, match=r"Remove files .* or enlarge the disk") as caught:
+            with pytest.raises(errors.StorageFull, match=r"Delete unneeded files .* or enlarge the disk") as caught:
                 await three.put("/new", body)
             assert caught.value.outcome == "not_applied"
         with pytest.raises(errors.StorageFull):
@@ -256,7 +256,7 @@ async def test_a_member_that_is_behind_gets_its_snapshot_on_the_reserve(
                 fill_disk(disk)
             await background.close()
             fetcher.behind("n1")
-            await until(lambda: "could not fetch a snapshot from n1" in caplog.text)
+            await until(lambda: "could not fetch a state snapshot from n1" in caplog.text)
             assert not (disk / "snapshot").exists()
             await background.close()
 

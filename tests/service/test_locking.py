@@ -49,7 +49,7 @@ async def test_a_list_at_a_follower_recalls_too(three: Trio, delegate) -> None:
 
 async def test_a_silent_delegate_is_waited_for_until_its_lease_ends(three: Trio, delegate) -> None:
     command = LockSet("/f", await lease(three, "/other"), 1, "write", 0, 1)
-    with pytest.raises(errors.DeadlineExceeded, match="/delegate decides the locks of /f") as refused:
+    with pytest.raises(errors.DeadlineExceeded, match="the locks of /f are delegated to /delegate") as refused:
         await three.leader.locking.set(command, WriteOptions(timeout_s=0.02))
     assert refused.value.outcome == "not_applied"
     asking = asyncio.create_task(three.leader.locking.set(command, WriteOptions()))

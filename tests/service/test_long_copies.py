@@ -21,7 +21,7 @@ async def test_a_member_waits_as_long_as_its_copy_is_being_made(three: Trio, cap
     busy = [asyncio.create_task(workers.run(go_on.wait)) for _ in range(limits.CHUNK_THREADS)]
     fetcher = three.services["n2"].snapshots
     fetcher.behind("n1")
-    await until(lambda: "is still copying its state" in caplog.text)
+    await until(lambda: "is still creating a state snapshot" in caplog.text)
     assert not fetcher.ready.is_set()
     go_on.set()
     await asyncio.wait_for(fetcher.ready.wait(), 60)

@@ -90,7 +90,7 @@ async def test_nobody_goes_if_the_rest_would_be_without_a_quorum(tmp_path: Path)
         await cluster.backfill("n1")
         cluster.network.down.add("n3")
         for force in (False, True):
-            with pytest.raises(Unavailable, match="reachable are n1"):
+            with pytest.raises(Unavailable, match="reachable: n1"):
                 await cluster.leader.members.remove("n2", force=force, timeout_s=0.3)
 
 
@@ -99,7 +99,7 @@ async def test_a_lost_member_is_replaced_once(tmp_path: Path) -> None:
         members = cluster.leader.members
         for name in ("n1", "n2"):
             await cluster.backfill(name)
-        with pytest.raises(Conflict, match="is alive"):
+        with pytest.raises(Conflict, match="is still running"):
             await members.replace("n3")
         cluster.network.down.add("n3")
         await members.replace("n3", *addresses("new"))
@@ -128,12 +128,12 @@ async def test_a_replacement_that_is_asked_for_twice_leaves_the_new_machine_alon
         await members.replace("n3", uuid="lost")
         bind(cluster, "n3", "new")
         came = cluster.log.configuration
-        with pytest.raises(Conflict, match=r"another one now \(uuid new\) than .* \(lost\)"):
+        with pytest.raises(Conflict, match=r"different data directory \(uuid new\) from .* \(lost\)"):
             await members.replace("n3", uuid="lost", force=True)
         cluster.network.down.discard("n3")
         await members.replace("n3", uuid="lost")  # it is there: done already
         assert cluster.log.configuration == came
-        with pytest.raises(Conflict, match="another one now"):
+        with pytest.raises(Conflict, match="now has a different data directory"):
             await members.replace("n3", *addresses("elsewhere"), uuid="lost")
 
 
@@ -146,10 +146,10 @@ async def test_a_removal_that_is_carried_out_late_leaves_alone_who_was_added_aga
         with pytest.raises(NotFound):
             await members.remove("n4")
         assert await members.add("n4", *addresses("n4"))
-        with pytest.raises(Conflict, match=r"another one now \(uuid none yet\) than .* \(first\)"):
+        with pytest.raises(Conflict, match=r"different data directory \(uuid none yet\) from .* \(first\)"):
             await members.remove("n4", uuid="first")
         bind(cluster, "n4", "second")
-        with pytest.raises(Conflict, match=r"another one now \(uuid second\)"):
+        with pytest.raises(Conflict, match=r"different data directory \(uuid second\)"):
             await members.remove("n4", uuid="first", force=True)
         assert "n4" in cluster.log.configuration.ids
         await members.remove("n4", uuid="second")
@@ -231,7 +231,7 @@ async def test_a_member_that_is_too_busy_to_answer_is_not_replaced(tmp_path: Pat
     async with trio(tmp_path) as cluster:
         before = cluster.log.configuration
         cluster.network.block("n3", "status")
-        with pytest.raises(Conflict, match="is alive"):
+        with pytest.raises(Conflict, match="is still running"):
             await cluster.leader.members.replace("n3", force=True)
         assert cluster.log.configuration == before
         cluster.network.unblock("n3", "status")
@@ -244,11 +244,11 @@ async def test_what_cannot_be_is_refused(tmp_path: Path) -> None:
             await members.remove("n9")
         with pytest.raises(InvalidRequest, match="host:port"):
             await members.add("n4", "nowhere", "http://n4.example")
-        with pytest.raises(Conflict, match="n2 is a member already"):
+        with pytest.raises(Conflict, match="n2 is already a member"):
             await members.add("n4", cluster.log.configuration.members[1].peer, "http://n4.example")
         assert await members.add("n4", *addresses("n4"))
         assert not await members.add("n4", *addresses("n4")), "a repetition"
-        with pytest.raises(Conflict, match="does not vote"):
+        with pytest.raises(Conflict, match="is not a voter yet"):
             await members.transfer("n4")
         with pytest.raises(NotLeader):
             await cluster.services["n2"].members.remove("n3")

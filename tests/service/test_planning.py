@@ -80,7 +80,7 @@ def test_only_the_slots_of_a_machine_that_leaves_move():
 
 
 def test_too_few_members_with_room_are_refused():
-    with pytest.raises(ValueError, match="3 copies need 3 members with room"):
+    with pytest.raises(ValueError, match="factor of 3 requires 3 members with free space"):
         plan({"a": TB, "b": TB, "c": 0}, 3, Placement())
 
 

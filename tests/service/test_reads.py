@@ -120,7 +120,7 @@ async def test_a_node_that_catches_up_is_as_old_as_what_it_has(three: Trio) -> N
     three.clock.advance(6 * 3600.0)
     _, info = await behind.stat("/", STALE)
     assert info.age_ms == 6 * 3600 * 1000
-    with pytest.raises(errors.Unavailable, match="known to be current 21600"):
+    with pytest.raises(errors.Unavailable, match="known to be up to date 21600"):
         await behind.stat("/", ReadOptions(consistency="bounded", max_staleness_s=1.0))
     three.log.slow.clear()
     three.log.catch_up("n3")

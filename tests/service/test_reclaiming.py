@@ -66,7 +66,7 @@ async def test_the_end_of_the_reserve_is_kept_for_pruning(tmp_path: Path) -> Non
         await remove(three, "/a")
         leave_free(three, 2**20, "n2")
         await look(three)
-        with pytest.raises(errors.StorageFull, match=r"reserve of n2, n3 .* history_age_s=0") as rejected:
+        with pytest.raises(errors.StorageFull, match=r"reserved disk space on n2, n3 .* history_age_s=0") as rejected:
             await remove(three, "/b")
         assert rejected.value.outcome == "not_applied"
         await three.leader.proposer.propose(SetSettings({"history_age_s": 0}))

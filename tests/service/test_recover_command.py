@@ -81,7 +81,7 @@ def test_long_lists_are_cut_for_people_and_whole_in_json(recover: Command, tmp_p
         for number in range(limits.RECOVERY_LINES_MAX + 5):
             log.add(MakeDirectory(f"/d{number:02}"), applied=False)
     text = recover("--data-dir", tmp_path / "n3", "--dry-run").out
-    assert text.count("make directory") == limits.RECOVERY_LINES_MAX
+    assert text.count("create directory") == limits.RECOVERY_LINES_MAX
     assert "and 5 more: --json has all" in text
     found = json.loads(recover("--data-dir", tmp_path / "n3", "--dry-run", "--json").out)
     assert [change["paths"] for change in found["open_changes"]] == [
@@ -176,7 +176,7 @@ def test_another_survivor_keeps_its_chunks_when_it_joins(recover: Command, tmp_p
     assert {"node.json", "state.db", "journal"} <= {path.name for path in aside.iterdir()}
     assert {path.name for path in data_dir.iterdir()} == {"chunks", "lock", aside.name}
     again = recover("--data-dir", data_dir, "--join", "--yes")
-    assert (again.code, "it can join as it is" in again.err) == (3, True)
+    assert (again.code, "can join as it is" in again.err) == (3, True)
 
 
 def test_a_cluster_of_one_does_not_give_its_data_up(recover: Command, tmp_path: Path) -> None:
@@ -184,7 +184,7 @@ def test_a_cluster_of_one_does_not_give_its_data_up(recover: Command, tmp_path: 
     assert recover("--data-dir", data_dir, "--yes").code == 0
     before = files(data_dir)
     done = recover("--data-dir", data_dir, "--join", "--yes")
-    assert (done.code, "n3 is a cluster by itself" in done.err) == (4, True)
+    assert (done.code, "n3 is the only member of its cluster" in done.err) == (4, True)
     assert files(data_dir) == before
 
 

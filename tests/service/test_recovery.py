@@ -174,7 +174,7 @@ def test_a_recovery_that_was_decided_for_another_log_is_refused(tmp_path: Path) 
     with closing(Journal(data_dir / "journal", commit_floor=None)) as journal:
         journal.add(b"\x10other", journal.last_index + 1, TERM)
         journal.flush()
-    with pytest.raises(CorruptData, match="is for a log that ends at index 13"):
+    with pytest.raises(CorruptData, match="expects the Raft log to end at index 13"):
         finish(data_dir)
 
 
@@ -186,7 +186,7 @@ def test_a_damaged_mark_or_record_is_named(tmp_path: Path, name: str) -> None:
     raw = path.read_bytes()
     for damaged in (raw.replace(b'"old_uuid": "uuid-3"', b'"old_uuid": "uuid-2"'), raw[:-5], b""):
         path.write_bytes(damaged)
-        with pytest.raises(CorruptData, match=rf"{name} is damaged at offset 0"), survivor(data_dir):
+        with pytest.raises(CorruptData, match=rf"{name} is corrupt at offset 0"), survivor(data_dir):
             pass
 
 
@@ -209,7 +209,7 @@ def test_where_nothing_was_ever_started_there_is_nothing_to_recover(tmp_path: Pa
     for name in ("absent", "empty"):
         if name == "empty":
             (tmp_path / name).mkdir()
-        with pytest.raises(NotFound, match="no node was ever started"), survivor(tmp_path / name):
+        with pytest.raises(NotFound, match="no node has ever been started"), survivor(tmp_path / name):
             pass
         assert not (tmp_path / name / "lock").exists()
 
@@ -251,7 +251,7 @@ def test_damage_is_named_with_its_offset(tmp_path: Path, name: str) -> None:
 def test_a_node_that_is_not_whole_again_is_refused(tmp_path: Path) -> None:
     data_dir = whole(tmp_path / "n3")
     (data_dir / "rejoin.json").write_text("{}")
-    with pytest.raises(Conflict, match=r"rejoin\.json says that this node lost a part"), survivor(data_dir):
+    with pytest.raises(Conflict, match=r"rejoin\.json shows that this node lost data"), survivor(data_dir):
         pass
 
 
@@ -273,7 +273,7 @@ def test_a_cluster_of_one_needs_none(tmp_path: Path) -> None:
 def test_a_member_that_was_removed_must_say_where_it_listens(tmp_path: Path) -> None:
     with closing(begin(tmp_path / "n3", members=MEMBERS.without("n3"))):
         pass
-    with survivor(tmp_path / "n3") as found, pytest.raises(ConfigError, match="give its configuration file"):
+    with survivor(tmp_path / "n3") as found, pytest.raises(ConfigError, match="pass its configuration file"):
         found.recover(found.survey())
 
 

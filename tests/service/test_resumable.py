@@ -230,7 +230,7 @@ async def test_the_newest_request_takes_over(three: Trio) -> None:
     assert three.leader.uploads.peek(NAME).offset < 5_000_000, "this one disturbs nobody"
     seen = await three.leader.uploads.progress(NAME, WRITE)
     assert seen.offset == 5_000_000
-    with pytest.raises(errors.IncompleteBody, match="another request goes on"):
+    with pytest.raises(errors.IncompleteBody, match="another request took over"):
         await old
     assert (await append(three, BIG[5_000_000:], 5_000_000)).file is not None
     assert await three.read("n3", "/f") == BIG

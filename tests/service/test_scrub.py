@@ -45,7 +45,7 @@ async def test_damaged_and_deleted_chunks_come_back_from_a_peer(three: Trio, cap
     assert three.digests("n2") == {damaged, deleted, whole}
     for found in service.scrub.report().damages:
         assert found.repaired_from in ("n1", "n3")
-        assert f"{found.what}, which was damaged here, is repaired from {found.repaired_from}" in caplog.text
+        assert f"repaired the corrupt {found.what} from {found.repaired_from}" in caplog.text
     assert (service.replicas.counters.damaged, service.replicas.counters.repaired) == (2, 2)
 
 

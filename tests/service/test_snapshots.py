@@ -193,7 +193,7 @@ def test_a_log_that_differs_at_the_snapshot_gives_way(behind: Path) -> None:
 
 def test_a_damaged_announcement_is_refused_by_name(behind: Path) -> None:
     (behind / "snapshot" / "ready.json").write_bytes(b"{")
-    with pytest.raises(CorruptData, match=r"ready\.json is damaged"):
+    with pytest.raises(CorruptData, match=r"ready\.json is corrupt"):
         install(behind)
 
 

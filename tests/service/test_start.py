@@ -34,7 +34,7 @@ async def test_the_loop_lives_while_data_are_read(slow: tuple[NodeConfig, bytes]
     node = Node(config)
     starting = asyncio.create_task(node.__aenter__())
     await until(lambda: node.loading)
-    assert node.describe() == "n1 of c: reads its data"
+    assert node.describe() == "n1 of c: loading its data"
     await asyncio.to_thread((config.data_dir / "node.json").write_bytes, content)
     await starting
     assert "reads" not in node.describe()

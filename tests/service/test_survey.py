@@ -93,7 +93,7 @@ def test_every_command_has_words(tmp_path: Path) -> None:
         log.add(configuration=Configuration(MEMBERS.members[1:]), applied=False)
     found = survey(tmp_path / "n3")
     assert [(c.text, c.result) for c in found.open_changes] == [
-        ("make directory /d", "created"),
+        ("create directory /d", "created"),
         ("rename /small to /d/s", "created"),
         ("copy /d/s to /copy", "created"),
         ("change the metadata of /copy", "ok"),
@@ -101,10 +101,10 @@ def test_every_command_has_words(tmp_path: Path) -> None:
         ("begin an upload to /u", "created"),
         ("100000 bytes at offset 0 of the upload to /u", "ok"),
         ("100000 bytes at offset 0 of upload 99", "upload not found"),
-        ("end an upload", "ok"),
-        ("forget expired uploads", "ok"),
+        ("abort an upload", "ok"),
+        ("delete expired uploads", "ok"),
         ("write /none/f (1 bytes)", "not found"),
-        ("the members are n2, n3", "ok"),
+        ("set the members to n2, n3", "ok"),
     ]
     assert found.voters == ["n2", "n3"], "the newest configuration counts, committed or not"
 
@@ -182,7 +182,9 @@ def test_the_survivor_with_the_most_is_chosen(tmp_path: Path) -> None:
     assert choose([ours, longer]) is longer
     assert choose([longer, newer]) is newer
     assert choose([poorer, ours]) is ours
-    with pytest.raises(Conflict, match="n1, n2, n3 are a majority of n1, n2, n3, n4, n5: start them"):
+    with pytest.raises(
+        Conflict, match="n1, n2, n3 form a majority of n1, n2, n3, n4, n5, so no recovery is needed: start them"
+    ):
         choose([ours, longer, newer])
     with pytest.raises(ConfigError, match="of cluster 'other'"):
         choose([ours, altered(longer, cluster_id="other")])

@@ -48,7 +48,7 @@ async def test_an_empty_directory_takes_its_name_only_if_nothing_counts_on_its_c
         joining.data_dir.rename(tmp_path / "not mounted")
         async with Node(joining):
             if holds_slots:
-                await until(lambda: _bound(leader) != bound or "another data directory" in _refusal(leader))
+                await until(lambda: _bound(leader) != bound or "a different data directory" in _refusal(leader))
                 for number in range(20):  # each lets the leader look at who has come
                     await propose(MakeDirectory(f"/{number}"))
                 assert _bound(leader) == bound

@@ -77,7 +77,7 @@ def formats(trio: Trio) -> list[int]:
 
 async def test_a_cluster_is_formed_and_takes_nothing_before(tmp_path: Path) -> None:
     async with undecided(tmp_path) as trio:
-        with pytest.raises(Unavailable, match="being formed") as refused:
+        with pytest.raises(Unavailable, match="still forming") as refused:
             await trio.leader.proposer.propose(MakeDirectory("/early"))
         assert refused.value.outcome == "not_applied"
         assert ("format", False) in [(name, good) for name, good, _ in trio.leader.cluster.ready()]
@@ -149,7 +149,7 @@ async def test_what_needs_a_newer_format_is_refused_before_it_is_proposed(tmp_pa
     trio = Trio(tmp_path)
     await trio.leader.proposer.propose(MakeDirectory("/a"))
     before = len(trio.log.entries)
-    with pytest.raises(UpgradeUnfinished, match=f"needs format {FORMAT_VERSION + 1}") as refused:
+    with pytest.raises(UpgradeUnfinished, match=f"requires data format {FORMAT_VERSION + 1}") as refused:
         trio.leader.proposer.require_version(FORMAT_VERSION + 1)
     assert refused.value.outcome == "not_applied"
     assert len(trio.log.entries) == before
@@ -179,6 +179,6 @@ async def test_a_snapshot_of_a_newer_format_ends_the_node_instead_of_being_fetch
     fetcher.behind("n1")
     await asyncio.wait_for(fetcher.ready.wait(), 20)
     assert isinstance(fetcher.too_new, DataTooNew)
-    assert f"install one that understands format {FORMAT_VERSION + 1}" in str(fetcher.too_new)
+    assert f"install a release that supports format {FORMAT_VERSION + 1}" in str(fetcher.too_new)
     assert not (tmp_path / "n2" / "snapshot" / "ready.json").exists(), "nothing is left to be installed"
     await trio.close()

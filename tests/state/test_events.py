@@ -54,7 +54,7 @@ def test_each_kind_of_change(driver: Driver) -> None:
     assert [event.changes for event in events] == [[change] for _, change in DONE]
     assert driver.reader.events(4) == events[4:]
     assert driver.reader.events(len(DONE)) == []
-    with pytest.raises(InvalidRequest, match="still to come"):
+    with pytest.raises(InvalidRequest, match="does not exist yet"):
         driver.reader.events(len(DONE) + 1)
 
 

@@ -221,7 +221,7 @@ def test_old_history_goes(driver: Driver) -> None:
     assert prune_all(driver, 29 * DAY_MS) == 1  # looked through by number
     assert driver.read("/f", 1) == b"1"
     assert prune_all(driver, DAY_MS) == 1
-    with pytest.raises(Pruned, match="revision 1 was pruned; everything is there from revision 2 on"):
+    with pytest.raises(Pruned, match="revision 1 was pruned; the history is complete from revision 2 on"):
         driver.reader.stat("/f", 1)
     assert driver.reader.oldest_whole() == 2
     driver.refused(Undelete("/f", revision=1, replace=True), Code.PRUNED)

@@ -80,7 +80,10 @@ def test_a_zombie_changes_nothing(driver: Driver) -> None:
     taken = take(driver, holder="another")
     lost = under(driver, lease, key="late")
     assert (lost.code, lost.revision) == (Code.LEASE_LOST, 1)
-    assert lost.detail == f"lease /job with token 1 is over; another has it now, with token {taken.token}"
+    assert (
+        lost.detail == f"lease /job with fencing token 1 has expired or was released; another holds it now, "
+        f"with fencing token {taken.token}"
+    )
     assert under(driver, lease, key="late").replayed
     assert under(driver, lease, key="k").code is Code.CREATED, "a retry is told what was done in time"
     assert under(driver, taken).code is Code.REPLACED

@@ -225,7 +225,7 @@ def test_command_that_writes_before_it_refuses_is_a_bug(driver: Driver) -> None:
 
     remove = driver.machine._handlers[Remove]
     driver.machine._handlers[Remove] = wrong  # type: ignore[assignment]
-    with pytest.raises(RuntimeError, match="refused command wrote"):
+    with pytest.raises(RuntimeError, match="rejected command modified"):
         driver.do(Remove("/none"))
     assert driver.reader.stat("/half") is None
 

@@ -287,7 +287,7 @@ def test_messages_name_quotas_and_snapshots_only_within_the_scope(driver: Driver
     driver.do(SetQuota("/", bytes=4))
     restore = Undelete("/team/f", driver.machine.revision, "/team/g")
     assert "above /team/g" in driver.do(restore, token=inside).detail
-    assert "4 bytes; 3 are there" in driver.do(restore, token=above).detail
+    assert "4 bytes; it holds 3" in driver.do(restore, token=above).detail
 
 
 @pytest.mark.deep

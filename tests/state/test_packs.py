@@ -157,7 +157,7 @@ def test_damage_is_told_with_file_and_offset(driver: Driver) -> None:
         file.seek(3_100)
         file.write(b"x")
     assert driver.read("/a") == b"a" * 3_000
-    damaged = rf"{path.name} is damaged at offset 3008"
+    damaged = rf"{path.name} is corrupt at offset 3008"
     with pytest.raises(CorruptData, match=damaged):
         driver.read("/b")
     last, size, damages = driver.reader.verify_contents(0)

@@ -241,7 +241,7 @@ def test_pages_are_verified_while_the_database_is_in_use(tmp_path: Path) -> None
             assert verify() > 1 or index < 10
         page = path.stat().st_size // pages.PAGE_BYTES // 2
         flip(path, page * pages.PAGE_BYTES + 100)
-        with pytest.raises(CorruptData, match=f"page {page + 1}, at offset {page * pages.PAGE_BYTES}, is damaged"):
+        with pytest.raises(CorruptData, match=f"page {page + 1}, at offset {page * pages.PAGE_BYTES}, is corrupt"):
             verify()
 
 

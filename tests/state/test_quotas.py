@@ -37,7 +37,7 @@ def test_what_would_be_more_is_refused_and_says_what_there_is(driver: Driver) ->
         Copy("/out", "/a/out"),
     ):
         result = driver.refused(command, Code.QUOTA_EXCEEDED)
-        assert result.detail.startswith("the quota of /a is 6 bytes; 3 are there, and ")
+        assert result.detail.startswith("the quota of /a is 6 bytes; it holds 3, and ")
     assert driver.do(Rename("/out/g", "/a/b/f", replace=True)).code is Code.REPLACED, "4 bytes instead of 3"
     driver.put("/a/g", b"")
     assert driver.refused(CommitFile("/a/h", 0, data=b""), Code.QUOTA_EXCEEDED).detail.startswith(

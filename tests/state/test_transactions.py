@@ -157,10 +157,10 @@ def test_the_copies_of_a_transaction_count_together(tmp_path: Path) -> None:
         before = driver.machine.revision
         result = driver.do(Transaction([], [Copy("/d", "/e"), Copy("/d", "/g")]))
         assert (result.code, result.revision) == (Code.INVALID, before)
-        advice = "there are more than 10 entries to copy at once: {} the directories in it one by one"
+        advice = "cannot {0} more than 10 entries at once: {0} the subdirectories one by one"
         assert result.detail == f"do[1]: {advice.format('copy')}"
         assert driver.names("/", recursive=False) == ["/d"]
         for number in range(7, 11):
             driver.put(f"/d/{number}", b"")
         result = driver.refused(Undelete("/d", driver.machine.revision, "/e"), Code.INVALID)
-        assert result.detail == advice.format("bring back")
+        assert result.detail == advice.format("restore")

@@ -75,7 +75,7 @@ def test_a_switch_to_a_format_that_is_not_understood_stops_the_machine_and_chang
     before = driver.reader.applied()
     entry = sealed(MakeDirectory("/in-the-same-entry"), SwitchVersion(FORMAT_VERSION, version))
     for _ in range(2):
-        with pytest.raises(DataTooNew, match=f"install one that understands format {version}"):
+        with pytest.raises(DataTooNew, match=f"install a release that supports format {version}"):
             driver.entry(*entry)
     assert driver.reader.applied() == before
     assert driver.names("/") == ["/f"]
@@ -113,5 +113,5 @@ def test_a_copy_carries_the_format(driver: Driver, tmp_path: Path) -> None:
 def test_a_database_of_a_newer_format_is_refused(driver: Driver, opened: type) -> None:
     driver.machine._db.execute(f"PRAGMA user_version = {FORMAT_VERSION + 1}")
     driver.close()
-    with pytest.raises(DataTooNew, match=rf"state\.db has format {FORMAT_VERSION + 1}.*install one that"):
+    with pytest.raises(DataTooNew, match=rf"state\.db has data format {FORMAT_VERSION + 1}.*install a release that"):
         opened(driver.path)

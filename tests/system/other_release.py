@@ -94,7 +94,7 @@ NEXT: Sequence[Edit] = (
         "\n"
         "    def _refusal(self",
     ),
-    ("server/state/tree.py", 'NOT_FOUND, f"nothing is at {path}"', 'NOT_FOUND, f"there is nothing at {path}"'),
+    ("server/state/tree.py", 'NOT_FOUND, f"{path} does not exist"', 'NOT_FOUND, f"there is nothing at {path}"'),
     (
         "server/api/writing.py",
         "        command = MakeDirectory(normalize(request.path), "

@@ -90,7 +90,9 @@ def test_a_member_that_was_away_while_all_others_were_replaced_gives_advice_that
             cluster.start(
                 "n3", wait=False, program=["sh", "-c", f'cp {old} {config}; exec "$@"', "-", *raftfs_command()]
             )
-            wait_until("the advice", lambda: "n3 was away while the members changed" in cluster.log_tail("n3", 100))
+            wait_until(
+                "the advice", lambda: "n3 was offline while the membership changed" in cluster.log_tail("n3", 100)
+            )
             checks = status_of(cluster.url_of("n3"))["node"]["checks"]
             assert [check["ok"] for check in checks if check["name"] == "members"] == [False]
             command = [*raftfs_command(), "-e", cluster.url_of("n3"), "doctor"]

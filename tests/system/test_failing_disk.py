@@ -121,7 +121,7 @@ def test_a_leader_whose_disk_hangs_or_fails_is_replaced_and_loses_nothing(disks:
             ended = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
             assert ended is not None
             assert ended.si_status == FSYNC_FAILED_EXIT
-            assert "Stopping now: what was written may not be on the disk" in cluster.log_tail(leader)
+            assert "Stopping now, because written data may not have reached the disk" in cluster.log_tail(leader)
             more("without it", 20)
             again = _start_again(cluster, leader)
             # The file system is read-only by now, which a node says before it uses it; or it fails the next write.

@@ -59,7 +59,7 @@ def refuses(cluster: LocalCluster, data: bytes) -> None:
     """Clearly, with what to do, and with nothing left behind."""
     answer = put(cluster.url, "/refused", data)
     assert (answer.status, answer.code, answer.outcome) == (507, "storage_full", "not_applied"), str(answer)
-    assert "Remove files that are not needed and keep less history of them" in answer.json["detail"]
+    assert "Delete unneeded files and shorten the history retention" in answer.json["detail"]
     assert get(cluster.url, "/refused").status == 404
 
 

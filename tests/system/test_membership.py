@@ -127,9 +127,9 @@ def test_changes_that_may_not_be_are_refused() -> None:
         follower = next(node for node in cluster.nodes if node != cluster.leader())
         with pytest.raises(NotFound, match="members are n1, n2, n3"):
             client.cluster_remove("n9")
-        with pytest.raises(Conflict, match="is alive"):
+        with pytest.raises(Conflict, match="is still running"):
             client.cluster_replace(follower)
-        with pytest.raises(Conflict, match="is a member already"):
+        with pytest.raises(Conflict, match="is already a member"):
             client.cluster_add(follower, "127.0.0.1:1", "http://127.0.0.1:2")
         with pytest.raises(ValueError, match="host:port"):
             client.cluster_add("n4", "nowhere", "http://127.0.0.1:2")

@@ -142,7 +142,7 @@ def check_comparison(disaster: Disaster, tmp_path: Path) -> None:
     (tmp_path / "other.json").write_text(text)
     assert json.loads(text)["last_index"] == disaster.survey()["applied_index"]
     refused = command("--config", disaster.config, "--compare", str(tmp_path / "other.json"), "--yes", code=4)
-    assert "start them, and nothing is lost" in refused
+    assert "start them, and no data will be lost" in refused
 
 
 def recover(disaster: Disaster) -> None:
@@ -217,7 +217,9 @@ def check_impostors(disaster: Disaster) -> None:
     answer = put(disaster.url, "/alone", b"x", Raftfs_Timeout="1")
     assert answer.status == 503, f"it must not send the write on to the old leader: {answer}"
     for node in disaster.others:
-        wait_until(f"{node} to be refused", lambda node=node: "another data directory" in _refusal(disaster.url, node))  # type: ignore[misc]
+        wait_until(
+            f"{node} to be refused", lambda node=node: "a different data directory" in _refusal(disaster.url, node)
+        )  # type: ignore[misc]
     disaster.stop_others()
     disaster.put_aside("old")
     disaster.bring_back("new")

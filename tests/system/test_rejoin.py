@@ -34,17 +34,17 @@ def flip(path: Path, *offsets: int) -> None:
 def break_journal(data_dir: Path) -> str:
     segment = min((data_dir / "journal").glob("*.segment"))
     flip(segment, 40)
-    return f"{segment}: damaged record at offset 32"
+    return f"{segment}: corrupt record at offset 32"
 
 
 def break_term(data_dir: Path) -> str:
     flip(data_dir / "journal" / "term", 10, 4096 + 10)
-    return f"{data_dir / 'journal' / 'term'}: both copies of the term and vote are damaged (offsets 0 and 4096)"
+    return f"{data_dir / 'journal' / 'term'}: both copies of the Raft term and vote are corrupt (offsets 0 and 4096)"
 
 
 def break_state(data_dir: Path) -> str:
     flip(data_dir / "state.db", 4096 * 3 + 50)
-    return f"{data_dir / 'state.db'}: page 4, at offset 12288, is damaged"
+    return f"{data_dir / 'state.db'}: page 4, at offset 12288, is corrupt"
 
 
 def break_all(data_dir: Path) -> str:
@@ -125,10 +125,10 @@ def test_while_it_rejoins_it_makes_no_majority_and_serves_nobody() -> None:
         cluster.kill(third)
         cluster.start(broken, wait=False)
         url = cluster.node_urls[broken]
-        wait_until("it to say that it rejoins", lambda: f"waiting to hear the term of {third}" in readiness(url))
+        wait_until("it to say that it rejoins", lambda: f"waiting for {third} to report the current" in readiness(url))
         answer = ask(url, "GET", "/v1/dirs/?consistency=stale")
         assert answer.status == 503, answer
-        assert b"getting back what was damaged" in answer.body
+        assert b"restoring corrupt or lost data" in answer.body
         wait_until("the leader to give up", lambda: not status_of(cluster.node_urls[last])["quorum"])
         answer = ask(cluster.node_urls[last], "PUT", "/v1/files/without-a-majority", body=b"x")
         assert answer.status in (503, 504), answer

@@ -131,14 +131,14 @@ def test_code_that_does_not_understand_the_switch_stops_before_it(release: Relea
     whole = [*before, [switch(FORMAT_VERSION, NEXT_FORMAT)], [], *plain_entries(4, 10)]
     stopped = apply(tmp_path / "ours", whole)
     assert stopped.returncode != 0
-    assert f"install one that understands format {NEXT_FORMAT}" in stopped.stderr
+    assert f"install a release that supports format {NEXT_FORMAT}" in stopped.stderr
     assert stopped.stdout.splitlines()[-1] == str(len(before)), "nothing from the switch on is applied"
     # It goes on with the next release as if it had never stopped; then it is lost to the old one.
     right = state_hash(apply(tmp_path / "new", whole, release))
     assert state_hash(apply(tmp_path / "ours", whole, release)) == right
     refused = apply(tmp_path / "ours", whole)
     assert refused.returncode != 0
-    assert f"has format {NEXT_FORMAT}, this raftfs understands up to {FORMAT_VERSION}" in refused.stderr
+    assert f"has data format {NEXT_FORMAT}, but this release supports formats up to {FORMAT_VERSION}" in refused.stderr
 
 
 @pytest.mark.deep

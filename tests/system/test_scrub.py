@@ -63,7 +63,7 @@ def test_fsck_finds_damage_on_any_disk_and_says_from_whom_it_was_repaired() -> N
         said = _fsck(cluster, DAMAGED)
         assert said.count(f"chunk {lost}: NOT REPAIRED YET") == 3
         assert "of 1 chunks no member has an undamaged copy" in said
-        assert "Not whole are 1 files: /f" in cluster.log_tail("n1", 100)
+        assert "1 files are affected: /f" in cluster.log_tail("n1", 100)
         assert put(cluster.url, "/again", DATA).status == 201
         settle(cluster)
         assert fetch(cluster.url, "/f").sha256 == sha256(DATA)
@@ -104,7 +104,7 @@ def test_a_damaged_log_or_database_of_a_running_node_is_replaced() -> None:
         assert what.startswith(f"{cluster.data_dir(node) / 'state.db'}: page ")
         assert source in (good, other)
         ((what, source),) = found[other].items()
-        assert (what.startswith(f"{segment}: damaged record at offset "), source) == (True, other)
+        assert (what.startswith(f"{segment}: corrupt record at offset "), source) == (True, other)
         assert b"raftfs_scrub_damages_total 1.0" in urlopen(f"{cluster.node_urls[node]}/metrics", timeout=30).read()
         _put_some(cluster, files)
         wait_until("the damaged part of the log to go", lambda: not segment.exists())
@@ -130,13 +130,13 @@ def test_damaged_small_files_on_all_members_are_repaired_without_an_election() -
         }
         for node, found in _damages(_fsck(cluster, OK, "--json")).items():
             ((what, source),) = found.items()
-            assert (what.startswith(f"{packs[node]} is damaged at offset "), source in packs) == (True, True)
+            assert (what.startswith(f"{packs[node]} is corrupt at offset "), source in packs) == (True, True)
         assert client.cluster_status().term == term
 
         for pack in packs.values():
             _flip_in_place(pack, 0.0)
         assert _fsck(cluster, DAMAGED).count("/small-0 (file of revision 1)") == 3
-        with pytest.raises(CorruptData, match="/small-0 is damaged, and no member has an undamaged copy"):
+        with pytest.raises(CorruptData, match="/small-0 is corrupt, and no member has an intact replica"):
             client.read("/small-0")
         assert client.read("/small-1") == files["/small-1"]
 

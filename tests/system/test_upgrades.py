@@ -204,7 +204,10 @@ def _check_the_way_back_is_closed(cluster: LocalCluster, release: Release) -> No
     refused = run_old(cluster, node)
     print(refused.stderr[-600:])
     assert refused.returncode == exitcodes.OTHER_VERSION
-    assert f"has format {NEXT_FORMAT}, this raftfs understands up to {FORMAT_VERSION}: install" in refused.stderr
+    assert (
+        f"has data format {NEXT_FORMAT}, but this release supports formats up to {FORMAT_VERSION}: install"
+        in refused.stderr
+    )
     cluster.start(node, program=release.program)
     level(cluster)
 
@@ -240,7 +243,7 @@ def test_a_leader_that_switches_too_early_stops_the_others_and_loses_nothing(rel
                 wait_until(f"{node} to say why it stops", lambda node=node: _stopped_or_refused(cluster, node))
         for node in old:
             if cluster.process(node) is None:
-                assert f"the cluster switches to format {NEXT_FORMAT}, this raftfs understands" in _log(cluster, node)
+                assert f"is switching to data format {NEXT_FORMAT}, but this release supports" in _log(cluster, node)
             else:
                 cluster.stop(node)
             # However often it is started: it stops again, or is refused, and never goes on as if nothing had been.
@@ -280,5 +283,5 @@ def _stopped_or_refused(cluster: LocalCluster, node: str) -> bool:
         refusals = [member["refused"] or "" for member in status_of(cluster.node_urls[node])["members"]]
     except (OSError, http.client.HTTPException):
         return False
-    switched = f"the cluster has switched to format {NEXT_FORMAT}, and the raftfs of {node} understands"
+    switched = f"the cluster has switched to data format {NEXT_FORMAT}, but the release on {node} supports"
     return any(switched in refusal for refusal in refusals)

@@ -27,7 +27,7 @@ def test_a_key_is_its_owners_alone_and_nothing_is_overwritten(tmp_path: Path) ->
     }
     before = {path.name: path.read_bytes() for path in tmp_path.iterdir()}
     for again in (lambda: certificates.make_ca(tmp_path), lambda: certificates.issue(tmp_path, "n1")):
-        with pytest.raises(AlreadyExists, match="not overwritten"):
+        with pytest.raises(AlreadyExists, match="will not be overwritten"):
             again()
     (tmp_path / "n1.crt").unlink()
     del before["n1.crt"]
@@ -82,10 +82,10 @@ def test_a_ca_that_is_none(tmp_path: Path) -> None:
     for folder in (one, other):
         certificates.make_ca(folder)
     shutil.copy(other / "ca.crt", one / "ca.crt")
-    with pytest.raises(ConfigError, match="belongs to no certificate"):
+    with pytest.raises(ConfigError, match="does not match any certificate"):
         certificates.issue(one, "n1")
     (one / "ca.key").write_text("no key")
-    with pytest.raises(ConfigError, match="not a private key"):
+    with pytest.raises(ConfigError, match="not an unencrypted private key"):
         certificates.issue(one, "n1")
     for days in (0, -1, 10_000, float("nan")):
         with pytest.raises(ConfigError, match="days"):

@@ -45,7 +45,7 @@ async def test_a_server_that_cannot_be_trusted_is_not_asked(tmp_path: Path, name
     files = {} if named == "no CA" else {"ca": other if named == "another CA" else ca}
     async with serving(credentials) as url, client(url, **files) as fs:
         for call in (lambda: fs.list_page("/"), lambda: fs.write("/a", b"x")):
-            with pytest.raises(NotTrusted, match=f"its certificate is not accepted: {says}"):
+            with pytest.raises(NotTrusted, match=f"its certificate failed verification: {says}"):
                 await call()
 
 
@@ -64,12 +64,12 @@ async def test_a_server_out_of_its_time_is_not_trusted(tmp_path: Path, days: tup
 async def test_the_wrong_scheme_is_named(tmp_path: Path) -> None:
     ca = tmp_path / "ca"
     async with serving(credentials_of(ca)) as url, client(url.replace("https", "http")) as fs:
-        with pytest.raises(InvalidRequest, match="This port speaks TLS: the URL must begin with https://"):
+        with pytest.raises(InvalidRequest, match="This port requires TLS: the URL must begin with https://"):
             await fs.list_page("/")
-        with pytest.raises(InvalidRequest, match="This port speaks TLS"):
+        with pytest.raises(InvalidRequest, match="This port requires TLS"):
             await fs.write("/a", b"x" * 3_000_000)
     async with serving(None) as url, client(url.replace("http", "https"), ca=ca / "ca.crt") as fs:
-        with pytest.raises(NotTrusted, match="it does not speak TLS there"):
+        with pytest.raises(NotTrusted, match="it does not use TLS on that port"):
             await fs.list_page("/")
 
 
@@ -91,7 +91,7 @@ async def test_a_server_that_demands_a_certificate(tmp_path: Path) -> None:
         ):
             async with client(url, ca=mine.ca, **files) as fs:
                 for call in (lambda fs=fs: fs.list_page("/"), lambda fs=fs: fs.write("/a", b"x")):
-                    with pytest.raises(NotTrusted, match=f"wants one: {says}") as caught:
+                    with pytest.raises(NotTrusted, match=f"requires one: {says}") as caught:
                         await call()
             assert caught.value.outcome == "not_applied"
 

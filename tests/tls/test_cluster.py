@@ -70,7 +70,9 @@ def test_attacks_on_a_running_members_peer_port(cluster: LocalCluster, tmp_path:
     }
     for attack, context in outcomes.items():
         said = greet(cluster.peer("n1"), hello, context)
-        assert said.startswith(("closed", "handshake: ", "refused: the certificate does not name")), f"{attack}: {said}"
+        assert said.startswith(("closed", "handshake: ", "refused: the certificate is not issued for")), (
+            f"{attack}: {said}"
+        )
     assert greet(cluster.peer("n1"), hello, attacker(issued(ca, "n2"))) == "welcome", "the greeting itself is good"
     with cluster.client() as client:
         client.write("/after-the-attacks", b"x")
@@ -185,16 +187,14 @@ def replace(path: Path, data: bytes) -> None:
 def reload(cluster: LocalCluster) -> None:
     """SIGHUP to all, and wait until each has taken its files over."""
     names = [*cluster.nodes, "frontend"]
-    count = {
-        name: cluster.log_path(name).read_text().count("use the certificate files as they are now") for name in names
-    }
+    count = {name: cluster.log_path(name).read_text().count("reloaded the certificate files") for name in names}
     for name in names:
         cluster.kill(name, signal.SIGHUP)
     for name in names:
         wait_until(
             f"{name} to take its files over",
             lambda name=name: (  # type: ignore[misc]
-                cluster.log_path(name).read_text().count("use the certificate files as they are now") >= count[name] + 2
+                cluster.log_path(name).read_text().count("reloaded the certificate files") >= count[name] + 2
             ),
         )
 

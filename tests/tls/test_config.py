@@ -31,7 +31,7 @@ def test_a_node_beyond_loopback_has_certificates_for_both_ports() -> None:
     [
         ({"client_tls": FILES}, r"set \[peer_tls\]"),
         ({"peer_tls": FILES, "url": "http://10.0.0.1:7401"}, r"set \[client_tls\]"),
-        ({"peer_tls": FILES}, r"needs \[client_tls\]"),
+        ({"peer_tls": FILES}, r"requires \[client_tls\]"),
         ({"peer_tls": FILES, "client_listen": "0.0.0.0:7401"}, r"set \[client_tls\]"),
         ({"peer_tls": FILES, "client_tls": FILES, "url": "http://10.0.0.1:7401"}, "must begin with https"),
         ({"peer_tls": FILES, "client_tls": FILES, "other": "http://10.0.0.2:7401"}, "10.0.0.2:7401 is not loopback"),
@@ -63,8 +63,8 @@ def test_a_frontend_beyond_loopback_has_a_certificate() -> None:
         ({"nodes": ["https://n1:7401"]}, r"set \[tls\]"),
         ({"nodes": ["http://n1:7401"], "tls": FILES}, "http://n1:7401 is not loopback"),
         ({"nodes": ["n1:7401"], "tls": FILES}, "must start with http"),
-        ({"nodes": ["https://n1"], "tls": {"cert": "a", "key": "b", "require_client_cert": True}}, "needs ca"),
-        ({"nodes": ["https://n1"], "tls": FILES, "nodes_tls": {"ca": "a", "cert": "b"}}, "go together"),
+        ({"nodes": ["https://n1"], "tls": {"cert": "a", "key": "b", "require_client_cert": True}}, "requires ca"),
+        ({"nodes": ["https://n1"], "tls": FILES, "nodes_tls": {"ca": "a", "cert": "b"}}, "must be set together"),
     ],
 )
 def test_a_frontend_that_would_speak_in_the_clear_is_refused(values: dict[str, Any], says: str) -> None:
@@ -87,9 +87,9 @@ def test_a_frontend_that_a_proxy_shows_is_reached_from_a_network() -> None:
         ({"public_url": "https://me@files.example.org"}, "is not a URL like"),
         ({"public_url": "https://::1/store"}, "is not a URL like"),
         ({"public_url": "https://files.example.org:port"}, "Port could not be"),
-        ({"public_url": "https://files.example.org/v1"}, "cannot have the folder /v1"),
-        ({"public_url": "https://files.example.org/a/../b"}, "every client would leave out"),
-        ({"trusted_proxies": ["proxy.example.org"]}, "proxy.example.org.* write an IP address"),
+        ({"public_url": "https://files.example.org/v1"}, "cannot begin with /v1"),
+        ({"public_url": "https://files.example.org/a/../b"}, "cannot contain '.' or '..'"),
+        ({"trusted_proxies": ["proxy.example.org"]}, "proxy.example.org.* use an IP address"),
         ({"trusted_proxies": ["10.0.0.1/8"]}, "10.0.0.1/8 has host bits set"),
     ],
 )

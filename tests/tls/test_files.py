@@ -76,7 +76,7 @@ async def test_bad_files_change_nothing(tmp_path: Path, caplog: pytest.LogCaptur
             caplog.clear()
             assert not credentials.reload()
             failures += 1
-            assert "the old ones stay in use" in caplog.text
+            assert "the previous certificates remain in use" in caplog.text
             assert caplog.records[-1].levelno == logging.ERROR
             assert await trusted(url, good)
         async with AsyncClient(url, ca=good / "ca.crt") as client:
@@ -140,7 +140,7 @@ def test_a_reload_says_where_it_cannot_see_new_files(
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path / "live"))
     credentials = load(tmp_path / "live")
     assert credentials.reload()
-    assert "LoadCredential= names, and restart this server" in caplog.text
+    assert "named in LoadCredential=, and restart this server" in caplog.text
     caplog.clear()
     put(tmp_path / "another", tmp_path / "live")
     assert credentials.reload()
@@ -166,5 +166,5 @@ def test_a_certificate_that_is_about_to_expire_is_told_of(
 def test_files_that_cannot_be_used_are_named_at_the_start(tmp_path: Path) -> None:
     put(tmp_path / "ca", tmp_path / "live")
     (tmp_path / "live" / "s.key").unlink()
-    with pytest.raises(ConfigError, match=r"tls: there is no .*/live/s\.key"):
+    with pytest.raises(ConfigError, match=r"tls: .*/live/s\.key does not exist"):
         load(tmp_path / "live")

@@ -196,5 +196,5 @@ async def test_a_request_in_the_clear_is_told_so(tmp_path: Path, method: str) ->
         if method == "HEAD":
             assert said == b""
         else:
-            assert json.loads(said)["detail"] == "This port speaks TLS: the URL must begin with https://"
+            assert json.loads(said)["detail"] == "This port requires TLS: the URL must begin with https://"
         writer.close()

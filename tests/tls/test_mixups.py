@@ -35,22 +35,22 @@ def to_pkcs12(folder: Path) -> None:
 
 MIXUPS: dict[str, tuple[Callable[[Path], object], str]] = {
     "swapped": (lambda at: swap(at / "s.crt", at / "s.key"), r"certificate and key are swapped: .*s\.crt holds a pri"),
-    "key of another": (lambda at: shutil.copyfile(at / "x.key", at / "s.key"), r"key in .*s\.key is that of another"),
-    "CA for certificate": (lambda at: shutil.copyfile(at / "ca.crt", at / "s.crt"), "another certificate .* of the CA"),
+    "key of another": (lambda at: shutil.copyfile(at / "x.key", at / "s.key"), r"key in .*s\.key does not match"),
+    "CA for certificate": (lambda at: shutil.copyfile(at / "ca.crt", at / "s.crt"), "does not match the certificate of the CA"),
     "CA and certificate": (lambda at: swap(at / "s.crt", at / "ca.crt"), r"certificate and CA are swapped"),
     "all of the CA": (
         lambda at: [shutil.copyfile(at / f"ca.{end}", at / f"s.{end}") for end in ("crt", "key")],
-        r"s\.crt holds the certificate of a CA",
+        r"s\.crt contains a CA certificate",
     ),
     "key for CA": (lambda at: shutil.copyfile(at / "s.key", at / "ca.crt"), r"ca\.crt holds a private key, and not"),
     "certificate for key": (lambda at: shutil.copyfile(at / "s.crt", at / "s.key"), r"s\.key holds a certificate, and"),
     "chain in reverse": (
         lambda at: (at / "s.crt").write_bytes((at / "ca.crt").read_bytes() + (at / "s.crt").read_bytes()),
-        r"has to be the first one in .*s\.crt",
+        r"must be the first one in .*s\.crt",
     ),
     "password": (
         lambda at: openssl("pkey", "-in", at / "x.key", "-aes256", "-passout", "pass:secret", "-out", at / "s.key"),
-        r"s\.key has a password",
+        r"s\.key is protected by a password",
     ),
     "certificate in DER": (
         lambda at: openssl("x509", "-in", at / "x.crt", "-outform", "der", "-out", at / "s.crt"),
@@ -63,21 +63,21 @@ MIXUPS: dict[str, tuple[Callable[[Path], object], str]] = {
     "PKCS 12": (to_pkcs12, r"s\.crt holds PKCS #12"),
     "request": (
         lambda at: openssl("req", "-new", "-key", at / "s.key", "-subj", "/CN=s", "-out", at / "s.crt"),
-        r"s\.crt holds a request for a certificate",
+        r"s\.crt should contain a certificate, but contains a certificate signing request",
     ),
     "UTF-16": (
         lambda at: (at / "s.crt").write_text((at / "s.crt").read_text(), encoding="utf-16"),
         r"s\.crt holds text .*UTF-16",
     ),
     "empty": (lambda at: (at / "s.key").write_bytes(b""), r"s\.key holds nothing"),
-    "missing": (lambda at: (at / "s.key").unlink(), r"there is no .*s\.key"),
+    "missing": (lambda at: (at / "s.key").unlink(), r"s\.key does not exist"),
 }  # fmt: skip
 
 
 async def test_a_client_without_the_file_of_its_key_is_told(tmp_path: Path) -> None:
     files = issued(tmp_path, "s")
     async with AsyncClient("https://127.0.0.1:1", ca=files.ca, cert=files.cert) as client:
-        with pytest.raises(ConfigError, match=r"s\.crt holds a certificate, and not a private key"):
+        with pytest.raises(ConfigError, match=r"s\.crt should contain a private key, but contains a certificate"):
             await client.stat("/")
 
 

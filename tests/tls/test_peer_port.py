@@ -75,11 +75,17 @@ ATTACKS: dict[str, tuple[Attack, str]] = {
         lambda ca, there: attacker(forge(ca, there, "n2", start_days=1, end_days=2)),
         "handshake: SSLV3_ALERT_BAD_CERTIFICATE",
     ),
-    "another member's": (lambda ca, there: attacker(issued(ca, "n3")), "refused: the certificate does not name 'n2'"),
-    "a frontend's": (lambda ca, there: attacker(issued(ca, "frontend")), "refused: the certificate does not name 'n2'"),
+    "another member's": (
+        lambda ca, there: attacker(issued(ca, "n3")),
+        "refused: the certificate is not issued for 'n2'",
+    ),
+    "a frontend's": (
+        lambda ca, there: attacker(issued(ca, "frontend")),
+        "refused: the certificate is not issued for 'n2'",
+    ),
     "the name in other letters": (
         lambda ca, there: attacker(issued(ca, "N2")),
-        "refused: the certificate does not name 'n2'",
+        "refused: the certificate is not issued for 'n2'",
     ),
     "TLS 1.2": (
         lambda ca, there: attacker(issued(ca, "n2"), version=ssl.TLSVersion.TLSv1_2),
@@ -167,10 +173,10 @@ async def test_a_port_that_does_not_verify_certificates_would_be_noticed(tmp_pat
 @pytest.mark.parametrize(
     ("presented", "reason"),
     [
-        ("mallory", "certificate is not accepted: Hostname mismatch"),
-        ("N2", "does not name 'n2'"),  # OpenSSL takes it for n2
-        ("expired", "certificate is not accepted: certificate has expired"),
-        ("another CA", "certificate is not accepted: unable to get local issuer certificate"),
+        ("mallory", "certificate failed verification: Hostname mismatch"),
+        ("N2", "is not issued for 'n2'"),  # OpenSSL takes it for n2
+        ("expired", "certificate failed verification: certificate has expired"),
+        ("another CA", "certificate failed verification: unable to get local issuer certificate"),
     ],
 )
 async def test_a_dialer_does_not_trust_an_impostor(tmp_path: Path, presented: str, reason: str) -> None:
@@ -214,7 +220,7 @@ async def test_a_wrong_certificate_of_ours_is_said_by_its_reason(tmp_path: Path)
         async with asyncio.timeout(60):
             while transport.refusal("n2") is None:  # noqa: ASYNC110 - the transport sets no event
                 await asyncio.sleep(0.01)
-        assert "does not accept our certificate" in str(transport.refusal("n2"))
+        assert "rejected our client certificate" in str(transport.refusal("n2"))
         assert "certificate expired" in str(transport.refusal("n2"))
 
 
