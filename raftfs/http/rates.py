@@ -8,6 +8,7 @@ from collections.abc import Hashable
 
 from raftfs.errors import TooManyRequests
 from raftfs.limits import ADDRESSES_COUNTED_MAX
+from raftfs.wording import plural
 
 _SPARE_S = 1e-9  # tolerance for rounding errors
 
@@ -39,7 +40,7 @@ class RateLimiter:
         self._full_s[caller] = before_s if refused else full_s
         if refused:
             raise TooManyRequests(
-                f"rate limit exceeded: {name} is limited to {per_s} requests per second",
+                f"rate limit exceeded: {name} is limited to {plural(per_s, 'request')} per second",
                 outcome="not_applied",
                 retry_after_s=full_s - now_s - 1,
             )

@@ -32,7 +32,7 @@ def test_a_server_needs_no_private_name_and_says_once_what_it_lacks(tmp_path: Pa
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
     assert done.stderr.count("\n") == 1, done.stderr
-    assert f"aiohttp {aiohttp.__version__} is newer than this raftfs knows" in done.stderr
+    assert f"aiohttp {aiohttp.__version__} is newer than the versions that this raftfs" in done.stderr
 
 
 def _renamed_aiohttp(folder: Path) -> None:

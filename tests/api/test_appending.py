@@ -54,7 +54,7 @@ async def test_conditions(api: Api) -> None:
         assert await api("GET", "files/f") == (200, b"1234" if code else b"12345"), headers
     assert (await append(api, "none", b"5", If_Match="*")).status == 412
     answer = await api.ask("PATCH", "/v1/files/f?parents", {"metadata": {}})
-    assert (answer.status, "go with Raftfs-Append" in answer.problem["detail"]) == (400, True)
+    assert (answer.status, "require Raftfs-Append" in answer.problem["detail"]) == (400, True)
 
 
 async def test_a_repeated_append_is_done_once(api: Api) -> None:

@@ -68,7 +68,7 @@ async def test_too_many_files(api: Api) -> None:
     assert (await api("PUT", "files/all/more", b"x"))[0] == 201
     status, problem = await api("GET", "archive/all")
     assert (status, problem["code"]) == (413, "too_large")
-    assert "these are 100,001" in problem["detail"]
+    assert "would have 100,001" in problem["detail"]
 
 
 async def test_what_cannot_be_had(api: Api) -> None:

@@ -161,7 +161,7 @@ async def test_of_two_headers_that_decide_none_is_ignored(furnished: str) -> Non
         answer = await raw(furnished, head.encode() + b"\r\n\r\n")
         assert answer is not None
         assert (answer.status, answer.problem["code"]) == (400, "invalid_request"), twice
-        assert "twice" in answer.problem["detail"]
+        assert "duplicate header" in answer.problem["detail"]
 
 
 async def test_a_page_of_another_origin_may_not_write(api: Api) -> None:

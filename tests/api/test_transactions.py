@@ -93,14 +93,14 @@ LAST: list[tuple[dict[str, Any], int, str, str]] = [
     ({"op": "remove", "path": "/no"}, 404, "not_found", "do[1]: /no does not exist"),
     ({"op": "mkdir", "path": "/a/../b"}, 400, "invalid_path", "do[1]: path '/a/../b' has the component '..'"),
     ({"op": "write", "path": "/f", "text": "", "if_match": 7}, 412, "precondition_failed", "do[1]: /f does not exist"),
-    ({"op": "write", "path": "/f"}, 400, "invalid_request", "do.1.write: give either data, or text"),
+    ({"op": "write", "path": "/f"}, 400, "invalid_request", "do.1.write: specify exactly one of data, text"),
     (
         {"op": "write", "path": "/f", "data": "a"},
         400,
         "invalid_request",
         "do.1.write.data: Data should be valid",
     ),
-    ({"op": "write", "path": "/f", "upload": "x", "size": 1}, 400, "invalid_request", "do[1]: 'x' is not the name"),
+    ({"op": "write", "path": "/f", "upload": "x", "size": 1}, 400, "invalid_request", "do[1]: 'x' is not a valid"),
     ({"op": "write", "path": "/f", "upload": 32 * "x", "size": 1}, 404, "upload_not_found", "do[1]: there is no"),
     ({"op": "write", "path": "/f", "text": (limits.INLINE_BYTES_MAX + 1) * "x"}, 400, "invalid_request", "do[1]: size"),
     ({"op": "fly", "path": "/f"}, 400, "invalid_request", "do.1: Input tag 'fly'"),
@@ -127,7 +127,7 @@ async def test_what_is_wrong_is_named_and_nothing_is_done(api: Api) -> None:
 async def test_conditions_and_limits(api: Api) -> None:
     for wrong, status, detail in (
         ({"if": [{"path": "/"}, {"path": "/f"}]}, 412, "if[1]: /f does not exist"),
-        ({"if": [{"path": "/f", "exists": False, "revision": 1}]}, 400, "if.0: what does not exist"),
+        ({"if": [{"path": "/f", "exists": False, "revision": 1}]}, 400, "if.0: revision and type cannot"),
         ({"do": [{"op": "mkdir", "path": "/d"}] * 1001}, 400, "do: List should have at most 1000 items"),
     ):
         answer = await api("POST", "transactions", wrong)

@@ -19,7 +19,7 @@ MISTAKES = {
     "ls /nothing": (exitcodes.NOT_FOUND, "`raftfs ls` shows what is there, "),
     "mv /nothing /else": (exitcodes.NOT_FOUND, "`raftfs ls` shows what is there, "),
     "put --if-match 0 /dev/null /there/f": (exitcodes.CONFLICT, "`raftfs stat` shows what is there now"),
-    "rm --if-match 1 /nothing": (exitcodes.CONFLICT, "nothing is at /nothing, so what If-Match asks for"),
+    "rm --if-match 1 /nothing": (exitcodes.CONFLICT, "/nothing does not exist, so the If-Match precondition failed"),
     "rm --if-match 1 /there/f": (exitcodes.CONFLICT, "`raftfs stat` shows what is there now, and its revision"),
     "mkdir /no/such/place": (exitcodes.NOT_FOUND, "-p makes the directories above it, too"),
     "mkdir /there": (exitcodes.CONFLICT, "-p accepts a directory that is there"),

@@ -93,7 +93,7 @@ async def test_a_change_that_is_refused_is_no_part_of_it(fs: AsyncClient, folder
             tx.write(f"{folder}/f", b"x", if_match=-1)
         with pytest.raises(errors.InvalidRequest, match="offset"):
             tx.append(f"{folder}/f", b"x", offset=-1)
-        with pytest.raises(errors.InvalidRequest, match="has no revision"):
+        with pytest.raises(errors.InvalidRequest, match="revision and type cannot be combined"):
             tx.require(folder, exists=False, revision=1)
         tx.mkdir(folder)
     assert [entry.path async for entry in fs.list(folder)] == []

@@ -18,7 +18,7 @@ from tests.system.clusters import CALM
 
 ROOT = Path(__file__).parents[2]
 CONFIG = Path(__file__).with_name("schemathesis.toml")
-BUG = "bug while answering"
+BUG = "internal error while handling"
 
 
 def main(arguments: list[str]) -> int:

@@ -134,7 +134,7 @@ async def defences(trial: Trial) -> None:
         if ("connected" if open_to_it else "ConnectionRefusedError") not in said:
             raise Wrong(f"{host} dialled port {port} of n1: {said}")
     ask = f"RAFTFS_CA={PROMETHEUS}/raftfs-ca.crt raftfs %s token whoami --endpoint https://{address}:7401 2>&1"
-    for token, says in (("", "this needs a token"), (f"--token @{PROMETHEUS}/raftfs.token", "prometheus: ")):
+    for token, says in (("", "authentication required"), (f"--token @{PROMETHEUS}/raftfs.token", "prometheus: ")):
         if says not in (said := await site.run("f1", ask % token, check=False)):
             raise Wrong(f"f1 asked n1 as whom it is known: {said}")
     look = f"grep -rlE --exclude=s3.token --exclude=webdav.token {shlex.quote(_TOKEN)} /etc /run /var/lib/raftfs"

@@ -28,7 +28,7 @@ ANSWER_S_MAX = 30.0
 """Far beyond every deadline of the product: what takes longer hangs."""
 
 _PIECE_BYTES = 65536
-BUG = b"a bug in the server"
+BUG = b"internal server error"
 AUTH = AuthConfig(root_tokens=[sha256(TOKEN)])
 
 

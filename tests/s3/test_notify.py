@@ -284,7 +284,7 @@ def test_nothing_is_told_while_the_position_cannot_be_saved(
     fs.write(f"/{bucket}/mirrored", b"")
     token = fs.token_create(name, ["reader:/", f"writer:{FOLDER}/{name}"])  # it gets the lease, and cannot write
     with notifying(endpoint, secret, urls, token):
-        wait_for(lambda: "until its position can be saved" in caplog.text)
+        wait_for(lambda: "until its delivery position can be saved" in caplog.text)
         revision = fs.write(f"/{bucket}/mirrored", b"").revision
         fs.token_revoke(name)
         fs.token_create(name, ["admin:/"], token=token)

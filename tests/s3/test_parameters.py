@@ -215,7 +215,7 @@ def test_a_text_keeps_its_spaces(text: str) -> None:
 def test_a_parameter_that_is_there_twice() -> None:
     assert "prefix" in refused(request("ListObjects", query="prefix=a&prefix=b"))
     assert find(request("ListObjects", query="prefix=a&prefix=a")).name == "ListObjects"
-    with pytest.raises(S3Error, match="several times"):
+    with pytest.raises(S3Error, match="more than one Key"):
         xml.parse(b"<Tag><Key>a</Key><Key>b</Key></Tag>", "Tag", {"Key": {}})
 
 

@@ -175,7 +175,7 @@ async def test_a_body_that_is_not_as_it_was_signed(body: bytes, code: str) -> No
 
 async def test_a_trailer_that_is_not_as_it_was_signed() -> None:
     for lines in ((SUM, "x-amz-checksum-sha1:AAAA"), (SUM, "x-amz-meta-a:b")):
-        with pytest.raises(S3Error, match="of which x-amz-trailer says nothing"):
+        with pytest.raises(S3Error, match="which is not declared in x-amz-trailer"):
             await read(upload(encoded(CHUNKS_WITH_TRAILER, *lines), trailer=True))
     for lines in ((SUM.replace("sOO8", "sOO9"), f"x-amz-trailer-signature:{TRAILER}"), (SUM,), ()):
         with pytest.raises(S3Error, match="SignatureDoesNotMatch"):

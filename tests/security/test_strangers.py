@@ -39,7 +39,7 @@ async def test_who_reaches_a_frontend_over_a_network_is_asked(tmp_path: Path) ->
                 session.put(f"https://127.0.0.1:{port}/v1/files/a", data=b"x") as answer,
             ):
                 assert answer.status == status
-                assert insecure or "set [auth] on every node" in await answer.text()
+                assert insecure or "configure [auth] on every node" in await answer.text()
 
 
 @pytest.mark.parametrize("door", ["node", "frontend"])
@@ -73,7 +73,7 @@ def test_who_is_counted_is_bounded() -> None:
     for who in "abc":
         rates.take(who, who, 1, 0.0)
     for who in "bc":
-        with pytest.raises(TooManyRequests, match=f"{who} may send 1 requests a second"):
+        with pytest.raises(TooManyRequests, match=f"{who} is limited to 1 request per second"):
             rates.take(who, who, 1, 0.5)
     rates.take("a", "a", 1, 0.5)  # it was forgotten
     rates.take("a", "a", 1, 1.5)

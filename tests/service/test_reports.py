@@ -29,5 +29,5 @@ async def test_a_node_says_all_that_the_models_have_and_nothing_else(three: Trio
 
 
 def test_nothing_else_becomes_json() -> None:
-    with pytest.raises(NotImplementedError, match="Trio has no place in JSON"):
+    with pytest.raises(NotImplementedError, match="Trio cannot be encoded as JSON"):
         json_response({"a": Trio.__new__(Trio)})
