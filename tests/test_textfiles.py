@@ -31,7 +31,7 @@ def test_each_reader_takes_each_form(tmp_path: Path, encoding: str, end: str) ->
     ("data", "cause"),
     [
         (CONFIG.encode("cp1252"), "byte 0xf6 in line 2 is not valid UTF-8.*code page"),
-        (CONFIG.encode("utf-16")[:-1], "begins as UTF-16"),
+        (CONFIG.encode("utf-16")[:-1], "starts with a UTF-16 byte order mark"),
         (CONFIG.encode() + b"\0", "line 3 contains a NUL byte"),
     ],
 )

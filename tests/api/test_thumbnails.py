@@ -135,7 +135,7 @@ def bomb(width: int, height: int) -> bytes:
     ("data", "reason"),
     [
         (b"", "not an image"), (b"plain text", "not an image"), (drawn("JPEG")[:900], "corrupt"),
-        (drawn("PNG")[:-500], "damaged"), (bomb(40_000, 40_000), "40000 × 40000 pixels"),
+        (drawn("PNG")[:-500], "corrupt"), (bomb(40_000, 40_000), "40000 × 40000 pixels"),
         (b"%!PS-Adobe-3.0 EPSF-3.0\n%%BoundingBox: 0 0 9 9\n", "not an image"),
         (bytes(THUMBNAIL_PICTURE_BYTES_MAX + 1), "bytes"),
     ],

@@ -95,7 +95,7 @@ def test_a_frontend_says_so_too(manager: Manager) -> None:
     process = start(words, manager)
     try:
         assert manager.next() == ["READY=1"]
-        assert "leader not known" in manager.until(lambda line: line.startswith("STATUS="))
+        assert "leader unknown" in manager.until(lambda line: line.startswith("STATUS="))
     finally:
         end(process)
 

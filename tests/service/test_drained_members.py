@@ -256,7 +256,7 @@ async def test_chunks_that_only_a_dead_member_had_are_lost_by_force_and_block_no
         await store_on(cluster, ["n3"], "/f", data_in(0))
         cluster.network.down.add("n3")
         await _backfill(cluster, "n1", "n2")
-        with pytest.raises(Unavailable, match=r"n1 lacks 1 chunks.* start it, or pass --force"):
+        with pytest.raises(Unavailable, match=r"n1 lacks 1 chunk\b.* start it, or pass --force"):
             await cluster.leader.members.replace("n3", timeout_s=0.3)
         await cluster.leader.members.replace("n3", force=True)
         await _backfill(cluster, "n1")

@@ -402,7 +402,7 @@ def test_chunks_that_are_gone_are_told(node: Path) -> None:
     state.close()
     report = examine(node, chunks=True)
     assert (report.findings, report.chunks) == ([], 1)
-    assert report.notes == ["1 chunks (4 bytes) are missing; the node will fetch them from the other members"]
+    assert report.notes == ["1 missing chunk (4 bytes), which the node will fetch from other members"]
 
 
 def test_a_damaged_announcement_of_a_snapshot_goes_with_the_snapshot(node: Path) -> None:

@@ -116,7 +116,7 @@ async def test_files_that_no_member_can_make_whole_are_named(three: Trio, caplog
     await three.backfill("n1")
     status = await three.services["n2"].cluster.status()
     assert [member.lost_chunks for member in status.members] == [1, 0, 0]
-    assert "no member has an intact replica of 1 chunks. 1 files are affected: /f (file of revision 1)" in caplog.text
+    assert "no member has an intact replica of 1 chunk. This affects 1 file: /f (file of revision 1)" in caplog.text
     await three.put("/again", BIG)
     await three.backfill("n1")
     assert three.services["n1"].backfill.lost == 0

@@ -72,7 +72,7 @@ async def test_bytes_are_told_as_well_by_status_and_readiness(three: Trio) -> No
     for _ in range(2):  # not looked for yet, and known to be missing
         status = await three.leader.cluster.status()
         assert [member.missing_bytes for member in status.members if member.id == "n3"] == [len(BIG)]
-        assert said() == f"3 chunks ({len(BIG)} bytes) remain to be fetched from other members"
+        assert said() == f"3 chunks ({len(BIG)} bytes) still to be fetched from other members"
         await three.services["n3"].backfill.round()
 
 

@@ -114,7 +114,7 @@ async def test_chunks_without_a_majority_are_not_proposed(tmp_path: Path) -> Non
     """The log works, but no peer stores chunks."""
     async with trio(tmp_path, request_deadline_s=1.0) as three:
         block_puts(three, "n2", "n3")
-        with pytest.raises(errors.Unavailable, match="durably on 1 members, but 2 are required") as caught:
+        with pytest.raises(errors.Unavailable, match="durably on 1 member, but 2 are required") as caught:
             await three.put("/f", BIG)
         assert caught.value.outcome == "not_applied"
         unblock_puts(three, "n2", "n3")

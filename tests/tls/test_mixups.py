@@ -34,16 +34,16 @@ def to_pkcs12(folder: Path) -> None:
 
 
 MIXUPS: dict[str, tuple[Callable[[Path], object], str]] = {
-    "swapped": (lambda at: swap(at / "s.crt", at / "s.key"), r"certificate and key are swapped: .*s\.crt holds a pri"),
+    "swapped": (lambda at: swap(at / "s.crt", at / "s.key"), r"certificate and key are swapped: .*s\.crt .* a pri"),
     "key of another": (lambda at: shutil.copyfile(at / "x.key", at / "s.key"), r"key in .*s\.key does not match"),
-    "CA for certificate": (lambda at: shutil.copyfile(at / "ca.crt", at / "s.crt"), "does not match the certificate of the CA"),
+    "CA for certificate": (lambda at: shutil.copyfile(at / "ca.crt", at / "s.crt"), "not match .* of the CA"),
     "CA and certificate": (lambda at: swap(at / "s.crt", at / "ca.crt"), r"certificate and CA are swapped"),
     "all of the CA": (
         lambda at: [shutil.copyfile(at / f"ca.{end}", at / f"s.{end}") for end in ("crt", "key")],
         r"s\.crt contains a CA certificate",
     ),
-    "key for CA": (lambda at: shutil.copyfile(at / "s.key", at / "ca.crt"), r"ca\.crt holds a private key, and not"),
-    "certificate for key": (lambda at: shutil.copyfile(at / "s.crt", at / "s.key"), r"s\.key holds a certificate, and"),
+    "key for CA": (lambda at: shutil.copyfile(at / "s.key", at / "ca.crt"), r"ca\.crt contains a private key, and not"),
+    "certificate for key": (lambda at: shutil.copyfile(at / "s.crt", at / "s.key"), r"s\.key .* but contains a cert"),
     "chain in reverse": (
         lambda at: (at / "s.crt").write_bytes((at / "ca.crt").read_bytes() + (at / "s.crt").read_bytes()),
         r"must be the first one in .*s\.crt",
@@ -54,22 +54,22 @@ MIXUPS: dict[str, tuple[Callable[[Path], object], str]] = {
     ),
     "certificate in DER": (
         lambda at: openssl("x509", "-in", at / "x.crt", "-outform", "der", "-out", at / "s.crt"),
-        r"s\.crt holds a certificate in DER",
+        r"s\.crt .* but contains a certificate in DER",
     ),
     "key in DER": (
         lambda at: openssl("pkey", "-in", at / "x.key", "-outform", "der", "-out", at / "s.key"),
-        r"s\.key holds a private key in DER",
+        r"s\.key .* but contains a private key in DER",
     ),
-    "PKCS 12": (to_pkcs12, r"s\.crt holds PKCS #12"),
+    "PKCS 12": (to_pkcs12, r"s\.crt .* but contains PKCS #12"),
     "request": (
         lambda at: openssl("req", "-new", "-key", at / "s.key", "-subj", "/CN=s", "-out", at / "s.crt"),
         r"s\.crt should contain a certificate, but contains a certificate signing request",
     ),
     "UTF-16": (
         lambda at: (at / "s.crt").write_text((at / "s.crt").read_text(), encoding="utf-16"),
-        r"s\.crt holds text .*UTF-16",
+        r"s\.crt .* but contains text .*UTF-16",
     ),
-    "empty": (lambda at: (at / "s.key").write_bytes(b""), r"s\.key holds nothing"),
+    "empty": (lambda at: (at / "s.key").write_bytes(b""), r"s\.key .* but contains nothing"),
     "missing": (lambda at: (at / "s.key").unlink(), r"s\.key does not exist"),
 }  # fmt: skip
 

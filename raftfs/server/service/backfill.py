@@ -20,6 +20,7 @@ from raftfs.server.service.replicas import Replicas
 from raftfs.server.service.workers import Throttle
 from raftfs.server.state import ChunkUse, Reader
 from raftfs.server.state.commands import ChunkRef
+from raftfs.wording import plural
 
 _log = logging.getLogger(__name__)
 
@@ -402,9 +403,9 @@ class Backfill:
             files = [f"{each.path} ({each.kind} of revision {each.revision})" for each in self.lost_files]
             shown = "; ".join(files[: limits.LOST_FILES_LOGGED_MAX])
             _log.error(
-                "no member has an intact replica of %d chunks. %d files are affected: %s",
-                len(digests),
-                len(files),
+                "no member has an intact replica of %s. This affects %s: %s",
+                plural(len(digests), "chunk"),
+                plural(len(files), "file"),
                 shown,
             )
 

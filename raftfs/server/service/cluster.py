@@ -23,6 +23,7 @@ from raftfs.server.service.ports import Context
 from raftfs.server.service.reports import models
 from raftfs.server.service.slots import count_short
 from raftfs.versions import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
+from raftfs.wording import plural
 
 
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
@@ -256,7 +257,7 @@ class Cluster:
         missing, lost = self._backfill.missing, self._backfill.lost
         if missing is None:
             return "the check for missing chunks has not finished yet"
-        text = f"{missing.chunks} chunks ({missing.bytes} bytes) remain to be fetched from other members"
+        text = f"{plural(missing.chunks, 'chunk')} ({missing.bytes} bytes) still to be fetched from other members"
         return f"{text}; no member has an intact replica of {lost} of them" if lost else text
 
     def _describe_election(self) -> str:

@@ -26,6 +26,7 @@ from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.chunkuses import ChunkUse
 from raftfs.server.state.damaged_contents import restore_contents
 from raftfs.server.state.packs import NO_PACK, ContentDamaged
+from raftfs.wording import plural
 
 _log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -214,7 +215,7 @@ class ContentRepair:
         if stored:
             self.repaired += len(stored)
             first = next(damage for damage in damages if damage.content in stored)
-            more = f", along with {len(stored) - 1} more small files" if len(stored) > 1 else ""
+            more = f", along with {plural(len(stored) - 1, 'more small file')}" if len(stored) > 1 else ""
             _log.warning("%s: repaired the corruption from %s%s", first.detail, found[first.content][1], more)
         return lost
 
@@ -259,7 +260,7 @@ class ContentRepair:
         ):
             if files := [one.files or "" for one in new.values() if one.is_lost == is_lost]:
                 shown = "; ".join(files[: limits.LOST_FILES_LOGGED_MAX])
-                _log.error("the contents of %d small files are corrupt: %s. Affected: %s", len(files), verdict, shown)
+                _log.error("found corruption in %s: %s. Affected: %s", plural(len(files), "small file"), verdict, shown)
 
     @property
     def unrepaired(self) -> int:

@@ -19,6 +19,7 @@ from raftfs.server.service.backfill import Backfill
 from raftfs.server.service.ports import Context
 from raftfs.server.service.replicas import Replicas
 from raftfs.server.state import Reader
+from raftfs.wording import plural
 
 _RESULT_VALID_S: Final = 60.0  # for a request that is repeated after its check has ended
 
@@ -85,7 +86,9 @@ class LastCopies:
         except RaftfsError as error:
             objection = f"cannot check whether {member} holds the last replica of a chunk: {error.detail}"
         if count:
-            objection = f"{member} holds the only replica of {count} chunks, which the other members are now fetching"
+            objection = (
+                f"{member} holds the only replica of {plural(count, 'chunk')}, which the other members are now fetching"
+            )
             await asyncio.gather(*map(self._request_search, others))
         return objection, self._clock.monotonic()
 

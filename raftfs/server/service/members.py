@@ -30,6 +30,7 @@ from raftfs.server.service.ports import Context
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.slots import count_copies, has_own_chunks
 from raftfs.server.state import Placement
+from raftfs.wording import plural
 
 if TYPE_CHECKING:
     from raftfs.settings import MemberConfig
@@ -415,7 +416,7 @@ def _describe_member(name: str, answer: NodeStatus | None) -> str:
         return f"{name} is not reachable"
     if not answer.missing_chunks:
         return f"{name} is checking its chunks"
-    return f"{name} lacks {answer.missing_chunks} chunks{' and its disk is full' if answer.full else ''}"
+    return f"{name} lacks {plural(answer.missing_chunks, 'chunk')}{' and its disk is full' if answer.full else ''}"
 
 
 def _names(members: Set[str]) -> str:

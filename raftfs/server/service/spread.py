@@ -15,6 +15,7 @@ import msgspec
 
 from raftfs.server.consensus import Configuration
 from raftfs.server.state import Placement
+from raftfs.wording import plural
 
 Goal: TypeAlias = Literal["enough", "copies", "holders"]
 """How many members must have a chunk: ``enough`` for the log to refer to it, as many as the table's ``copies``, or all
@@ -127,7 +128,7 @@ class Spread:
     def describe(self) -> str:
         """Return how many copies the rarest chunk has."""
         chunk = min(self._chunks.values(), key=lambda chunk: chunk.copies_now - chunk.need)
-        return f"a chunk is stored durably on {chunk.copies_now} members, but {chunk.need} are required"
+        return f"a chunk is stored durably on {plural(chunk.copies_now, 'member')}, but {chunk.need} are required"
 
 
 def _on_all(table: Placement, members: Configuration, me: str, digest: bytes, goal: Goal) -> _Chunk:
