@@ -42,7 +42,7 @@ MIXUPS: dict[str, tuple[Callable[[Path], object], str]] = {
         lambda at: [shutil.copyfile(at / f"ca.{end}", at / f"s.{end}") for end in ("crt", "key")],
         r"s\.crt contains a CA certificate",
     ),
-    "key for CA": (lambda at: shutil.copyfile(at / "s.key", at / "ca.crt"), r"ca\.crt contains a private key, and not"),
+    "key for CA": (lambda at: shutil.copyfile(at / "s.key", at / "ca.crt"), r"ca\.crt .* but contains a private key"),
     "certificate for key": (lambda at: shutil.copyfile(at / "s.crt", at / "s.key"), r"s\.key .* but contains a cert"),
     "chain in reverse": (
         lambda at: (at / "s.crt").write_bytes((at / "ca.crt").read_bytes() + (at / "s.crt").read_bytes()),
