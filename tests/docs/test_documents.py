@@ -26,6 +26,7 @@ PAGES = (
     "docs/how-to/s3.md",
     "docs/how-to/webdav.md",
     "docs/how-to/cli.md",
+    "docs/how-to/sync.md",
     "docs/how-to/python.md",
     "docs/how-to/embedding.md",
     "docs/how-to/http-api.md",
