@@ -62,21 +62,28 @@ class Sample:
 
 @connection.asking
 def bench(
-    size: Annotated[int, typer.Option(metavar="BYTES", min=1, max=limits.BENCH_FILE_BYTES_MAX)] = 4096,
-    clients: Annotated[int, typer.Option("--clients", "-c", min=1, max=limits.BENCH_CLIENTS_MAX)] = 16,
+    size: Annotated[
+        int, typer.Option(metavar="BYTES", min=1, max=limits.BENCH_FILE_BYTES_MAX, help="File size.")
+    ] = 4096,
+    clients: Annotated[
+        int, typer.Option("--clients", "-c", min=1, max=limits.BENCH_CLIENTS_MAX, help="Number of concurrent clients.")
+    ] = 16,
     seconds: Annotated[
-        float, typer.Option(min=0.1, max=limits.BENCH_S_MAX, help="Duration of the writes, and of the reads.")
+        float, typer.Option(min=0.1, max=limits.BENCH_S_MAX, help="Duration of each phase (write and read).")
     ] = 5.0,
-    processes: Annotated[int, typer.Option(min=1, max=limits.BENCH_PROCESSES_MAX, help="Client processes.")] = 1,
-    consistency: Annotated[Level, typer.Option(help="For reads; see `raftfs get --help`.")] = "linearizable",
+    processes: Annotated[
+        int, typer.Option(min=1, max=limits.BENCH_PROCESSES_MAX, help="Number of client processes.")
+    ] = 1,
+    consistency: Annotated[Level, typer.Option(help="Consistency level of the reads.")] = "linearizable",
 ) -> None:
-    """Measure how many files the cluster writes and reads per second, and how long each takes.
+    """Measure the write and read throughput and latency of a cluster.
 
-    The clients use the client library, with its retries. They share one process unless you add some with --processes; a
-    message says if that process limited the rate.
+    The benchmark uses the client library, including its retries. All clients run in one process unless you raise
+    --processes; a warning is printed if that process was the bottleneck.
 
-    The files are written to a new directory in /, which is removed at the end. Their last versions stay in the history:
-    for each version that the settings keep, up to 256 MiB or one file for each client.
+    The test files are written to a new directory under /, which is deleted afterwards. Their last versions remain in
+    the history. For each version that the history settings retain, they use up to 256 MiB, or one file per client if
+    that is more.
     """
     top = f"/bench-{os.urandom(4).hex()}"
     plan = Plan(
@@ -84,17 +91,19 @@ def bench(
     )
     connection.run(lambda client: client.mkdir(top))
     if not output.json_wanted():
-        output.say(f"writes to {top} for {seconds:g} s, then reads for as long")
+        output.say(f"writing to {top} for {seconds:g} s, then reading for {seconds:g} s")
     try:
         found = _measure(plan, min(processes, clients))
     finally:
         connection.run(lambda client: _remove_directory(client, top))
     asked = {"size": size, "clients": clients, "processes": processes, "seconds": seconds}
-    heads = ("WHAT", "RATE/S", "MIB/S", "P50 MS", "P90 MS", "P99 MS", "MAX MS", "ERRORS")
+    heads = ("OPERATION", "OPS/S", "MIB/S", "P50 MS", "P90 MS", "P99 MS", "MAX MS", "ERRORS")
     lines = output.columns([heads, *map(_row, found)], right=range(1, len(heads)))
     output.result({**asked, "results": found}, *lines)
     if not output.json_wanted() and any(one["client_busy"] >= _BUSY for one in found):
-        output.say("a client process used all of a core, so the servers may be able to do more: try more --processes")
+        output.say(
+            "a client process saturated a CPU core and may have limited the throughput; try a higher --processes"
+        )
 
 
 def _files_per_client(size: int, clients: int) -> int:
@@ -107,7 +116,7 @@ async def _remove_directory(client: AsyncClient, top: str) -> None:
     try:
         await client.remove(top, recursive=True)
     except RaftfsError as error:
-        output.say(f"{top} is still there ({error}): raftfs rm -r {top}")
+        output.say(f"could not delete {top} ({error}); delete it with `raftfs rm -r {top}`")
 
 
 def _measure(plan: Plan, processes: int) -> list[dict[str, Any]]:
@@ -218,7 +227,7 @@ def _make_get(plan: Plan, fs: AsyncClient, names: Sequence[str]) -> Callable[[],
         data = await fs.read(paths.join(plan.top, name), consistency=plan.consistency)
         mark = f"{name} ".encode()[: plan.size_bytes]
         if len(data) != plan.size_bytes or not data.startswith(mark):
-            raise CorruptData(f"{name} is not what was put there")
+            raise CorruptData(f"the content read from {name} differs from what was written")
 
     return get
 

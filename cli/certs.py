@@ -14,21 +14,22 @@ from raftfs_cli import output
 if TYPE_CHECKING:
     from raftfs.net.certificates import Certificate
 
-app = typer.Typer(help="Make and show certificates.")
+app = typer.Typer(help="Create and inspect TLS certificates.")
 
-Folder = Annotated[Path, typer.Argument(metavar="DIR", help="Directory of the CA, with ca.crt and ca.key.")]
+Folder = Annotated[Path, typer.Argument(metavar="DIR", help="Directory of the CA, which holds ca.crt and ca.key.")]
 
 
 @app.command()
 def ca(
     folder: Folder,
     name: Annotated[str, typer.Option(help="Name of the CA.")] = "raftfs CA",
-    days: Annotated[float, typer.Option(help="Days for which it is valid.")] = limits.CA_DAYS_DEFAULT,
+    days: Annotated[float, typer.Option(help="Validity period in days.")] = limits.CA_DAYS_DEFAULT,
     json: output.Json = False,
 ) -> None:
-    """Make a CA: DIR/ca.crt and DIR/ca.key.
+    """Create a certificate authority (CA) in DIR/ca.crt and DIR/ca.key.
 
-    The key has no password, and a program that has it can pose as any member of the cluster. Keep it off the servers.
+    The key is not encrypted, and anyone who has it can impersonate any member of the cluster. Do not store it on the
+    servers.
     """
     from raftfs.net.certificates import make_ca
 
@@ -38,21 +39,21 @@ def ca(
 @app.command()
 def issue(
     folder: Folder,
-    name: Annotated[str, typer.Argument(help="A member's id, or frontend, or the name of a client.")],
+    name: Annotated[str, typer.Argument(help="A member ID, `frontend`, or a client name.")],
     host: Annotated[
         list[str] | None,
-        typer.Option("--host", metavar="HOST", help="Host name or IP address in its URL; repeatable."),
+        typer.Option("--host", metavar="HOST", help="Host name or IP address of the server; repeatable."),
     ] = None,
-    days: Annotated[float, typer.Option(help="Days for which it is valid.")] = limits.CERTIFICATE_DAYS_DEFAULT,
+    days: Annotated[float, typer.Option(help="Validity period in days.")] = limits.CERTIFICATE_DAYS_DEFAULT,
     replace: Annotated[
-        bool, typer.Option("--replace", help="Remove the old certificate and key of that name.")
+        bool, typer.Option("--replace", help="Overwrite an existing certificate and key of this name.")
     ] = False,
     json: output.Json = False,
 ) -> None:
-    """Make the certificate DIR/NAME.crt and its key DIR/NAME.key, for a server or a client.
+    """Issue a server or client certificate as DIR/NAME.crt and DIR/NAME.key.
 
-    The certificate is valid for NAME and every HOST. The key is EC P-256, without a password, and readable by its owner
-    alone. Existing files are only overwritten with --replace.
+    The certificate is valid for NAME and every HOST. The key is an unencrypted EC P-256 key that only its owner can
+    read. Existing files are overwritten only with --replace.
     """
     from raftfs.net.certificates import issue as make
 
@@ -64,7 +65,7 @@ def show(
     files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="PEM files with certificates.")],
     json: output.Json = False,
 ) -> None:
-    """Show the names in certificates, their issuers, and when they expire."""
+    """Show the subject, names, issuer and expiry date of certificates."""
     from raftfs.net.certificates import read
 
     found = [(file, certificate) for file in files for certificate in read(file)]
@@ -81,7 +82,7 @@ def _report_made(path: Path) -> None:
 
     certificate = read(path)[0]
     key = path.with_suffix(".key")
-    made = f"made {path} and {key}, valid until {output.day(certificate.not_after_ms)}"
+    made = f"created {path} and {key}, valid until {output.day(certificate.not_after_ms)}"
     output.result(_as_json(path, certificate) | {"key": str(key)}, made)
 
 

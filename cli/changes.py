@@ -20,14 +20,17 @@ if TYPE_CHECKING:
 
 
 @connection.asking
-def tx(file: Annotated[str, typer.Argument(metavar="[FILE]", help="JSON file; - is standard input.")] = "-") -> None:
-    """Make several changes together or not at all, as the JSON in FILE says.
+def tx(
+    file: Annotated[str, typer.Argument(metavar="[FILE]", help="JSON file, or - for standard input.")] = "-",
+) -> None:
+    """Apply several changes atomically, as a transaction described in JSON.
 
         {"if": [{"path": "/lock", "revision": 12}],
          "do": [{"op": "write", "path": "/a", "text": "hello"},
                 {"op": "remove", "path": "/b"}]}
 
-    All operations are in the documentation of the HTTP API, under Transactions.
+    The operations in "do" are applied only if all conditions in "if" hold. The HTTP API reference lists all operations
+    under Transactions.
     """
     from pydantic import ValidationError
 
@@ -39,34 +42,35 @@ def tx(file: Annotated[str, typer.Argument(metavar="[FILE]", help="JSON file; - 
     try:
         asked = TransactionRequest.model_validate_json(textfiles.decode(data))
     except ValidationError as error:
-        raise InvalidRequest(f"this is no transaction: {wrong_fields(error, TransactionRequest)}") from None
+        raise InvalidRequest(f"invalid transaction: {wrong_fields(error, TransactionRequest)}") from None
     except textfiles.NotText as error:
-        raise InvalidRequest(f"this is no transaction: {error}") from None
+        raise InvalidRequest(f"invalid transaction: {error}") from None
 
     async def commit(client: AsyncClient) -> TransactionResult:
         return await client.commit(Transaction(asked))
 
     done = connection.run(commit)
-    output.result(done, f"done, at revision {done.revision}")
+    output.result(done, f"committed at revision {done.revision}")
 
 
 @connection.asking
 def meta(
     path: Annotated[str, storepaths.argument(help="A file or directory.")],
     changes: Annotated[
-        list[str] | None, typer.Argument(metavar="[KEY=VALUE...]", help="KEY= removes a key. Others do not change.")
+        list[str] | None,
+        typer.Argument(metavar="[KEY=VALUE...]", help="Keys to set; KEY= deletes a key. Other keys are unchanged."),
     ] = None,
     content_type: Annotated[str | None, typer.Option(metavar="TYPE", help="Change the content type of a file.")] = None,
     if_match: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Fail if it does not have this revision.")
+        int | None, typer.Option(metavar="REVISION", help="Fail unless PATH is at this revision.")
     ] = None,
 ) -> None:
-    """Show the metadata of a file or directory, or change them."""
+    """Show or change the metadata of a file or directory."""
     wanted: dict[str, str | None] = {}
     for change in changes or []:
         key, equals, value = change.partition("=")
         if not key or not equals:
-            raise InvalidRequest(f"{change!r} is not like KEY=VALUE")
+            raise InvalidRequest(f"{change!r} is not of the form KEY=VALUE")
         wanted[key] = value or None
     entry = connection.run(
         lambda client: client.set_metadata(path, wanted, content_type=content_type, if_match=if_match)
@@ -78,20 +82,18 @@ def meta(
 def quota(
     path: Annotated[str, storepaths.argument(help="A directory.")] = "/",
     files: Annotated[
-        str | None, typer.Option(metavar="N", help="Maximum number of files below the directory, or none.")
+        str | None, typer.Option(metavar="N", help="Maximum number of files in the directory tree, or `none`.")
     ] = None,
     size: Annotated[
         str | None,
-        typer.Option("--bytes", metavar="N", help="Maximum size of these files together: 500000, 10G, or none."),
+        typer.Option("--bytes", metavar="N", help="Maximum total size, such as 500000 or 10G, or `none`."),
     ] = None,
-    all_: Annotated[bool, typer.Option("--all", help="Show all directories with a limit.")] = False,
+    all_: Annotated[bool, typer.Option("--all", help="List all directories that have a quota.")] = False,
 ) -> None:
-    """Show the files and bytes below a directory and their limits, or change the limits. "none" is no limit."""
+    """Show the usage and quota of a directory, or set its quota. Use `none` to remove a limit."""
     if all_:
         if (path, files, size) != ("/", None, None):
-            raise InvalidRequest(
-                "--all shows every directory that has a limit: leave out the path, --files and --bytes"
-            )
+            raise InvalidRequest("--all lists all quotas and cannot be combined with a path, --files or --bytes")
         _show_all(connection.run(lambda client: client.quota_list()))
         return
     wanted = {
@@ -106,7 +108,7 @@ def quota(
 
     found = connection.run(change)
     rows = [("files", found.files, found.files_max), ("bytes", found.bytes, found.bytes_max)]
-    shown = [(what, there, "of any number" if most is None else f"of {most}") for what, there, most in rows]
+    shown = [(what, there, "(no limit)" if most is None else f"of {most}") for what, there, most in rows]
     output.result(found, *output.columns(shown, right=[1]))
 
 
@@ -124,5 +126,5 @@ def _parse_limit(text: str) -> int | None:
         return None
     found = read_bytes(text)
     if found is None:
-        raise InvalidRequest(f"{text!r} is neither a number, such as 500000 or 10G, nor none")
+        raise InvalidRequest(f"invalid limit {text!r}: use a number such as 500000 or 10G, or `none`")
     return found

@@ -27,7 +27,10 @@ def of_node(config: NodeSettings) -> list[str]:
         found += _check_url(f"url of {member.id}", member.url)
         # With client_listen there is usually a reverse proxy, which may serve the API below a path.
         if config.client_listen is None and urlsplit(member.url).path.strip("/"):
-            found.append(f"url of {member.id}: {member.url} has a path, and a node has none: end it after the port")
+            found.append(
+                f"url of {member.id}: {member.url} includes a path, but a node serves its API at the root: remove "
+                "everything after the port"
+            )
     if config.peer_listen is not None:
         found += _check_address("peer_listen", config.peer_listen)
     return found + _check_address(
@@ -46,7 +49,7 @@ def _check_paths(config: object, table: str = "") -> Iterator[str]:
         value = getattr(config, name)
         if isinstance(value, Path):
             if _FOR_A_SHELL.search(str(value)) and not os.path.exists(value):
-                yield f"{table}{name}: {value} is taken as it stands (only a shell knows ~ and $): write the whole path"
+                yield f"{table}{name}: {value} is used literally (~ and $ are not expanded): use an absolute path"
         else:
             yield from _check_paths(value, f"{table}{name}.")
 

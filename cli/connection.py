@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeVar, get_a
 import typer
 
 from raftfs.client import environment
+from raftfs_cli import revisions
 from raftfs_cli.output import START_ONE, Json, json_wanted, say
 from raftfs_cli.starting import importing_client
 
@@ -31,10 +32,6 @@ Level = Literal["linearizable", "bounded", "stale"]
 GROUP: Final = "Connection"
 """Heading of these options in --help."""
 
-At = Annotated[
-    str | None, typer.Option("--at", metavar="TIME", help="The same by time: 2h, yesterday, 14:30, 2026-12-01.")
-]
-"""The option of a command that has a --revision of its own."""
 
 _FRESHNESS: Final = ("consistency", "max_staleness", "revision", "at")
 _chosen: dict[str, Any] = {}
@@ -70,46 +67,47 @@ def _connecting(
         _option(
             "--endpoint", "-e", metavar="URL", group=GROUP,
             help="URL of a frontend or of any node; repeatable. "
-            "Default: RAFTFS_ENDPOINTS (comma-separated), else http://127.0.0.1:7400.",
+            "Default: RAFTFS_ENDPOINTS (comma-separated), or http://127.0.0.1:7400.",
         ),
     ] = None,
     token: Annotated[
         str | None,
         _option(
             "--token", metavar="TOKEN", group=GROUP,
-            help="Your token, or @FILE for the file that has it. Other users of this machine can see a command's "
-            "arguments. Default: RAFTFS_TOKEN.",
+            help="Access token, or @FILE to read it from a file. Prefer @FILE, because other local users can see "
+            "command-line arguments. Default: RAFTFS_TOKEN.",
         ),
     ] = None,
     ca: Annotated[
         str | None,
         _option(
             "--ca", metavar="FILE", group=GROUP,
-            help="PEM file with the CA of https servers. Default: RAFTFS_CA, else the CAs that this machine trusts.",
+            help="CA certificate (PEM) for verifying HTTPS servers. Default: RAFTFS_CA, or the system's trusted CAs.",
         ),
     ] = None,
     cert: Annotated[
         str | None,
         _option(
             "--cert", metavar="FILE", group=GROUP,
-            help="PEM file with your certificate. Some servers demand one. Default: RAFTFS_CERT.",
+            help="Client certificate (PEM). Needed if the server requires mutual TLS. Default: RAFTFS_CERT.",
         ),
     ] = None,
     key: Annotated[
         str | None,
         _option(
             "--key", metavar="FILE", group=GROUP,
-            help="PEM file with its key, if not in the same file. Default: RAFTFS_KEY.",
+            help="Private key (PEM), if it is not in the --cert file. Default: RAFTFS_KEY.",
         ),
     ] = None,
     timeout: Annotated[
-        float | None, _option("--timeout", metavar="SECONDS", group=GROUP, help="Give up after this long (default 30).")
+        float | None, _option("--timeout", metavar="SECONDS", group=GROUP, help="Timeout, with retries (default 30).")
     ] = None,
     direct: Annotated[
         bool,
         _option(
             "--direct/--no-direct", group=GROUP,
-            help="Bypass the frontend. Large files and many requests then go to the nodes, if they can be reached.",
+            help="Bypass the frontend when possible. Large transfers and frequent requests then go directly to the "
+            "nodes, if those are reachable.",
         ),
     ] = True,
 ) -> None: ...  # fmt: skip
@@ -123,16 +121,19 @@ def _reading(
         Level,
         _option(
             "--consistency", metavar="LEVEL",
-            help="linearizable: current. bounded: at most --max-staleness old. stale: of any age.",
+            help="Read consistency: linearizable (sees all completed writes), bounded (at most --max-staleness old) "
+            "or stale (any age; works without a quorum).",
         ),
     ] = "linearizable",
     max_staleness: Annotated[
         float | None, _option("--max-staleness", metavar="SECONDS", help="Maximum age for --consistency bounded.")
     ] = None,
-    revision: Annotated[int | None, _option("--revision", help="Read the tree at this revision.")] = None,
+    revision: Annotated[
+        str | None, _option("--revision", metavar="REVISION", help="Read from this revision number or snapshot name.")
+    ] = None,
     at: Annotated[
         str | None,
-        _option("--at", metavar="TIME", help="Read the tree as it was then: 2h, yesterday, 14:30, 2026-12-01."),
+        _option("--at", metavar="TIME", help=f"Read the files as of {revisions.AT_VALUES}."),
     ] = None,
 ) -> None: ...  # fmt: skip
 
@@ -245,7 +246,7 @@ def run(work: Callable[[AsyncClient], Awaitable[T]], *, talks: bool = True) -> T
     ``work`` may then retry for a while.
     """
     if talks and sys.stderr.isatty() and _lacks_local_server():
-        say(f"nothing answers at {environment.ENDPOINT_DEFAULT} yet; {START_ONE}")
+        say(f"no server is listening at {environment.ENDPOINT_DEFAULT} yet; {START_ONE}")
 
     with importing_client():
         from raftfs.client import AsyncClient
@@ -253,8 +254,8 @@ def run(work: Callable[[AsyncClient], Awaitable[T]], *, talks: bool = True) -> T
 
     async def session() -> T:
         async with AsyncClient(**options()) as client:
-            if (moment := _chosen.pop("at", None)) is not None:
-                _chosen["revision"] = await client._find_revision(_chosen.get("revision"), moment)
+            if "at" in _chosen or "revision" in _chosen:
+                _chosen["revision"] = await revisions.resolve(client, _chosen.get("revision"), _chosen.pop("at", None))
             return await work(client)
 
     return termination.run(session())

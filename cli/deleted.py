@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import Version
 
-_HEADS = ("REMOVED", "SIZE", "REVISION", "PATH")
+_HEADS = ("DELETED", "SIZE", "REVISION", "PATH")
 
 
 def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> None:
@@ -36,7 +36,7 @@ def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> Non
         if as_json:
             as_json.end(next=None, revision=revision)
         elif not heads:
-            output.say("raftfs undelete PATH brings one back")
+            output.say("to restore an entry, run `raftfs undelete PATH`")
 
     connection.run(show)
 

@@ -16,44 +16,43 @@ from raftfs_cli import exitcodes, output
 if TYPE_CHECKING:
     from raftfs.testing import LocalCluster
 
-app = typer.Typer(help="Run a local cluster for trials and tests.")
+app = typer.Typer(help="Run a local cluster for development and testing.")
 
 DEFAULT_DIR = Path(".raftfs-dev")
 DEFAULT_PORT = 7400
 
-Dir = Annotated[Path, typer.Option("--dir", help="Directory for data, configurations and logs.")]
-Names = Annotated[list[str], typer.Argument(metavar="NAME...", help="n1, n2, ..., frontend or s3")]
+Dir = Annotated[Path, typer.Option("--dir", help="Directory for the cluster's data, configuration and logs.")]
+Names = Annotated[list[str], typer.Argument(metavar="NAME...", help="Server names: n1, n2, ..., frontend or s3.")]
 
 
 @app.command()
 def up(
-    nodes: Annotated[int | None, typer.Option(help="Number of nodes, 1 to 9. Default in a new directory: 3.")] = None,
+    nodes: Annotated[int | None, typer.Option(help="Number of nodes, 1 to 9. Default for a new cluster: 3.")] = None,
     dir: Dir = DEFAULT_DIR,
     port: Annotated[
         int | None,
-        typer.Option(help="Port P of the frontend; nodes use P+1, ... and P+11, ... Default in a new directory: 7400."),
+        typer.Option(help="Frontend port P. Node i uses ports P+i and P+10+i. Default for a new cluster: 7400."),
     ] = None,
     tls: Annotated[
         bool | None,
-        typer.Option("--tls", help="Use TLS on all ports, with a new CA in DIR/tls. Only for a new directory."),
+        typer.Option("--tls", help="Use TLS on all ports, with a new CA in DIR/tls. Only for a new cluster."),
     ] = None,
     auth: Annotated[
         bool | None,
-        typer.Option("--auth/--no-auth", help="Use access control. The token in DIR/token may do everything."),
+        typer.Option("--auth/--no-auth", help="Enable access control. The admin token is in DIR/token."),
     ] = None,
-    s3: Annotated[bool | None, typer.Option("--s3/--no-s3", help="Run an S3 endpoint on port P+10, too.")] = None,
+    s3: Annotated[bool | None, typer.Option("--s3/--no-s3", help="Also run an S3 gateway, on port P+10.")] = None,
     detach: Annotated[bool, typer.Option("--detach", help="Run in the background.")] = False,
     settings: Annotated[
         list[str] | None,
-        typer.Option(
-            "--set", metavar="KEY=VALUE", help="Set a key of the nodes' configuration, such as chunk_grace_s=5."
-        ),
+        typer.Option("--set", metavar="KEY=VALUE", help="Set a node configuration key, such as chunk_grace_s=5."),
     ] = None,
     json: output.Json = False,
 ) -> None:
-    """Start a cluster on this machine: nodes, a frontend and an S3 endpoint.
+    """Start a local cluster with nodes, a frontend and an S3 gateway.
 
-    Without --detach, the cluster runs until Ctrl-C. Starting again in the same directory continues with its data.
+    Without --detach, the cluster runs until Ctrl-C. If the directory already holds a cluster, it is restarted with its
+    data.
     """
     from raftfs.testing import LocalCluster
     from raftfs.testing.layout import Layout
@@ -78,8 +77,8 @@ def _default_port() -> int | None:
     taken = next((port for port in range(DEFAULT_PORT, DEFAULT_PORT + BLOCK_PORTS) if not is_free(port)), None)
     if taken is not None:
         output.say(
-            f"port {taken} is taken by {Layout.holding(taken)}. This cluster gets other ports than {DEFAULT_PORT} and "
-            "those that follow"
+            f"port {taken} is in use by {Layout.holding(taken)}. This cluster will use free ports instead of the "
+            f"default range that starts at {DEFAULT_PORT}"
         )
     return DEFAULT_PORT if taken is None else None
 
@@ -97,8 +96,9 @@ def _up_detached(cluster: LocalCluster) -> None:
 def _run_in_foreground(cluster: LocalCluster, dir: Path) -> None:
     if running := _running(cluster):
         output.say(
-            f"raftfs: {', '.join(running)} already run in {dir}: `raftfs dev status{_dir_option(dir)}` shows them, "
-            f"`raftfs dev down{_dir_option(dir)}` stops them"
+            f"raftfs: a cluster is already running in {dir} ({', '.join(running)}): inspect it with `raftfs dev "
+            f"status{_dir_option(dir)}`, "
+            f"or stop it with `raftfs dev down{_dir_option(dir)}`"
         )
         raise typer.Exit(exitcodes.CONFLICT)
     previous = [signal.signal(number, _interrupt) for number in (signal.SIGINT, signal.SIGTERM)]
@@ -128,15 +128,15 @@ def _report_changes(cluster: LocalCluster, dir: Path) -> None:
         time.sleep(0.5)
         now = set(_running(cluster))
         for name in sorted(running - now):
-            output.say(f"{name} ended; `raftfs dev start {name}{_dir_option(dir)}` starts it again")
+            output.say(f"{name} exited; restart it with `raftfs dev start {name}{_dir_option(dir)}`")
         for name in sorted(now - running):
-            output.say(f"{name} runs again")
+            output.say(f"{name} is running again")
         running = now
 
 
 @app.command()
 def down(dir: Dir = DEFAULT_DIR, json: output.Json = False) -> None:
-    """Stop all servers. The data stay, and `raftfs dev up` continues with them."""
+    """Stop all servers. The data is kept for the next `raftfs dev up`."""
     cluster = _open_cluster(dir)
     stopped = _running(cluster)
     cluster.down()
@@ -158,7 +158,7 @@ def kill(
     dir: Dir = DEFAULT_DIR,
     json: output.Json = False,
 ) -> None:
-    """Send a signal to servers, KILL by default, to see how the cluster copes without them."""
+    """Send a signal (KILL by default) to servers, to test how the cluster handles failures."""
     number = _parse_signal(signal_name)
     cluster = _open_cluster(dir)
     for name in names:
@@ -168,7 +168,7 @@ def kill(
 
 @app.command()
 def start(names: Names, dir: Dir = DEFAULT_DIR, json: output.Json = False) -> None:
-    """Start stopped servers, and wait until they serve."""
+    """Start stopped servers and wait until they are ready."""
     cluster = _open_cluster(dir)
     for name in names:
         cluster.start(name, wait=False)
@@ -178,21 +178,22 @@ def start(names: Names, dir: Dir = DEFAULT_DIR, json: output.Json = False) -> No
 
 @app.command()
 def add(dir: Dir = DEFAULT_DIR, json: output.Json = False) -> None:
-    """Start one more node and add it to the cluster. It votes when it has caught up."""
+    """Start another node and add it to the cluster. It becomes a voter when it has caught up."""
     cluster = _open_cluster(dir)
     name = cluster.grow()
     with cluster.client() as client:
         client.cluster_add(name, cluster.peer(name), cluster.node_urls[name])
-    _report_done(cluster, f"{name}: running, pid {cluster.pid(name)}, added; it votes when it has caught up")
+    _report_done(cluster, f"{name}: running, pid {cluster.pid(name)}, added; it becomes a voter when it has caught up")
 
 
 @app.command()
 def logs(
     names: Annotated[
-        list[str] | None, typer.Argument(metavar="[NAME...]", help="n1, n2, ..., frontend or s3. Default: all.")
+        list[str] | None,
+        typer.Argument(metavar="[NAME...]", help="Server names: n1, n2, ..., frontend or s3. Default: all."),
     ] = None,
     lines: Annotated[int, typer.Option("--lines", "-n", min=0, help="Number of lines.")] = 20,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Also show new lines, until Ctrl-C.")] = False,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new lines until Ctrl-C.")] = False,
     dir: Dir = DEFAULT_DIR,
     json: output.Json = False,
 ) -> None:
@@ -249,7 +250,7 @@ def _parse_signal(name: str) -> signal.Signals:
     try:
         return signal.Signals(int(word)) if word.isdecimal() else signal.Signals[f"SIG{word.removeprefix('SIG')}"]
     except (KeyError, ValueError):
-        raise typer.BadParameter(f"there is no signal {name!r}", param_hint="--signal") from None
+        raise typer.BadParameter(f"unknown signal {name!r}", param_hint="--signal") from None
 
 
 def _parse_settings(settings: list[str]) -> dict[str, Any]:
@@ -259,7 +260,7 @@ def _parse_settings(settings: list[str]) -> dict[str, Any]:
     for setting in settings:
         key, equals, value = setting.partition("=")
         if not equals or not key.replace(".", "").replace("_", "").isalnum():
-            raise typer.BadParameter(f"{setting!r} is not KEY=VALUE", param_hint="--set")
+            raise typer.BadParameter(f"{setting!r} is not of the form KEY=VALUE", param_hint="--set")
         try:
             parsed = tomllib.loads(f"value = {value}")["value"]
         except tomllib.TOMLDecodeError:
@@ -278,7 +279,7 @@ def _print_status(status: dict[str, Any]) -> None:
     if (s3 := status["s3"]) is not None:
         rows.append(("s3", s3["pid"] or "-", "up" if s3["pid"] else "down", s3["url"], ""))
     for node in status["nodes"]:
-        state = (node["role"] or "no answer") if node["pid"] else "down"
+        state = (node["role"] or "unresponsive") if node["pid"] else "down"
         rows.append((node["id"], node["pid"] or "-", state, node["url"], node["data_dir"]))
     output.result(status, *output.columns([("NAME", "PID", "STATE", "URL", "DATA"), *rows], right=[1]))
 
@@ -289,7 +290,9 @@ def _show_next_steps(cluster: LocalCluster, dir: Path, *, foreground: bool) -> N
     if output.json_wanted():
         return
     output.emit(
-        "", f"Logs and data are in {cluster.dir}. What to type next" + (", in another terminal:" if foreground else ":")
+        "",
+        f"Logs and data are in {cluster.dir}. Try these commands next"
+        + (", in another terminal:" if foreground else ":"),
     )
     default_url = f"http://127.0.0.1:{DEFAULT_PORT}"
     option = _dir_option(dir)
@@ -298,10 +301,10 @@ def _show_next_steps(cluster: LocalCluster, dir: Path, *, foreground: bool) -> N
     steps += [f"raftfs dev kill n1{option}", f"raftfs dev start n1{option}"]
     output.emit(*(f"  {step}" for step in steps), "")
     if found := cluster.s3_environment:
-        output.emit("For programs that speak S3:", *(f"  export {name}={value}" for name, value in found.items()), "")
+        output.emit("To use S3 clients:", *(f"  export {name}={value}" for name, value in found.items()), "")
     if sys.platform == "linux":
-        output.emit("As a directory of this machine:", "  mkdir -p files && raftfs mount files", "")
-    output.emit("As a network drive:", "  raftfs webdav run", "")
+        output.emit("To mount the cluster with FUSE:", "  mkdir -p files && raftfs mount files", "")
+    output.emit("To serve it as a network drive (WebDAV):", "  raftfs webdav run", "")
     output.emit("Ctrl-C stops all servers." if foreground else f"`raftfs dev down{option}` stops all servers.")
 
 

@@ -16,7 +16,7 @@ import typer
 
 from raftfs import paths
 from raftfs.errors import ConfigError, InvalidRequest, NotFound
-from raftfs_cli import connection, output
+from raftfs_cli import connection, output, revisions
 from raftfs_cli.completion import remote_paths
 from raftfs_cli.names import in_store
 from raftfs_cli.sync import Place
@@ -33,36 +33,44 @@ def diff(
     old: Annotated[str, typer.Argument(metavar="OLD", help="A file or directory.", autocompletion=remote_paths)],
     new: Annotated[
         str | None,
-        typer.Argument(metavar="[NEW]", help="Compare with this. Default: OLD as it is now."),
+        typer.Argument(metavar="[NEW]", help="The path to compare with. Default: the current version of OLD."),
     ] = None,
-    revision: Annotated[
-        int | None, typer.Option(help="Compare OLD at this revision. Default for a file: its previous version.")
+    since: Annotated[
+        str | None,
+        typer.Option(
+            "--revision",
+            metavar="REVISION",
+            help="Compare OLD as of this revision number or snapshot name. Default for a file: its previous version.",
+        ),
     ] = None,
-    at: connection.At = None,
+    at: revisions.At = None,
 ) -> None:
-    """Show the differences between two versions of a file or directory, two files, or two directories.
+    """Show the differences between two files, two directories, or two versions of one.
 
-    Both are in the store, unless only one of them begins with raftfs:; then the other one is on this machine. For
-    directories, + marks new files, - removed ones and ~ changed ones. Exits with 1 if there are differences, or
-    local files that cannot be compared.
+    Both paths are in the store, unless only one starts with `raftfs:`, in which case the other is local. For
+    directories, + marks added files, - deleted files and ~ modified files. Exits with code 1 if there are differences
+    or if some local files cannot be compared.
     """
     sides = _parse_places(old, new)
-    if (revision, at) != (None, None) and sides[0].local is not None:
-        raise InvalidRequest(f"--revision and --at are for OLD in the store, and {old} is on this machine")
+    if (since, at) != (None, None) and sides[0].local is not None:
+        raise InvalidRequest(f"--revision and --at require OLD to be in the store, but {old} is a local path")
 
     async def compare(client: AsyncClient) -> bool:
-        nonlocal revision
-        revision = await client._find_revision(revision, at)
+        revision = await revisions.resolve(client, since, at)
         if new is None and await _is_or_was_directory(client, sides[0].path, revision):
             if revision is None:
-                raise InvalidRequest(f"{old} is a directory: say since when (--at yesterday), or name another one")
+                raise InvalidRequest(
+                    f"{old} is a directory: specify a past state (such as --at yesterday) or a second directory"
+                )
             from raftfs.client import storesync  # few commands hash files
 
             return _show_changes(await storesync.compare(client, paths.normalize(sides[0].path), revision))
         if new is None or not await _is_directory(client, sides[0]):
             return await _compare_files(client, *sides, is_itself=new is None, revision=revision)
         if revision is not None:
-            raise InvalidRequest("--revision and --at compare a directory with itself: leave out the second one")
+            raise InvalidRequest(
+                "--revision and --at compare a directory with its own past state: omit the second directory"
+            )
         return await _compare_trees(client, *sides)
 
     if not connection.run(compare):
@@ -99,11 +107,11 @@ async def _compare_files(client: AsyncClient, old: Place, new: Place, *, is_itse
     """Return True if both files are equal. Differences are printed by the program diff."""
     program = shutil.which("diff")
     if program is None:
-        raise ConfigError("comparing files takes the program diff: install diffutils")
+        raise ConfigError("comparing files requires the diff program: install diffutils")
     if is_itself and revision is None:
         versions = (await client.history(old.path, limit=2)).versions
         if len(versions) < 2:
-            raise NotFound(f"{old.path} has had no other version, or it is not kept any more")
+            raise NotFound(f"{old.path} has no previous version in the history")
         revision = versions[1].at
     with tempfile.TemporaryDirectory(prefix="raftfs-") as folder:
         files, labels = [], []
@@ -118,7 +126,7 @@ async def _compare_files(client: AsyncClient, old: Place, new: Place, *, is_itse
         command = [program, "-u", *labels, "--", *files]
         done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, check=False)
     if done.returncode > _DIFFERENT:
-        raise ConfigError(f"diff ended with code {done.returncode}")
+        raise ConfigError(f"diff exited with code {done.returncode}")
     if output.json_wanted():
         output.result({"same": done.returncode == 0, "diff": done.stdout.decode(errors="replace")})
     else:

@@ -35,7 +35,7 @@ _PANELS: Final = {
         "diff": "diff.diff",
         "share": "share.share",
     },
-    "For scripts and special cases": {
+    "Advanced file operations": {
         "append": "transfer.append",
         "compose": "files.compose",
         "meta": "changes.meta",
@@ -44,13 +44,13 @@ _PANELS: Final = {
         "watch": "watch.watch",
         "lease": "leases.app",
     },
-    "What was there before": {
+    "History and backups": {
         "history": "history.history",
         "undelete": "history.undelete",
         "snapshot": "history.snapshot_app",
         "backup": "backup.app",
     },
-    "Clusters": {
+    "Cluster administration": {
         "dev": "dev.app",
         "cluster": "cluster.app",
         "doctor": "doctor.doctor",
@@ -61,7 +61,7 @@ _PANELS: Final = {
         "recover": "recover.recover",
         "bench": "bench.bench",
     },
-    "Other ways in": {
+    "Other interfaces": {
         "mount": "mount.mount",
         "shell": "dispatch.shell",
         "s3": "s3.app",
@@ -139,9 +139,9 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"]},
     epilog="""Exit codes:
 
-    0 ok         3 not found    6 unknown outcome  9 damaged data
+    0 ok         3 not found    6 unknown outcome  9 corrupt data
     1 failure    4 conflict     7 denied           74 fsync failed
-    2 usage      5 unavailable  8 other version""",
+    2 usage      5 unavailable  8 incompatible data format""",
 )
 
 
@@ -160,15 +160,16 @@ def _global_options(
     ] = False,
     json: output.Json = False,
 ) -> None:
-    """A consistent file store on three or five servers. `raftfs dev up` starts one on this machine."""
+    """A distributed, strongly consistent file store, replicated with Raft. To try it, start a local cluster with
+    `raftfs dev up`."""
     output.begin(context.invoked_subcommand or "")
 
 
 @connection.asking
 def shell() -> None:
-    """Read commands line by line, from a terminal or a pipe. HELP lists them.
+    """Run commands interactively or from a pipe. Type HELP to list them.
 
-    Understands LIST, UPLD, UPLD+, DWLD, DELF, CONN and QUIT, and the file commands of this program.
+    The shell accepts the raftfs commands, and the FTP-style commands LIST, UPLD, UPLD+, DWLD, DELF, CONN and QUIT.
     """
     raise typer.Exit(run_shell(run, list(_COMMANDS), connection.endpoints(), connection.to_repeat()))
 

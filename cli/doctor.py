@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from raftfs.errors import DeadlineExceeded, RaftfsError, Unavailable
+from raftfs.wording import plural
 from raftfs_cli import connection, exitcodes, output
 
 if TYPE_CHECKING:
@@ -18,13 +19,15 @@ if TYPE_CHECKING:
 @connection.asking
 def doctor(
     config: Annotated[
-        Path | None, typer.Option("--config", "-c", help="Also check this node's configuration and its files.")
+        Path | None,
+        typer.Option("--config", "-c", help="Also check this node configuration file and the files that it refers to."),
     ] = None,
 ) -> None:
-    """Check every member of a cluster, and say what is wrong, where, and what to do. Exits with 1 if something is.
+    """Check the health of every member, and report each problem with a suggested fix. Exits with code 1 if there are
+    problems.
 
-    This machine must reach the client ports of the members. Problems that may be temporary are checked again before
-    they are reported.
+    This host must be able to reach the client port of every member. Problems that may be transient are checked again
+    before they are reported.
     """
     here = [] if config is None else _check_config(config)
     try:
@@ -53,21 +56,27 @@ def _check_config(config: Path) -> list[Finding]:
     try:
         notes = check_files(NodeSettings.load(config))
     except RaftfsError as error:
-        do = "mend it before the node starts again, or it will not; `raftfs node check --files` looks at nothing else"
+        do = (
+            "fix this before restarting the node, or it will fail to start; `raftfs node check --files` repeats only "
+            "this check"
+        )
         return [Finding("critical", "config", str(config), error.detail, do)]
-    return [Finding("warning", "config", str(config), note, "change it, if that is not meant") for note in notes]
+    return [
+        Finding("warning", "config", str(config), note, "change the configuration if this is not intended")
+        for note in notes
+    ]
 
 
 def _report_lines(found: Diagnosis) -> list[str]:
     answering = sum(view.status is not None for view in found.views)
-    head = f"cluster {found.cluster_id}: {answering} of {len(found.views)} members answer; "
+    head = f"cluster {found.cluster_id}: {answering} of {len(found.views)} members responding; "
     if not found.findings:
-        return [head + "nothing is wrong"]
+        return [head + "no problems found"]
     return [
-        head + f"findings: {len(found.findings)}",
+        head + f"{plural(len(found.findings), 'problem')} found",
         *(line for one in found.findings for line in _finding_lines(one)),
     ]
 
 
 def _finding_lines(finding: Finding) -> tuple[str, str]:
-    return f"{finding.severity}: {finding.where}: {finding.what}", f"  do: {finding.do}"
+    return f"{finding.severity}: {finding.where}: {finding.what}", f"  fix: {finding.do}"

@@ -40,8 +40,8 @@ class NotSaved(RaftfsError):
 def edit(path: Annotated[str, storepaths.argument(help="A file. If it does not exist, it is created.")]) -> None:
     """Edit a file with $VISUAL, $EDITOR or vi.
 
-    The file is saved only if it was not changed by others meanwhile. If anything fails, your text stays in a file on
-    this machine, and the error says where.
+    The file is saved only if no other client has changed it in the meantime. If saving fails, your edits are kept in a
+    local file, which the error message names.
     """
     name = paths.normalize(path)
     copy = local_path(_make_directory(), paths.split(name)[1] or "root")
@@ -55,17 +55,15 @@ def edit(path: Annotated[str, storepaths.argument(help="A file. If it does not e
     new = copy.read_bytes() if copy.exists() else old
     if new == old and (before is not None or not new):
         if time.monotonic() - started_s < _OPEN_S_MIN:
-            output.say(
-                f"nothing was changed. If a window is still open, save it there, and then: {_put_command(copy, name)}"
-            )
+            output.say(f"no changes. If the editor is still open, save the file there, then {_put_command(copy, name)}")
         else:
             _remove_copy(copy)
-            output.say("nothing was changed")
+            output.say("no changes")
         return
     try:
         entry = connection.run(lambda client: _save(client, name, new, before))
     except (Exception, KeyboardInterrupt) as error:
-        kept = f"what you typed is in {copy}; {_put_command(copy, name)}"
+        kept = f"your edits are in {copy}; {_put_command(copy, name)}"
         if not isinstance(error, RaftfsError):
             raise NotSaved(f"{name} was not saved ({str(error) or 'interrupted'}): {kept}") from error
         error.detail = f"{name} was not saved: {error.detail}; {kept}"
@@ -103,11 +101,13 @@ def _run_editor(copy: Path) -> None:
         code = subprocess.run(words, shell=is_windows, check=False).returncode
     except OSError as error:
         _remove_copy(copy)
-        raise InvalidRequest(f"the editor {command!r} does not start ({error.strerror}): set EDITOR") from None
+        raise InvalidRequest(
+            f"the editor {command!r} could not be started ({error.strerror}): set EDITOR to an installed editor"
+        ) from None
     finally:
         signal.signal(signal.SIGINT, before)
     if code:
-        raise NotSaved(f"the editor ended with code {code}, so nothing was saved. What it wrote is in {copy}")
+        raise NotSaved(f"the editor exited with code {code}, so the file was not uploaded. Your edits are in {copy}")
 
 
 async def _save(client: AsyncClient, path: str, data: bytes, before: Entry | None) -> Entry:
@@ -122,7 +122,7 @@ async def _save(client: AsyncClient, path: str, data: bytes, before: Entry | Non
 
 
 def _put_command(copy: Path, path: str) -> str:
-    return f"`raftfs put {shlex.quote(str(copy))} {shlex.quote(path)}` saves it over what is there"
+    return f"run `raftfs put {shlex.quote(str(copy))} {shlex.quote(path)}` to overwrite the stored file"
 
 
 def _remove_copy(copy: Path) -> None:

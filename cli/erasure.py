@@ -6,6 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from raftfs.errors import Conflict, DeadlineExceeded, Unavailable
+from raftfs.wording import plural
 from raftfs_cli import output
 from raftfs_cli.patience import Patience
 
@@ -30,10 +31,11 @@ async def wait_until_erased(client: AsyncClient, *, ignores_snapshots: bool = Fa
             for line in lines:
                 if line not in said:
                     output.say(line)
-        await patience.pause(_POLL_S, lines, "; ".join(lines) or "no node responds")
+        await patience.pause(_POLL_S, lines, "; ".join(lines) or "no node is responding")
     if status.forgotten_in_snapshots and not ignores_snapshots:
         raise Conflict(
-            f"snapshots still show {status.forgotten_in_snapshots} forgotten versions, and all others are erased: "
+            f"snapshots still contain {plural(status.forgotten_in_snapshots, 'forgotten version')}; all others are "
+            "erased: "
             "delete those snapshots (`raftfs snapshot list`), then run `raftfs cluster wait --erased`"
         )
     return status

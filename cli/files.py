@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 Sources = Annotated[
     list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=remote_paths)
 ]
-Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories with all their entries.")]
+Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories and their contents.")]
 _PART: Final = re.compile(r"(.*?)(?:@([0-9]{1,15})(?:\+([0-9]{1,15}))?)?", re.DOTALL)
 NoReplace = Annotated[bool, typer.Option("--no-replace", "-n", help="Fail if DST is an existing file.")]
 
@@ -31,7 +31,10 @@ NoReplace = Annotated[bool, typer.Option("--no-replace", "-n", help="Fail if DST
 def mkdir(
     directories: Annotated[list[str], storepaths.argument(metavar="PATH...")],
     parents: Annotated[
-        bool, typer.Option("--parents", "-p", help="Create missing parents, and accept existing directories.")
+        bool,
+        typer.Option(
+            "--parents", "-p", help="Create missing parent directories, and do not fail if the directory exists."
+        ),
     ] = False,
 ) -> None:
     """Create directories."""
@@ -40,7 +43,7 @@ def mkdir(
         for path in directories:
             yield await client.mkdir(path, parents=parents, exist_ok=parents)
 
-    _change(make, "made")
+    _change(make, "created")
 
 
 @connection.asking
@@ -49,12 +52,12 @@ def rm(
     recursive: Recursive = False,
     force: Annotated[bool, typer.Option("--force", "-f", help="Ignore files that do not exist.")] = False,
     if_match: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Fail if it does not have this revision.")
+        int | None, typer.Option(metavar="REVISION", help="Fail unless PATH is at this revision.")
     ] = None,
 ) -> None:
-    """Remove files, and with -r directories.
+    """Delete files, or directories with -r.
 
-    A name such as '/logs/*.txt' stands for all files that match, unless there is a file with exactly this name.
+    A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
     """
 
     async def remove(client: AsyncClient) -> AsyncIterator[str]:
@@ -92,39 +95,39 @@ async def _expand_patterns(client: AsyncClient, words: list[str], *, recursive: 
 def mv(arguments: Sources, no_replace: NoReplace = False) -> None:
     """Rename or move files and directories.
 
-    As with the mv of Unix, SRC is moved into DST if DST is a directory or ends with a slash. Otherwise it gets the name
-    DST, and replaces a file there. Missing directories above DST are created. Each SRC is moved in one step.
+    As with Unix mv, SRC is moved into DST if DST is a directory or ends with a slash. Otherwise SRC is renamed to DST,
+    replacing any existing file. Missing parent directories are created. Each SRC is moved atomically.
     """
 
     within = targets.within_store(arguments)
     if within is None:
-        raise InvalidRequest("mv moves inside of the store: `raftfs cp` copies from here and to here")
+        raise InvalidRequest("mv works only within the store: use `raftfs cp` to upload or download files")
 
     async def move(client: AsyncClient) -> AsyncIterator[Entry]:
         for source, target in await _plan_targets(client, within):
             yield await client.rename(source, target, replace=not no_replace, parents=True)
 
-    _change(move, "now")
+    _change(move, "moved to")
 
 
 @connection.asking
 def cp(arguments: Sources, recursive: Recursive = False, no_replace: NoReplace = False) -> None:
-    """Copy files inside the store, or between the store and this machine.
+    """Copy files within the store, or between the store and the local file system.
 
-    A copy inside the store takes no time and no space, as no data are copied. SRC is copied into DST if DST is a
-    directory or ends with a slash. Otherwise the copy gets the name DST, and replaces a file there. Missing directories
-    above DST are created. Each SRC is copied in one step and may have up to 100,000 entries. For more, create DST and
-    copy SRC/. into it.
+    A copy within the store shares its data with the original, so it is fast and uses no additional space. SRC is copied
+    into DST if DST is a directory or ends with a slash. Otherwise the copy is named DST, replacing any existing file.
+    Missing parent directories are created. Each SRC is copied atomically and can contain up to 100,000 entries. To copy
+    more, create DST and copy `SRC/.` into it.
 
-    If only one side begins with raftfs:, the other one is on this machine: `cp a.txt raftfs:/docs/` is the same as
-    `put`, `cp raftfs:/docs/a.txt .` the same as `get`.
+    If only one side starts with `raftfs:`, the other side is local: `cp a.txt raftfs:/docs/` is equivalent to `put`,
+    and `cp raftfs:/docs/a.txt .` to `get`.
     """
     within = targets.within_store(arguments)
     if within is None:
         if targets.goes_to_store(arguments):
             transfer.put(arguments=arguments, recursive=recursive, if_absent=no_replace)
         elif no_replace:
-            raise InvalidRequest("-n is for copies inside the store, and to it")
+            raise InvalidRequest("-n is not supported for downloads, only for uploads and copies within the store")
         else:
             transfer.get(arguments=arguments, recursive=recursive)
         return
@@ -139,7 +142,7 @@ def cp(arguments: Sources, recursive: Recursive = False, no_replace: NoReplace =
         for source, target in moves:
             yield await client.copy(source, target, replace=not no_replace, parents=True)
 
-    _change(copy, "made")
+    _change(copy, "created")
 
 
 @connection.asking
@@ -149,15 +152,16 @@ def compose(
         list[str],
         storepaths.argument(
             metavar="PART...",
-            help="A file in the store. PATH@OFFSET+LENGTH: LENGTH bytes of it. PATH@OFFSET: the rest from there on. "
-            "-: standard input.",
+            help="A file in the store. PATH@OFFSET+LENGTH selects a byte range, and PATH@OFFSET everything from "
+            "OFFSET on. "
+            "Use - for standard input.",
         ),
     ],
 ) -> None:
-    """Join parts of files into a new file. Data that are already in the store are not copied.
+    """Concatenate files or byte ranges into a new file, without copying data that is already stored.
 
-    DST may also be one of the parts: `raftfs compose /log /log /log.1` appends one file to another. For a file with a
-    name that ends like PATH@5, write PATH@5@0.
+    DST can be one of the parts: `raftfs compose /log /log /log.1` appends /log.1 to /log. If a file name itself ends in
+    @ and a number, add @0, as in PATH@5@0.
     """
     from raftfs.client import Slice
     from raftfs.client.body import make_body, spooled
@@ -171,14 +175,14 @@ def compose(
         yield await client.compose(target, found, parents=True)
 
     targets.refuse_local([target])
-    _change(join, "made")
+    _change(join, "created")
 
 
 async def _plan_targets(client: AsyncClient, arguments: list[str], *, contents: bool = False) -> list[tuple[str, str]]:
     """Return each source of ``mv`` or ``cp`` with its target. With ``contents``, ``dir/.`` stands for the entries of
     ``dir``."""
     if len(arguments) < 2:
-        raise InvalidRequest("two paths are needed: SRC and DST")
+        raise InvalidRequest("two paths are required: SRC and DST")
     sources, target = targets.split(arguments, "")
     sources = await storepaths.expand(client, sources)
     into = targets.is_into(sources, target) or await is_directory(client, target)

@@ -10,6 +10,7 @@ import typer
 
 from raftfs import limits
 from raftfs.errors import DeadlineExceeded, Unavailable
+from raftfs.wording import plural
 from raftfs_cli import connection, exitcodes, output
 from raftfs_cli.patience import Patience
 
@@ -28,17 +29,18 @@ def fsck(
     repair: Annotated[
         bool,
         typer.Option(
-            "--repair", help="Move damaged data aside. The node gets them again from the others when it runs."
+            "--repair",
+            help="Move corrupt data aside. At its next start, the node fetches that data from the other members.",
         ),
     ] = False,
-    chunks: Annotated[bool, typer.Option("--chunks", help="Also read the data of all chunks.")] = False,
+    chunks: Annotated[bool, typer.Option("--chunks", help="Also verify the content of every chunk.")] = False,
 ) -> None:
-    """Read all data and look for damage.
+    """Check all stored data for corruption.
 
-    In a running cluster, every member reads all its data, and repairs damaged data from the others. With --config
-    or --data-dir, one stopped node is checked, and only changed with --repair.
+    In a running cluster, every member verifies its data and repairs corruption from the other replicas. With --config
+    or --data-dir, the command checks one stopped node instead, and modifies it only with --repair.
 
-    Exits with 9 if damage is left, and with 5 if a member cannot be reached.
+    Exits with code 9 if corruption remains, and with code 5 if a member is unreachable.
     """
     from raftfs.server.datadir import lock
     from raftfs.server.offline.fsck import as_json, examine
@@ -47,11 +49,13 @@ def fsck(
 
     if config is None and data_dir is None:
         if repair or chunks:
-            raise typer.BadParameter("--repair and --chunks are for a stopped node: name it by --config or --data-dir")
+            raise typer.BadParameter(
+                "--repair and --chunks apply only to a stopped node: specify it with --config or --data-dir"
+            )
         return _check_cluster()
     folder, values = stopped_node(config, data_dir)
     if not folder.is_dir():
-        raise FileNotFoundError(f"there is no data directory {folder}")
+        raise FileNotFoundError(f"the data directory {folder} does not exist")
     held = lock(folder)
     try:
         report = examine(folder, chunks=chunks)
@@ -80,7 +84,7 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
         left -= not any(report.running for report in reports)
         awaited = ", ".join(report.id for report in reports if report.running or _may_change(report))
         read = [report.bytes for report in reports]
-        await patience.pause(limits.FSCK_POLL_S, read, f"{awaited} read all of their data")
+        await patience.pause(limits.FSCK_POLL_S, read, f"verification of the data on {awaited}")
         failure = ""
         try:
             reports = await client.cluster_scrub()
@@ -106,36 +110,45 @@ def _open_damages(report: ScrubReport) -> int:
 
 def _member_lines(report: ScrubReport) -> list[str]:
     if not report.reachable:
-        return [f"{report.id}: cannot be reached, and was not looked at"]
-    lines = [f"{report.id}: {output.human_bytes(report.bytes)} read, {len(report.damages) or 'no'} damages"]
+        return [f"{report.id}: unreachable, not checked"]
+    found = plural(len(report.damages), "corrupt item") if report.damages else "no corruption found"
+    lines = [f"{report.id}: {output.human_bytes(report.bytes)} read, {found}"]
     for damage in report.damages:
         source = damage.repaired_from
         lines.append(f"  {damage.what}: {f'repaired from {source}' if source else 'NOT REPAIRED YET'}")
     if report.lost_chunks:
-        lines.append(f"  of {report.lost_chunks} chunks no member has an undamaged copy: the log of {report.id} names "
-                     "the files")  # fmt: skip
+        lines.append(
+            f"  no member has an intact replica of {plural(report.lost_chunks, 'chunk')}: the log of "
+            f"{report.id} lists the affected files"
+        )
     if report.lost_contents:
-        lines.append(f"  of {report.lost_contents} small contents no member has an undamaged copy: restore the "
-                     "files from a backup, overwrite them or delete them, and forget their old versions")  # fmt: skip
+        lines.append(
+            f"  no member has an intact replica of {plural(report.lost_contents, 'small file version')}: restore the "
+            "affected files from a backup, overwrite them or delete them, then remove their old versions with `raftfs "
+            "history --forget`"
+        )
     return lines
 
 
 def _report_lines(report: Report, done: list[str]) -> list[str]:
-    lines = [f"damaged {finding.part}: {finding.detail}" for finding in report.findings]
+    lines = [f"corrupt {finding.part}: {finding.detail}" for finding in report.findings]
     lines += [f"note: {note}" for note in report.notes]
     if report.log is not None:
         lines.append(f"log: entries {report.log[0]} to {report.log[1]}")
     if report.applied is not None:
-        lines.append(f"state: entry {report.applied.index} is applied")
+        lines.append(f"state: applied up to entry {report.applied.index}")
     if report.chunks is not None:
         lines.append(f"chunks: {report.chunks} read")
     lines += done
     if done:
         lines.append(
-            "start the node: it gets from the others what it lacks, and `raftfs cluster status` says how far it is"
+            "start the node: it will fetch the missing data from the other members; `raftfs cluster status` shows the "
+            "progress"
         )
     elif report.findings:
-        lines.append(f"{report.data_dir} is damaged; --repair makes the node get it back from the others")
+        lines.append(
+            f"{report.data_dir} is corrupt; run with --repair so that the node fetches the data from the other members"
+        )
     else:
-        lines.append(f"no damage in {report.data_dir}")
+        lines.append(f"no corruption found in {report.data_dir}")
     return lines

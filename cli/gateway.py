@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from raftfs.net.tls import Credentials
 
 Listen = Annotated[str, typer.Option(metavar="HOST:PORT", help="Address to listen on.")]
-TlsCert = Annotated[Path | None, typer.Option(help="PEM file with the server's certificate.")]
-TlsKey = Annotated[Path | None, typer.Option(help="PEM file with its key.")]
-Insecure = Annotated[bool, typer.Option("--insecure", help="Allow connections from other machines without TLS.")]
+TlsCert = Annotated[Path | None, typer.Option(help="TLS certificate of the server (PEM).")]
+TlsKey = Annotated[Path | None, typer.Option(help="Private key of the TLS certificate (PEM).")]
+Insecure = Annotated[bool, typer.Option("--insecure", help="Allow connections from other hosts without TLS.")]
 
 
 def credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: bool) -> Credentials | None:
@@ -31,13 +31,15 @@ def credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: b
     if cert is not None and key is not None:
         return frontend_credentials(FrontendTLS(cert=cert, key=key))
     if cert is not None or key is not None:
-        raise typer.BadParameter("--tls-cert and --tls-key go together")
+        raise typer.BadParameter("--tls-cert and --tls-key must be used together")
     try:
         is_open = not insecure and not is_loopback(listen)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--listen") from None
     if is_open:
-        raise ConfigError(f"{listen} can be reached from elsewhere: give --tls-cert and --tls-key, or --insecure")
+        raise ConfigError(
+            f"{listen} is reachable from other hosts: enable TLS with --tls-cert and --tls-key, or pass --insecure"
+        )
     return None
 
 
@@ -46,7 +48,9 @@ def serve_gateway(server: GatewayServer, endpoints: Iterable[str], exit_with_std
     from raftfs_cli.serving import serve
 
     async def until_told(running: GatewayServer) -> None:
-        logging.getLogger(f"raftfs.{running.route}").info("%s of %s", running.describe(), ", ".join(endpoints))
+        logging.getLogger(f"raftfs.{running.route}").info(
+            "%s, cluster endpoints: %s", running.describe(), ", ".join(endpoints)
+        )
         await asyncio.Event().wait()
 
     serve(server, until_told, exit_with_stdin)

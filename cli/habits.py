@@ -26,9 +26,9 @@ HERE: Final = {
 
 def explain(word: str, commands: Collection[str]) -> str:
     """Return an error message for an unknown command, with a suggestion if there is one."""
-    said, meant = f"there is no command {word!r}", HERE.get(word.lower())
+    said, meant = f"unknown command {word!r}", HERE.get(word.lower())
     if meant is not None:
-        return f"{said}: {_join_commands(meant)} does that"
+        return f"{said}: use {_join_commands(meant)}"
     close = get_close_matches(word.lower(), commands)
     return f"{said}; did you mean {_join_commands(close)}?" if close else said
 

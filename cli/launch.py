@@ -57,7 +57,9 @@ def run_frontend(given: Path | Mapping[str, Any], log_format: str = "plain", exi
     _warn(configwarnings.of_frontend(values))
 
     async def until_told(frontend: Frontend) -> None:
-        logging.getLogger("raftfs.frontend").info("frontend of %s: %s", ", ".join(values.nodes), frontend.url)
+        logging.getLogger("raftfs.frontend").info(
+            "frontend for nodes %s is listening on %s", ", ".join(values.nodes), frontend.url
+        )
         await asyncio.Event().wait()
 
     serve(Frontend(values), until_told, exit_with_stdin)

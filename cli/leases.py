@@ -28,7 +28,7 @@ END_S_MAX: Final = 10.0
 _LOOK_S: Final = 0.05
 _PR_SET_CHILD_SUBREAPER: Final = 36
 
-app = typer.Typer(help="Let only one client at a time run a command.")
+app = typer.Typer(help="Use leases (distributed locks) to run a command on one client at a time.")
 
 Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the lease; may contain slashes.")]
 
@@ -42,25 +42,26 @@ def run(
         float,
         typer.Option(
             metavar="SECONDS", min=LEASE_MS_MIN / 1000, max=LEASE_MS_MAX / 1000,
-            help="If this machine fails, others can get the lease after this time.",
+            help="Time to live: if this host fails, other clients can acquire the lease after this time.",
         ),
     ] = LEASE_S_DEFAULT,
     wait: Annotated[
         float | None, typer.Option(metavar="SECONDS", min=0, help="Stop waiting for the lease after this time.")
     ] = None,
 ) -> None:  # fmt: skip
-    """Run a command while no other client has the lease NAME, and exit with the command's code.
+    """Acquire the lease NAME, run a command while holding it, and exit with the command's exit code.
 
-    If the lease is lost, the cluster refuses the command's further changes. The command and all processes that it
-    started get SIGTERM, 10 seconds later SIGKILL, and the exit code is 4.
+    If the lease is lost, the cluster rejects further writes from the command. The command and all its child processes
+    receive SIGTERM, then SIGKILL after 10 seconds, and the exit code is 4.
 
-    SIGTERM, SIGHUP and SIGQUIT are passed on to the command, and the lease is released when all processes have ended.
-    On Ctrl-C, the command decides itself whether to end.
+    SIGTERM, SIGHUP and SIGQUIT are forwarded to the command, and the lease is released once all its processes have
+    exited. On Ctrl-C, the command decides whether to exit.
     """
     if sys.platform != "linux":
         raise ConfigError(
-            "`raftfs lease run` needs Linux, to find all processes that a command has started. A Python program can "
-            "hold a lease anywhere: `with raftfs.connect().lease(NAME): ...`"
+            "`raftfs lease run` requires Linux, where it can track all child processes of the command. On other "
+            "systems, "
+            "use the Python library: `with raftfs.connect().lease(NAME): ...`"
         )
 
     async def hold(client: AsyncClient) -> int:
@@ -92,7 +93,7 @@ async def _run_under(lease: AsyncLease, command: list[str]) -> int:
     try:
         await asyncio.wait((ended, lost), return_when=asyncio.FIRST_COMPLETED)
         if not ended.done():
-            raise LeaseLost(f"the lease {lease.name} was lost, so {command[0]} was ended, with all that it had started")
+            raise LeaseLost(f"the lease {lease.name} was lost, so {command[0]} and its child processes were terminated")
     finally:
         lost.cancel()
         if stopped or not ended.done():
@@ -104,19 +105,19 @@ async def _run_under(lease: AsyncLease, command: list[str]) -> int:
 @app.command("list")
 @connection.asking
 def list_() -> None:
-    """List all leases with their holders."""
+    """List all leases with their fencing tokens and holders."""
     found = connection.run(lambda client: client.lease_list())
     rows = [
         (one.name, one.token, one.holder, output.local_time(one.acquired_ms), output.local_time(one.expires_ms))
         for one in found
     ]
-    output.result({"leases": found}, *output.table(("NAME", "TOKEN", "HOLDER", "SINCE", "ENDS"), rows, right=[1]))
+    output.result({"leases": found}, *output.table(("NAME", "TOKEN", "HOLDER", "ACQUIRED", "EXPIRES"), rows, right=[1]))
 
 
 @app.command()
 @connection.asking
 def release(name: Name) -> None:
-    """Take a lease away from its holder. Changes that the holder still makes under it are refused."""
+    """Forcibly release a lease. Further writes that its holder makes under the lease are rejected."""
     connection.run(lambda client: client.lease_release(name))
     output.result({"released": name}, f"released {name}")
 

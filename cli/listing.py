@@ -21,10 +21,12 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import Entry, EntryList
 
-Human = Annotated[bool, typer.Option("--human", "--human-readable", "-h", help="Print sizes such as 1.5 MiB.")]
+Human = Annotated[
+    bool, typer.Option("--human", "--human-readable", "-h", help="Print human-readable sizes, such as 1.5 MiB.")
+]
 Null = Annotated[
     bool,
-    typer.Option("--null", "-0", "-print0", help="End each name with NUL instead of a line break, without escapes."),
+    typer.Option("--null", "-0", "-print0", help="Print names unescaped and terminated by NUL instead of a newline."),
 ]
 
 
@@ -42,21 +44,19 @@ def ls(
     listed: Annotated[
         list[str] | None, storepaths.argument(metavar="PATH", help="Directories and files. Default: /.")
     ] = None,
-    long: Annotated[
-        bool, typer.Option("--long", "-l", help="Also show size, revision and time of the last change.")
-    ] = False,
+    long: Annotated[bool, typer.Option("--long", "-l", help="Also show size, revision and modification time.")] = False,
     human: Human = False,
-    by_time: Annotated[bool, typer.Option("--time", "-t", help="Sort by time, the latest change first.")] = False,
-    recursive: Annotated[bool, typer.Option("--recursive", "-r", "-R", help="Include all entries below.")] = False,
-    glob: Annotated[str | None, typer.Option(help="Show only names that match, such as '*.csv'.")] = None,
+    by_time: Annotated[bool, typer.Option("--time", "-t", help="Sort by modification time, newest first.")] = False,
+    recursive: Annotated[
+        bool, typer.Option("--recursive", "-r", "-R", help="List subdirectories recursively.")
+    ] = False,
+    glob: Annotated[str | None, typer.Option(help="Show only names that match this pattern, such as '*.csv'.")] = None,
     null: Annotated[
-        bool, typer.Option("--null", "-0", help="End each name with NUL instead of a line break, without escapes.")
+        bool, typer.Option("--null", "-0", help="Print names unescaped and terminated by NUL instead of a newline.")
     ] = False,
     deleted: Annotated[
         bool,
-        typer.Option(
-            "--deleted", help="Show what was removed from PATH and all below it and can be restored, the newest first."
-        ),
+        typer.Option("--deleted", help="List deleted entries under PATH that can be restored, newest first."),
     ] = False,
     everything: Annotated[
         bool, typer.Option("--all", "-a", hidden=True)
@@ -64,11 +64,12 @@ def ls(
 ) -> None:
     """List directories."""
     if null and (long or output.json_wanted()):
-        raise InvalidRequest("-0 prints names alone: without -l and --json")
+        raise InvalidRequest("-0 prints only names and cannot be combined with -l or --json")
     if deleted:
         if len(listed or []) > 1 or connection.freshness():
             raise InvalidRequest(
-                "--deleted takes one directory, and says when each was removed: without --at and others"
+                "--deleted takes a single directory and cannot be combined with --at, --revision, --consistency or "
+                "--max-staleness"
             )
         show_deleted((listed or ["/"])[0], glob, human=human, null=null)
         return
@@ -173,7 +174,7 @@ def _emit_entries(entries: list[Entry], top: str, shown: _Shown) -> None:
 
 @connection.reading
 def tree(path: Annotated[str, storepaths.argument(help="A directory.")] = "/") -> None:
-    """Draw a directory and all entries below it as a tree."""
+    """Show a directory and its contents as a tree."""
 
     async def show(client: AsyncClient) -> None:
         pages = _pages(client, path, recursive=True, **connection.freshness())
@@ -216,8 +217,8 @@ def stat(path: Annotated[str, storepaths.argument(help="A file or directory.")])
         ("type", entry.type),
         ("size", entry.size),
         ("revision", entry.revision),
-        ("created", output.local_time(entry.created_ms)),
-        ("modified", output.local_time(entry.modified_ms)),
+        ("created", output.recorded_time(entry.created_ms)),
+        ("modified", output.recorded_time(entry.modified_ms)),
     ]
     if entry.content_type:
         rows.append(("content type", entry.content_type))
@@ -244,7 +245,7 @@ def du(
         int | None, typer.Option("--max-depth", "-d", metavar="N", min=0, help="Show at most N levels below PATH.")
     ] = None,
 ) -> None:
-    """Show the size of each directory, with all files below it. Files that share data count in full."""
+    """Show the total size of each directory. Sizes are logical: deduplicated data is counted for every file."""
     levels = 0 if summarize else depth
     as_json = output.JsonEntries() if output.json_wanted() else None
 
@@ -299,27 +300,32 @@ def find(
         list[str] | None, storepaths.argument(metavar="PATH", help="Where to search. Default: /.")
     ] = None,
     name: Annotated[
-        str | None, typer.Option("--name", "-name", metavar="PATTERN", help="Only names like '*.csv'.")
+        str | None,
+        typer.Option("--name", "-name", metavar="PATTERN", help="Match names against a pattern such as '*.csv'."),
     ] = None,
     kind: Annotated[
-        Literal["f", "d"] | None, typer.Option("--type", "-type", help="Only files (f) or directories (d).")
+        Literal["f", "d"] | None, typer.Option("--type", "-type", help="Match only files (f) or directories (d).")
     ] = None,
     size: Annotated[
         str | None,
-        typer.Option("--size", "-size", metavar="[+-]N", help="Files of more than (+), less than (-) or exactly 10M."),
+        typer.Option(
+            "--size", "-size", metavar="[+-]N",
+            help="Match files larger than (+N), smaller than (-N) or exactly N bytes, such as +10M.",
+        ),
     ] = None,
     age: Annotated[
         str | None,
         typer.Option(
             "--age", "-mtime", metavar="[+-]TIME",
-            help="Changed more than (+) or less than (-) TIME ago: 90s, 15m, 12h, 7d or 2w. A plain number is in days.",
+            help="Match entries modified more (+) or less (-) than TIME ago: 90s, 15m, 12h, 7d or 2w. A plain number "
+            "is in days.",
         ),
     ] = None,
     null: Null = False,
 ) -> None:  # fmt: skip
     """Find files and directories by name, type, size and age."""
     if name is not None and "/" in name:
-        raise InvalidRequest(f"{name} has a slash, which no name has: PATH says where to look")
+        raise InvalidRequest(f"the --name pattern {name} cannot contain a slash: pass the directory to search as PATH")
     sizes, ages = (
         _parse_range(size, read_bytes, "--size"),
         _parse_range(age, lambda text: read_seconds(text, "d"), "--age"),
@@ -371,7 +377,10 @@ def _parse_range(text: str | None, read: Any, option: str) -> range | None:
         return None
     number = read(text.lstrip("+-"))
     if number is None or len(text) - len(text.lstrip("+-")) > 1:
-        raise typer.BadParameter(f"{text!r} is nothing like +10M or -7d", param_hint=option)
+        raise typer.BadParameter(
+            f"{text!r} is not valid: use a size such as +10M for --size, or an age such as -7d for --age",
+            param_hint=option,
+        )
     if text[0] == "+":
         return range(number + 1, 2**63)
     return range(number) if text[0] == "-" else range(number, number + 1)

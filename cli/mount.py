@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final, NamedTuple
 import typer
 
 from raftfs.errors import ConfigError
-from raftfs_cli import connection, exitcodes, output
+from raftfs_cli import connection, exitcodes, output, revisions
 from raftfs_cli.names import in_store
 from raftfs_cli.server import LogFormat
 from raftfs_cli.starting import importing_server
@@ -31,6 +31,12 @@ _FOR_OTHERS: Final = frozenset({
 """Options in /etc/fstab that are for ``mount`` itself or for systemd, or that always hold."""
 _FILES_OF_TLS: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")  # OpenSSL reads these files again for new connections
 _TENTHS_DEFAULT: Final = 600  # the default of NFS
+
+
+_Revision = Annotated[
+    str | None,
+    typer.Option("--revision", metavar="REVISION", help="Mount this revision number or snapshot name, read-only."),
+]
 
 
 class _Options(NamedTuple):
@@ -50,35 +56,38 @@ def mount(
         list[str] | None,
         typer.Argument(
             metavar="[URL][:/PATH] DIR",
-            help="The store's URL and path, and the local directory. Separate several URLs by "
-            "commas. Default: the whole store of --endpoint or RAFTFS_ENDPOINTS.",
+            help="The cluster URL and path to mount, and the mount point. Separate multiple URLs with "
+            "commas. Default: the root directory of the cluster at --endpoint or RAFTFS_ENDPOINTS.",
         ),
     ] = None,
     options: Annotated[
         str,
         typer.Option(
             "-o", metavar="OPTIONS",
-            help="As in /etc/fstab: ro, uid=, gid=, umask=, soft, timeo=, writeback, link=copy, allow_other, ca=, "
+            help="Mount options, as in /etc/fstab: ro, uid=, gid=, umask=, soft, timeo=, writeback, link=copy, "
+            "allow_other, ca=, "
             "token=, ...",
         ),
     ] = "",
-    revision: Annotated[int | None, typer.Option(help="Show the tree at this revision, read-only.")] = None,
-    at: connection.At = None,
+    revision: _Revision = None,
+    at: revisions.At = None,
     foreground: Annotated[bool, typer.Option("--foreground", "-f", help="Run in the foreground.")] = False,
     status: Annotated[
-        bool, typer.Option("--status", help="List files that could not be saved, and where their data are.")
+        bool, typer.Option("--status", help="List files that could not be saved, and where their data is kept.")
     ] = False,
     log_format: LogFormat = "plain",
     json: output.Json = False,
 ) -> None:  # fmt: skip
-    """Show the store, or a directory of it, as a directory of this machine. `umount DIR` ends it."""
+    """Mount the store, or one of its directories, with FUSE. Unmount it with `umount DIR`."""
     if sys.platform != "linux":
-        raise ConfigError("only Linux can mount the store. Use a network drive here: `raftfs webdav run` on a server")
+        raise ConfigError(
+            "FUSE mounts require Linux. On this system, connect to a WebDAV gateway (`raftfs webdav run`) instead"
+        )
     if status:
         _show_unsaved(words or [])
         return
     if not words or len(words) > 2:
-        raise typer.BadParameter("give what to mount, and where: [URL][:/PATH] DIR")
+        raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
     urls, path = _parse_source(words[0]) if len(words) == 2 else ("", "/")
     asked = _parse_options(options)
     with importing_server():
@@ -93,8 +102,8 @@ def mount(
         arguments["endpoints"] = urls.split(",")
     mounted = Mount(
         Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if asked.soft else None,
-        writeback=asked.writeback, copy_links=asked.copy_links, revision=revision, at=at, options=asked.kernel,
-        **arguments,
+        writeback=asked.writeback, copy_links=asked.copy_links, options=asked.kernel,
+        **_past(revision, at, arguments), **arguments,
     )  # fmt: skip
     background = None if foreground else _Background()
     set_up_logging("INFO", log_format, "mount")
@@ -108,6 +117,21 @@ def mount(
     serve(mounted, until_unmounted, exit_with_stdin=False)
 
 
+def _past(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
+    """Return the arguments of ``Mount`` for --revision and --at. Only a snapshot name has to be looked up first."""
+    if not revisions.names_snapshot(revision, at):
+        return {"revision": None if revision is None else int(revision), "at": at}
+    import asyncio
+
+    from raftfs.client import AsyncClient
+
+    async def look_up() -> int | None:
+        async with AsyncClient(**arguments) as client:
+            return await revisions.resolve(client, revision, at)
+
+    return {"revision": asyncio.run(look_up())}
+
+
 def _show_unsaved(words: list[str]) -> None:
     """List the files that could not be saved, of all mounts of this user or of some directories. The exit code tells
     whether there are any."""
@@ -115,7 +139,7 @@ def _show_unsaved(words: list[str]) -> None:
 
     places = {str(Path(word).absolute()) for word in words}
     unsaved = [one for one in unsaved_in(default_folder()) if not places or one.mount in places]
-    said = [one.describe() for one in unsaved] or ["every file is saved"]
+    said = [one.describe() for one in unsaved] or ["all files are saved"]
     output.result({"unsaved": [one._asdict() | {"file": str(one.file)} for one in unsaved]}, *said)
     if unsaved:
         raise typer.Exit(exitcodes.FAILURE)
@@ -146,10 +170,10 @@ def _parse_options(options: str) -> _Options:
                 )
         elif name in ("uid", "gid", "umask", "timeo"):
             if not value.isdecimal():
-                raise ConfigError(f"-o {name}={value}: that is no number")
+                raise ConfigError(f"-o {name}={value}: the value must be a number")
             found.numbers[name] = int(value, 8 if name == "umask" else 10)
         elif name not in _FOR_OTHERS | {"soft", "writeback"} and not name.startswith(("x-", "comment")):
-            raise ConfigError(f"-o {name}: there is no such option")
+            raise ConfigError(f"-o {name}: unknown mount option")
     if os.getuid() == 0 and not {"allow_other", "allow_root"} & set(found.kernel):
         found.kernel.append("allow_other")  # a mount of root is for all users, as far as the files' modes allow
     return found

@@ -25,7 +25,9 @@ def in_store(word: str) -> str | None:
         return None
     path = word[len(IN_STORE) :]
     if path.startswith("//") and not path.startswith("///"):
-        raise InvalidPath(f"{word} names a server, which --endpoint does here: {IN_STORE}/PATH is the path alone")
+        raise InvalidPath(
+            f"{word} includes a server name: write the path as {IN_STORE}/PATH, and select the server with --endpoint"
+        )
     return path[2:] if path.startswith("///") else path if path.startswith("/") else f"/{path}"
 
 

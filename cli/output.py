@@ -6,6 +6,7 @@ import contextlib
 import errno
 import json
 import os
+import re
 import sys
 import traceback
 from collections.abc import Iterable, Iterator, Sequence
@@ -166,6 +167,11 @@ def local_time(ms: int | None) -> str:
     return "never" if ms is None else datetime.fromtimestamp(ms / 1000).strftime("%Y-%m-%d %H:%M:%S")
 
 
+def recorded_time(ms: int) -> str:
+    """Like ``local_time``, for a time that the cluster assigns. The root directory has none, which is stored as 0."""
+    return local_time(ms) if ms else "-"
+
+
 def day(ms: int | None) -> str:
     """Return the date of a time in milliseconds since the epoch, in UTC."""
     return "never" if ms is None else datetime.fromtimestamp(ms / 1000, UTC).strftime("%Y-%m-%d")
@@ -198,7 +204,9 @@ def cut_short(command: str, error: BaseException) -> int:
 
 def _explain(error: BaseException) -> tuple[int, dict[str, Any] | None]:
     if isinstance(error, ImportError) and sys.platform == "win32":
-        error = ConfigError(f"`raftfs {_command}` needs Linux or macOS: on Windows, raftfs is only a client")
+        error = ConfigError(
+            f"`raftfs {_command}` requires Linux or macOS: on Windows, only the client commands are available"
+        )
     if isinstance(error, RaftfsError):
         return exitcodes.of_error(error), _problem(error)
     if isinstance(error, typer.Exit):
@@ -210,30 +218,47 @@ def _explain(error: BaseException) -> tuple[int, dict[str, Any] | None]:
     if isinstance(error, OSError):
         if error.errno in (errno.ENOSPC, errno.EDQUOT):  # say which disk it is: not that of the store
             where = "" if error.filename is None else f": {error.filename}"
-            detail = f"no space left on this machine's disk{where}"
+            detail = f"no space left on the local disk{where}"
         else:
             where = "" if error.filename is None else f"{error.filename}: "
             detail = f"{where}{error.strerror or error}{_next_step('local_error')}"
         return exitcodes.of_error(error), {
-            "title": "The operating system refused",
+            "title": "Operating system error",
             "detail": detail,
             "code": "local_error",
         }
     if os.environ.get("RAFTFS_DEBUG", "").lower() not in ("", "0", "false", "no", "off"):
         traceback.print_exception(error)
     detail = (
-        f"this is a defect of raftfs: {type(error).__name__}: {error}; "
-        "run it again with RAFTFS_DEBUG=1 and report what it prints"
+        f"internal error (a bug in raftfs): {type(error).__name__}: {error}; "
+        "run the command again with RAFTFS_DEBUG=1 and include the output in a bug report"
     )
     return exitcodes.FAILURE, {"title": "Internal error", "detail": detail, "code": "internal"}
 
 
 def _problem(error: RaftfsError) -> dict[str, Any]:
     problem = {"type": "about:blank", "title": error.title, "status": error.status}
-    problem |= {"detail": error.detail + _next_step(_situation(error)), "code": error.code}
+    problem |= {"detail": _with_option_name(error) + _next_step(_situation(error)), "code": error.code}
     if error.outcome is not None:
         problem["outcome"] = error.outcome
     return problem
+
+
+def _with_option_name(error: RaftfsError) -> str:
+    """Return the error's detail. If it is about a field of a request, name the option that sets the field instead."""
+    options = _OPTIONS.get(_command, {}) if error.code == "invalid_request" else {}
+    return re.sub(r"(^|; |: )(\w+)(?=: must )", lambda found: found[1] + options.get(found[2], found[2]), error.detail)
+
+
+_OPTIONS: Final = {
+    "cluster": {"copies": "--copies"},
+    "quota": {"files_max": "--files", "bytes_max": "--bytes"},
+    "share": {"expires_s": "--for", "password": "--password"},
+    "snapshot": {"revision": "--revision", "expires_s": "--expires"},
+    "token": {"expires_s": "--expires", "requests_per_s": "--rate"},
+    "undelete": {"revision": "--revision"},
+}
+"""For each command, the options by the fields of a request that they set."""
 
 
 def _situation(error: RaftfsError) -> str:
@@ -257,25 +282,26 @@ _READERS = (
     "tree", "undelete",
 )  # fmt: skip
 _NEXT_STEPS = {
-    f"{command} not_found": "`raftfs ls` shows what is there, `raftfs history` what was" for command in _READERS
+    f"{command} not_found": "use `raftfs ls` to list files, or `raftfs history` to find deleted ones"
+    for command in _READERS
 } | {
-    "append local_error": "that is meant to be here: first what to append, then the path in the store",
-    "unavailable": "`raftfs cluster status` shows which members answer; --endpoint or RAFTFS_ENDPOINTS names others",
-    "no_answer_here": f"{START_ONE}; --endpoint or RAFTFS_ENDPOINTS names another one",
-    "unauthorized": "--token or RAFTFS_TOKEN identifies you",
-    "not_trusted": "--ca or RAFTFS_CA names the CA of the servers, --cert and --key your own certificate",
-    "replaces_no_directory": "no file can replace it: name one in it",
-    "put is_a_directory": "-r takes whole directories",
-    "get is_a_directory": "-r takes whole directories",
-    "cp is_a_directory": "-r takes whole directories",
-    "rm is_a_directory": "-r removes it with all it holds",
-    "cat is_a_directory": "`raftfs ls` shows what is in it, `raftfs get -r` fetches it",
-    "mkdir not_found": "-p makes the directories above it, too",
-    "mkdir already_exists": "-p accepts a directory that is there",
-    "undelete already_exists": "--replace puts it over what is there",
-    "lease lease_lost": "where the network or the machine may be slow, take a longer --ttl",
-    "precondition_failed": "`raftfs stat` shows what is there now, and its revision",
-    "unknown_outcome": "look at the path before you repeat it",
+    "append local_error": "the first argument is the local file to append, the second is the path in the store",
+    "unavailable": "check the members with `raftfs cluster status`, or set another --endpoint or RAFTFS_ENDPOINTS",
+    "no_answer_here": f"{START_ONE}; to use another cluster, set --endpoint or RAFTFS_ENDPOINTS",
+    "unauthorized": "pass an access token with --token or RAFTFS_TOKEN",
+    "not_trusted": "pass the servers' CA with --ca or RAFTFS_CA, and your client certificate with --cert and --key",
+    "replaces_no_directory": "a file cannot replace a directory: specify a path inside it",
+    "put is_a_directory": "use -r to copy directories",
+    "get is_a_directory": "use -r to copy directories",
+    "cp is_a_directory": "use -r to copy directories",
+    "rm is_a_directory": "use -r to delete it and its contents",
+    "cat is_a_directory": "list it with `raftfs ls`, or download it with `raftfs get -r`",
+    "mkdir not_found": "use -p to create parent directories",
+    "mkdir already_exists": "use -p to ignore existing directories",
+    "undelete already_exists": "use --replace to overwrite it",
+    "lease lease_lost": "if the network or this host is slow, increase --ttl",
+    "precondition_failed": "`raftfs stat` shows the current revision",
+    "unknown_outcome": "check whether the change was applied before you retry",
 }
 
 
@@ -285,7 +311,7 @@ def _usage_problem(error: _UsageError) -> dict[str, Any]:
     message = _option_place(error) or error.format_message().rstrip(".").replace("Value error, ", "")
     named = "" if command == "raftfs" else f"{command.removeprefix('raftfs ')}: "
     return {
-        "title": "The command line is wrong",
+        "title": "Invalid command line",
         "detail": f"{named}{message}; see `{command} --help`",
         "code": "usage",
     }
@@ -297,4 +323,4 @@ def _option_place(error: _UsageError) -> str | None:
     if option is None or context is None:
         return None
     known = [name for parameter in context.find_root().command.params for name in parameter.opts]
-    return f"{option} goes before the command: `raftfs {option} ...`" if option in known else None
+    return f"{option} must come before the command: `raftfs {option} ...`" if option in known else None

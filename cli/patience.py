@@ -24,11 +24,11 @@ class Patience:
         if seen != self._seen:
             self._seen, self._moved_s = seen, now_s
         if self._timeout_s is None:
-            left_s, over = self._moved_s + limits.WAIT_STILL_S_MAX - now_s, "nothing has changed for an hour"
+            left_s, over = self._moved_s + limits.WAIT_STILL_S_MAX - now_s, "no progress for an hour"
         else:
-            left_s, over = self._begun_s + self._timeout_s - now_s, f"--timeout is over ({self._timeout_s:g} s)"
+            left_s, over = self._begun_s + self._timeout_s - now_s, f"timed out after {self._timeout_s:g} s (--timeout)"
         if left_s <= 0:
             raise DeadlineExceeded(
-                f"{over}, and this is not done yet: {awaited}. The cluster goes on with it by itself"
+                f"{over}; still pending: {awaited}. The cluster continues this work in the background"
             )
         await asyncio.sleep(min(pause_s, left_s))

@@ -11,9 +11,10 @@ from typing import Annotated
 import typer
 
 from raftfs.client.progress import Progress, Report, bar
+from raftfs.wording import plural
 from raftfs_cli import output
 
-Quiet = Annotated[bool, typer.Option("--quiet", "-q", help="Show no progress.")]
+Quiet = Annotated[bool, typer.Option("--quiet", "-q", help="Do not show progress.")]
 
 
 class Meter:
@@ -41,7 +42,7 @@ class Meter:
             nonlocal before, resumed_bytes
             if now.resumed_bytes > resumed_bytes:
                 held = output.human_bytes(now.resumed_bytes - resumed_bytes)
-                self.say(f"going on with {now.path}: {held} are there from before")
+                self.say(f"resuming {now.path}: {held} already transferred")
             resumed_bytes = now.resumed_bytes
             self._transfers[number] = now
             if self._lines and now.done_files > before:
@@ -65,8 +66,7 @@ class Meter:
         """Return the last line: number of files, size, time and rate."""
         seconds = max(time.monotonic() - self._started_s, 1e-3)
         rate = output.human_bytes(int(size / seconds))
-        counted = "1 file" if files == 1 else f"{files} files"
-        return f"{counted}, {output.human_bytes(size)} in {seconds:.1f} s ({rate}/s)"
+        return f"{plural(files, 'file')}, {output.human_bytes(size)} in {seconds:.1f} s ({rate}/s)"
 
 
 @contextmanager

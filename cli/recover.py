@@ -16,6 +16,7 @@ import typer
 from raftfs import limits
 from raftfs.disk import textfiles
 from raftfs.errors import ConfigError, Conflict, InvalidRequest
+from raftfs.wording import decoding_problem, plural
 from raftfs_cli import output
 
 if TYPE_CHECKING:
@@ -30,36 +31,39 @@ def recover(
     data_dir: Annotated[
         Path | None, typer.Option("--data-dir", help="The node's data directory, instead of --config.")
     ] = None,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what could be lost.")] = False,
-    verify: Annotated[bool, typer.Option("--verify", help="Also read the data of every chunk.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Report what could be lost, without changing anything.")
+    ] = False,
+    verify: Annotated[bool, typer.Option("--verify", help="Also verify the content of every chunk.")] = False,
     compare: Annotated[
         list[Path] | None,
-        typer.Option(help="File with the output of --dry-run --json on another survivor; repeatable."),
+        typer.Option(help="Output file of --dry-run --json from another surviving node; repeatable."),
     ] = None,
     join: Annotated[
         bool,
-        typer.Option("--join", help="For another survivor: let it join the recovered cluster with the chunks it has."),
+        typer.Option("--join", help="Prepare another surviving node to join the recovered cluster with its chunks."),
     ] = False,
     yes: Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")] = False,
     json: output.Json = False,
 ) -> None:
-    """Make a cluster of one from a surviving node, when the quorum is lost for good. The node must be stopped.
+    """Recover from a permanent loss of quorum by turning a stopped, surviving node into a single-node cluster.
 
-    Use it only if a majority of the voting members cannot return. Writes that they acknowledged without this node are
-    lost. Never start the other members again with their old data.
+    Use this only if a majority of the voters cannot be brought back. Writes that they acknowledged without this node
+    are lost. Never restart the other members with their old data.
 
-    With --join, a survivor can join the recovered cluster as a new member. It keeps the chunks, which may be the only
-    copies. Its log and state are of the old cluster, and are moved aside.
+    Use --join on each other surviving node so that it can join the recovered cluster as a new member. It keeps its
+    chunks, which may be the only replicas. Its Raft log and state database belong to the old cluster and are moved
+    aside.
 
-    Exits with 4 if there is nothing to recover, or if another survivor has more data. If the command refuses, nothing
-    was changed.
+    Exits with code 4 if there is nothing to recover or if another surviving node has more data. If the command rejects
+    the recovery, it changes nothing.
     """
     from raftfs.server.offline.recovery import choose, survivor
 
     where, values = stopped_node(config, data_dir)
     if join:
         if dry_run or verify or compare:
-            raise typer.BadParameter("--join goes with --yes and --json only")
+            raise typer.BadParameter("--join cannot be combined with --dry-run, --verify or --compare")
         _join(where, yes)
         return
     with _log_errors_only(), survivor(where, values) as found:
@@ -80,9 +84,9 @@ def recover(
                 output.result({**seen, "choose": best.id, "recovered": msgspec.to_builtins(found.last)})
             return
         if best is not survey:
-            raise Conflict(f"{best.id} has more than {survey.id}: recover that one. Nothing was changed")
+            raise Conflict(f"{best.id} has more data than {survey.id}: recover {best.id} instead. Nothing was changed")
         if survey.is_alone:
-            raise Conflict(f"{survey.id} is the only voting member of its cluster already: start it")
+            raise Conflict(f"{survey.id} is already the only voter of its cluster and needs no recovery: start it")
         if not yes:
             _confirm(survey)
         done = found.recover(survey)
@@ -106,7 +110,7 @@ def stopped_node(config: Path | None, data_dir: Path | None) -> tuple[Path, Node
     from raftfs.settings import NodeSettings
 
     if (config is None) == (data_dir is None):
-        raise typer.BadParameter("give either --config FILE or --data-dir DIRECTORY")
+        raise typer.BadParameter("specify either --config FILE or --data-dir DIRECTORY")
     if config is None:
         assert data_dir is not None
         return data_dir, None
@@ -120,16 +124,17 @@ def _load_survey(path: Path) -> Survey:
     try:
         return msgspec.json.decode(textfiles.read(path), type=Survey)
     except (msgspec.MsgspecError, textfiles.NotText) as error:
-        raise ConfigError(f"{path} is not what `raftfs recover --dry-run --json` prints: {error}") from error
+        problem = decoding_problem(error) if isinstance(error, msgspec.MsgspecError) else error
+        raise ConfigError(f"{path} is not the output of `raftfs recover --dry-run --json`: {problem}") from error
 
 
 def _resume(found: Survivor, begun: Recovery, dry_run: bool) -> None:
     if dry_run:
         raise Conflict(
-            f"a recovery of {begun.id} was begun at {_utc(begun.time_ms)} and interrupted. It will be finished by "
-            "`raftfs recover` without --dry-run, or by the node's next start"
+            f"a recovery of {begun.id} was started at {_utc(begun.time_ms)} and interrupted. To finish it, run "
+            "`raftfs recover` without --dry-run, or start the node"
         )
-    output.say(f"finishing the recovery that was begun at {_utc(begun.time_ms)}")
+    output.say(f"finishing the recovery that was started at {_utc(begun.time_ms)}")
     _show_done(found.resume())
 
 
@@ -139,14 +144,17 @@ def _join(data_dir: Path, yes: bool) -> None:
     with _log_errors_only(), joiner(data_dir) as found:
         if not yes:
             output.say(
-                f"{found.identity.id} will give up its log and state, and keep its chunks. Go on only when the "
-                f"recovered cluster runs.\nType the name of the cluster ({found.identity.cluster_id}) to go on:"
+                f"{found.identity.id} will discard its Raft log and state database, and keep its chunks. Continue "
+                "only if the "
+                f"recovered cluster is running.\nType the name of the cluster ({found.identity.cluster_id}) to "
+                "continue:"
             )
             _require_typed(found.identity.cluster_id)
         aside = found.let_go()
     output.result(
         {"ready": found.identity.id, "aside": str(aside)},
-        f"{found.identity.id} is ready to join. Its old log and state are in {aside}; delete that when all is well",
+        f"{found.identity.id} is ready to join. Its old Raft log and state database are in {aside}; delete that "
+        "directory once the cluster is healthy",
         "next: start it (raftfs node run), and add it to the recovered cluster (raftfs cluster add)",
     )
 
@@ -154,10 +162,11 @@ def _join(data_dir: Path, yes: bool) -> None:
 def _confirm(survey: Survey) -> None:
     others = ", ".join(member.id for member in survey.members if member.id != survey.id) or "no others"
     output.say(
-        f"{survey.id} will be a cluster of one, with what is said above. The other members ({others}) must never be "
-        "started again with their old data: together they could still go on as the old cluster, beside this one, and "
+        f"{survey.id} will become a single-node cluster with the data described above. The other members ({others}) "
+        "must never be "
+        "started again with their old data: together they could continue as the old cluster (split brain) and "
         "acknowledge writes that this one will never have.\n"
-        f"Type the name of the cluster ({survey.cluster_id}) to go on:"
+        f"Type the name of the cluster ({survey.cluster_id}) to continue:"
     )
     _require_typed(survey.cluster_id)
 
@@ -166,18 +175,21 @@ def _require_typed(cluster_id: str) -> None:
     if not sys.stdin.isatty():
         textfiles.recode(sys.stdin)
     if sys.stdin.readline().strip() != cluster_id:
-        raise InvalidRequest("that is not the name of the cluster; nothing was changed (--yes goes on without asking)")
+        raise InvalidRequest(
+            "the input does not match the cluster name; nothing was changed (use --yes to skip the confirmation)"
+        )
 
 
 def _show_done(done: Recovery) -> None:
     others = ", ".join(member.id for member in done.former if member.id != done.id) or "none"
     output.result(
         {"recovered": msgspec.to_builtins(done)},
-        f"{done.id} is a cluster of one from entry {done.index} (term {done.term}) on; its data directory has the new "
+        f"{done.id} is a single-node cluster as of log entry {done.index} (term {done.term}); its data directory has "
+        "the new "
         f"uuid {done.uuid}",
-        f"never start again with their old data: {others}",
+        f"never restart these members with their old data: {others}",
         "next: start it (raftfs node run), then add new members (raftfs cluster add), with empty data directories or, "
-        "for other survivors, after raftfs recover --join",
+        "for other surviving nodes, after raftfs recover --join",
     )
 
 
@@ -188,38 +200,47 @@ def _survey_lines(survey: Survey, last: Recovery | None) -> list[str]:
         f"node {survey.id} of cluster {survey.cluster_id}, uuid {survey.uuid}, data in {survey.data_dir}",
         f"log: term {survey.term}; last entry (term {survey.last_term}, index {survey.last_index}); applied up to "
         f"index {survey.applied_index}, revision {survey.revision}",
-        f"time of the last write in it: {_utc(survey.last_entry_ms)}",
+        f"time of the last write in the log: {_utc(survey.last_entry_ms)}",
         f"members since entry {survey.members_index}:",
         *(
-            f"  {m.id}  {'votes' if m.voter else 'listens'}  {m.peer}  {m.url}{'  this node' * (m.id == survey.id)}"
+            f"  {m.id}  {'voter' if m.voter else 'learner'}  {m.peer}  {m.url}{'  this node' * (m.id == survey.id)}"
             for m in survey.members
         ),
     ]
     if last is not None:
-        lines.append(f"was recovered before, at {_utc(last.time_ms)}, at entry {last.index}")
+        lines.append(f"previously recovered at {_utc(last.time_ms)}, at entry {last.index}")
     if survey.role == "learner":
-        lines.append(f"CAUTION: {survey.id} did not vote. It may lack writes that were acknowledged long ago")
+        lines.append(
+            f"CAUTION: {survey.id} was a learner, not a voter. It may be missing writes that were acknowledged long ago"
+        )
     if survey.role == "removed":
-        lines.append(f"CAUTION: {survey.id} was no member any more. It lacks every write since it was removed")
+        lines.append(
+            f"CAUTION: {survey.id} had been removed from the cluster. It is missing all writes since its removal"
+        )
     return [*lines, *_uncommitted_lines(survey), *_loss_lines(survey), *_caution_lines(survey)]
 
 
 def _uncommitted_lines(survey: Survey) -> list[str]:
     if not survey.open_entries:
-        return ["in doubt: nothing. Every entry of its log is applied, and so was committed"]
+        return ["in doubt: nothing. All log entries were applied, so all were committed"]
     head = (
-        f"in doubt: {survey.open_entries} entries of its log are not known to be committed. They become part of the "
-        f"history, which brings it to revision {survey.revision_after}. The changes in them: {len(survey.open_changes)}"
+        f"in doubt: {plural(survey.open_entries, 'log entry', 'log entries')} not known to be committed. Recovery "
+        "commits "
+        f"all such entries, which advances the store to revision {survey.revision_after}. Changes affected: "
+        f"{len(survey.open_changes)}"
     )
     shown = [f"  entry {c.index}  {_utc(c.time_ms)}  {c.text}: {c.result}" for c in survey.open_changes]
     return [head, *_shorten(shown)]
 
 
 def _loss_lines(survey: Survey) -> list[str]:
-    looked = "their bytes were compared" if survey.chunks_read else "their bytes were not read; --verify does"
+    looked = "checksums verified" if survey.chunks_read else "checksums not verified; use --verify"
     if not (survey.missing_chunks or survey.lost_files or survey.lost_versions):
-        return [f"lost: nothing that its log and state refer to. Every chunk is there ({looked})"]
-    lines = [f"lost: {survey.missing_chunks} chunks, {survey.missing_bytes} bytes ({looked}). Incomplete or damaged:"]
+        return [f"lost: nothing that this node's log and state refer to. All chunks are present ({looked})"]
+    lines = [
+        f"lost: {plural(survey.missing_chunks, 'chunk')}, {plural(survey.missing_bytes, 'byte')} ({looked}). "
+        "Incomplete or corrupt:"
+    ]
     kinds = {"files": survey.lost_files, "old versions": survey.lost_versions, "uploads": survey.lost_uploads}
     for what, lost in kinds.items():
         lines.append(f"  {what}: {len(lost)}")
@@ -229,30 +250,36 @@ def _loss_lines(survey: Survey) -> list[str]:
 
 def _lost_text(one: Lost) -> str:
     at = f", revision {one.revision}" if one.revision else ""
-    return f"{one.path}  {one.size} bytes{at}: {one.missing_bytes} bytes are not here"
+    return f"{one.path}  {plural(one.size, 'byte')}{at}: {plural(one.missing_bytes, 'byte')} missing"
 
 
 def _caution_lines(survey: Survey) -> list[str]:
     return [
-        "cannot be seen from here: writes that the other members acknowledged without this node, after its last entry. "
-        f"If it was cut off or stopped before the others failed, what was written from {_utc(survey.last_entry_ms)} "
-        "on is lost",
-        f"(last term, last index) of this one: {survey.rank}. If several members survived, let --compare choose: the "
-        "highest may lack what another knows to be committed",
+        "unknown: this node cannot detect writes that the other members acknowledged after its last log entry. "
+        f"If it was partitioned or stopped before the others failed, all writes after {_utc(survey.last_entry_ms)} "
+        "are lost",
+        f"(last term, last index) of this node: {survey.rank}. If several members survived, use --compare to choose "
+        "one: "
+        "the node with the highest values may be missing entries that another knows to be committed",
     ]
 
 
 def _comparison_lines(surveys: Sequence[Survey], best: Survey) -> list[str]:
     if len(surveys) == 1:
         return []
-    shown = ", ".join(f"{s.id} {s.rank}, applied {s.applied_index}, lacks {s.missing_bytes} bytes" for s in surveys)
+    shown = ", ".join(
+        f"{s.id} {s.rank}, applied {s.applied_index}, missing {plural(s.missing_bytes, 'byte')}" for s in surveys
+    )
     return [f"survivors, by (last term, last index): {shown}. Recover {best.id}"]
 
 
 def _shorten(lines: Iterable[str]) -> list[str]:
     shown = list(lines)
     more = len(shown) - limits.RECOVERY_LINES_MAX
-    return [*shown[: limits.RECOVERY_LINES_MAX], *([f"    and {more} more: --json has all"] if more > 0 else [])]
+    return [
+        *shown[: limits.RECOVERY_LINES_MAX],
+        *([f"    and {more} more (use --json to list all)"] if more > 0 else []),
+    ]
 
 
 def _utc(time_ms: int | None) -> str:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 LISTEN_DEFAULT = "127.0.0.1:7410"
 
-app = typer.Typer(help="Run an endpoint for S3 clients.")
+app = typer.Typer(help="Run an S3-compatible gateway.")
 
 
 @app.command("run")
@@ -26,15 +26,15 @@ def run(
     listen: Listen = LISTEN_DEFAULT,
     domain: Annotated[
         list[str] | None,
-        typer.Option(help="Accept BUCKET.DOMAIN as the host name of a bucket; repeatable."),
+        typer.Option(help="Accept virtual-hosted-style requests to BUCKET.DOMAIN; repeatable."),
     ] = None,
-    region: Annotated[str, typer.Option(help="Region that clients are told.")] = "us-east-1",
+    region: Annotated[str, typer.Option(help="Region name reported to clients.")] = "us-east-1",
     notify: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME=URL", help="A receiver for the notifications of buckets; repeatable."),
+        typer.Option(metavar="NAME=URL", help="Webhook for bucket notifications; repeatable."),
     ] = None,
     notify_secret: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="The file with the secret by which notifications are signed.")
+        Path | None, typer.Option(metavar="FILE", help="File with the secret used to sign notifications.")
     ] = None,
     tls_cert: TlsCert = None,
     tls_key: TlsKey = None,
@@ -42,12 +42,12 @@ def run(
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
 ) -> None:
-    """Run an S3 endpoint until SIGTERM or SIGINT.
+    """Run an S3 gateway until SIGTERM or SIGINT.
 
-    It stores nothing itself, so you can run several. Its own token needs the role admin:/, as it reads the secrets of
-    S3 keys from the nodes. S3 clients may do what the tokens of their keys allow.
+    The gateway is stateless, so you can run several. Its own access token needs the permission admin:/, because it
+    reads the secrets of S3 access keys from the nodes. Each S3 client has the permissions of its access key.
 
-    S3 clients name a receiver of --notify as arn:raftfs:sqs::NAME:webhook. Give all endpoints the same receivers.
+    S3 clients refer to a --notify webhook as arn:raftfs:sqs::NAME:webhook. Configure the same webhooks on all gateways.
     """
     with importing_server():
         from raftfs.client.doorclient import DoorClient
@@ -71,7 +71,7 @@ def _receivers(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
 
     if bool(pairs) != (secret is not None):
         raise typer.BadParameter(
-            "--notify and --notify-secret go together; create a secret with "
+            "--notify and --notify-secret must be used together; create a secret with "
             '`echo "whsec_$(openssl rand -base64 32)" > FILE`'
         )
     found = dict[str, Webhook]()
@@ -79,7 +79,7 @@ def _receivers(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
         if not is_pair or RECEIVER.fullmatch(name) is None:
             raise typer.BadParameter("--notify takes NAME=URL, with a name of up to 64 letters, digits, - and _")
         if name in found:
-            raise typer.BadParameter(f"--notify has {name} twice")
+            raise typer.BadParameter(f"--notify specifies the name {name} more than once")
         assert secret is not None
         found[name] = Webhook(url, secret)
     return found

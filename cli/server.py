@@ -9,10 +9,11 @@ from typing import Annotated, Any, Literal
 import typer
 
 from raftfs.errors import ConfigError
+from raftfs.wording import plural
 from raftfs_cli import configwarnings, launch, output
 
 node_app = typer.Typer(help="Run a node of a cluster, or check its configuration.")
-frontend_app = typer.Typer(help="Run a frontend, which finds the leader and forwards to it.")
+frontend_app = typer.Typer(help="Run a frontend, a proxy that routes requests to the current leader.")
 
 LogFormat = Annotated[
     Literal["plain", "json"], typer.Option("--log-format", help="Format of the log on standard error.")
@@ -21,14 +22,14 @@ ExitWithStdin = Annotated[
     bool,
     typer.Option(
         "--exit-with-stdin",
-        help="Stop when standard input ends, for a parent process that must not leave servers running.",
+        help="Exit when standard input is closed, so that the server does not outlive its parent process.",
     ),
 ]
 
 HostName = Annotated[
     list[str] | None,
     typer.Option(
-        help="Further host name under which clients reach this server; repeatable. Needed only without TLS and "
+        help="Additional host name that clients use for this server; repeatable. Needed only without TLS and "
         "access control.",
     ),
 ]
@@ -47,26 +48,26 @@ def run_node(
 @frontend_app.command("run")
 def run_frontend(
     config: Annotated[Path | None, typer.Option("--config", "-c", help="Configuration file of the frontend.")] = None,
-    listen: Annotated[str | None, typer.Option(help="HOST:PORT to listen on, without --config.")] = None,
+    listen: Annotated[str | None, typer.Option(help="HOST:PORT to listen on, if --config is not used.")] = None,
     node: Annotated[list[str] | None, typer.Option(help="URL of any node of the cluster; repeatable.")] = None,
     insecure: Annotated[
         bool,
-        typer.Option("--insecure", help="Allow connections from other machines without TLS, and nodes without [auth]."),
+        typer.Option("--insecure", help="Allow connections from other hosts without TLS, and nodes without [auth]."),
     ] = False,
     host_name: HostName = None,
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
 ) -> None:
-    """Run a frontend until SIGTERM or SIGINT. Give --config, or --listen and --node."""
+    """Run a frontend until SIGTERM or SIGINT. Requires either --config, or --listen and --node."""
     if config is not None:
         if listen or node or insecure or host_name:
-            raise typer.BadParameter("give either --config or --listen, --node, --insecure and --host-name, not both")
+            raise typer.BadParameter("--config cannot be combined with --listen, --node, --insecure or --host-name")
         launch.run_frontend(config, log_format, exit_with_stdin)
     elif listen and node:
         given = {"listen": listen, "nodes": node, "insecure": insecure, "host_names": host_name or []}
         launch.run_frontend(given, log_format, exit_with_stdin)
     else:
-        raise typer.BadParameter("give --config FILE, or --listen HOST:PORT and --node URL")
+        raise typer.BadParameter("specify --config FILE, or --listen HOST:PORT and --node URL")
 
 
 Files = Annotated[bool, typer.Option("--files", help="Also load the certificates, and check a node's data directory.")]
@@ -78,10 +79,10 @@ def check_node(
     files: Files = False,
     json: output.Json = False,
 ) -> None:
-    """Check the configuration of a node. Changes nothing, and the node may be running.
+    """Validate the configuration of a node. This changes nothing and is safe while the node is running.
 
-    Also refuses values that are most likely mistakes, such as ~ in a path. A server would start with them, and only log
-    a warning. Without --files, the files in the configuration need not exist yet.
+    The check also rejects values that are probably mistakes, such as ~ in a path; a server would only log a warning for
+    them. Without --files, the files that the configuration refers to do not have to exist yet.
     """
     from msgspec.structs import asdict
 
@@ -106,7 +107,11 @@ def check_node(
         "members": [asdict(member) for member in values.members],
     }
     _report_valid(
-        config, f"node {values.id} of cluster {values.cluster_id}, {len(values.members)} members", shown, files, notes
+        config,
+        f"node {values.id} of cluster {values.cluster_id}, {plural(len(values.members), 'member')}",
+        shown,
+        files,
+        notes,
     )
 
 
@@ -116,9 +121,9 @@ def check_frontend(
     files: Files = False,
     json: output.Json = False,
 ) -> None:
-    """Check the configuration of a frontend.
+    """Validate the configuration of a frontend.
 
-    Without --files, the files in the configuration need not exist yet.
+    Without --files, the files that the configuration refers to do not have to exist yet.
     """
     from raftfs.settings import FrontendSettings
 
@@ -129,7 +134,7 @@ def check_frontend(
 
         load_certificates(values)
     shown = {"kind": "frontend", "listen": values.listen, "insecure": values.insecure, "nodes": values.nodes}
-    _report_valid(config, f"frontend of {len(values.nodes)} nodes", shown, files)
+    _report_valid(config, f"frontend for {plural(len(values.nodes), 'node')}", shown, files)
 
 
 def _refuse_warnings(config: Path, found: list[str]) -> None:
@@ -138,9 +143,9 @@ def _refuse_warnings(config: Path, found: list[str]) -> None:
 
 
 def _report_valid(config: Path, what: str, values: dict[str, Any], files: bool, notes: Sequence[str] = ()) -> None:
-    looked = "its files were loaded" if files else "its files were not looked at"
+    looked = "referenced files were checked" if files else "referenced files were not checked"
     output.result(
         {"ok": True, "config": str(config), **values, "files": files, "notes": notes},
         *(f"note: {note}" for note in notes),
-        f"{config} is good: {what}; {looked}",
+        f"{config} is valid: {what}; {looked}",
     )

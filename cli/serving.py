@@ -111,7 +111,7 @@ async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[ob
 
         def stop(number: signal.Signals) -> None:
             if told.is_set():  # do not wait for an orderly stop
-                log.warning("%s again: ending at once", number.name)
+                log.warning("%s received again: exiting immediately", number.name)
                 os._exit(128 + number)
             log.info("%s: stopping", number.name)
             told.set()
@@ -119,7 +119,9 @@ async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[ob
 
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop, number)
-        asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, log.info, "SIGHUP: it does not serve yet")
+        asyncio.get_running_loop().add_signal_handler(
+            signal.SIGHUP, log.info, "SIGHUP: ignored, because the server is still starting"
+        )
         if exit_with_stdin:  # after the signal handlers are set, as standard input may have ended already
             threading.Thread(target=_stop_at_end_of_stdin, name="stdin-watch", daemon=True).start()
         starting = asyncio.create_task(manager.ask_for_time(lambda: server.loading, server.describe), name="start")
@@ -168,7 +170,7 @@ async def importing_later(work: Callable[[], None]) -> AsyncIterator[None]:
 
 
 def _reload(manager: ServiceManager, running: Runnable) -> None:
-    log.info("SIGHUP: looking at the files again")
+    log.info("SIGHUP: reloading certificate files")
     with manager.reloading():
         running.reload()
 

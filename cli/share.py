@@ -25,26 +25,32 @@ def share(
     path: Annotated[str | None, storepaths.argument(metavar="[PATH]", help="A file or directory.")] = None,
     lasts: Annotated[
         str | None,
-        typer.Option("--for", metavar="TIME", help="End after this time: 12h, 30d; at most 365d. Default: 7d."),
+        typer.Option(
+            "--for", metavar="TIME", help="Expire after this time, such as 12h or 30d (at most 365d). Default: 7d."
+        ),
     ] = None,
     password: Annotated[
-        bool, typer.Option("--password", help="Ask for a password that visitors need; without a terminal, read a line.")
+        bool,
+        typer.Option("--password", help="Protect the link with a password, read from the terminal or standard input."),
     ] = False,
     public: Annotated[
         bool,
-        typer.Option("--public", help="Make no link: let everybody read PATH and all below it, until it is revoked."),
+        typer.Option(
+            "--public",
+            help="Instead of a secret link, allow anonymous read access to PATH and its contents until revoked.",
+        ),
     ] = False,
-    list_: Annotated[bool, typer.Option("--list", help="List the shares that you may revoke.")] = False,
+    list_: Annotated[bool, typer.Option("--list", help="List the shares that you have permission to revoke.")] = False,
     revoke: Annotated[
-        str | None, typer.Option(metavar="SHARE", help="End a share, given as its link, its name or its path.")
+        str | None, typer.Option(metavar="SHARE", help="Revoke a share, identified by its link, name or path.")
     ] = None,
 ) -> None:
-    """Make a link to a file or directory, for people without a token. The link is printed once and cannot be shown
-    again."""
+    """Create a share link, which gives people without an access token read access to a file or directory. The link is
+    shown only once."""
     if [path is not None, list_, revoke is not None].count(True) != 1:
-        raise typer.BadParameter("give one of them: a path to share, --list, or --revoke")
+        raise typer.BadParameter("specify exactly one of PATH, --list and --revoke")
     if path is None and (lasts or password or public):
-        raise typer.BadParameter("--for, --password and --public need a path")
+        raise typer.BadParameter("--for, --password and --public require a path")
     if list_:
         _show(connection.run(lambda client: client.shares()))
         return
@@ -54,7 +60,7 @@ def share(
         return
     assert path is not None
     if public and password:
-        raise typer.BadParameter("what everybody may read has no password", param_hint="--password")
+        raise typer.BadParameter("a public share cannot have a password", param_hint="--password")
     expires_s, word = _parse_seconds(lasts), _ask_password() if password else None
 
     async def work(client: AsyncClient) -> tuple[str, ShareEntry]:
@@ -67,14 +73,16 @@ def share(
     if is_shortened and not output.json_wanted():
         output.say(f"raftfs: this share expires with your token, at {output.local_time(entry.expires_ms)}")
     if names_this_machine(urlsplit(link).hostname or "") and not output.json_wanted():
-        output.say("raftfs: only this machine reaches that address; --endpoint names one that others reach")
+        output.say(
+            "raftfs: this link works only on this host; to share it, use an --endpoint that other hosts can reach"
+        )
 
 
 def _show(shares: list[ShareEntry]) -> None:
     rows = [
         (
             one.name,
-            "everybody" if one.type == "public" else "password" if one.password else "link",
+            "public" if one.type == "public" else "password" if one.password else "link",
             one.maker or "",
             output.day(one.created_ms),
             output.day(one.expires_ms),
@@ -82,7 +90,7 @@ def _show(shares: list[ShareEntry]) -> None:
         )
         for one in shares
     ]
-    output.result({"shares": shares}, *output.table(("NAME", "FOR", "BY", "MADE", "ENDS", "PATH"), rows))
+    output.result({"shares": shares}, *output.table(("NAME", "ACCESS", "CREATOR", "CREATED", "EXPIRES", "PATH"), rows))
 
 
 def _parse_seconds(text: str | None) -> float | None:
@@ -91,7 +99,9 @@ def _parse_seconds(text: str | None) -> float | None:
     found = read_seconds(text)
     if not found or found > limits.SHARE_S_MAX:
         days = limits.SHARE_S_MAX // 86_400
-        raise typer.BadParameter(f"{text!r} is not a time up to {days}d, such as 12h or 30d", param_hint="--for")
+        raise typer.BadParameter(
+            f"{text!r} is not a duration of at most {days}d, such as 12h or 30d", param_hint="--for"
+        )
     return found
 
 
@@ -101,5 +111,5 @@ def _ask_password() -> str:
         return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
     line = sys.stdin.readline().rstrip("\r\n")
     if not line:
-        raise ConfigError("--password reads a line from standard input, and there is none")
+        raise ConfigError("--password expects the password on standard input, but the input is empty")
     return line

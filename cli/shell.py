@@ -19,14 +19,14 @@ from raftfs_cli import connection, exitcodes, habits, output
 
 PROMPT = "raftfs> "
 HELP = """\
-LIST [PATH]            list a directory (/ if none is named)
-UPLD [FILE [PATH]]     send a local file; asks for its name; it is stored under its own name in / unless PATH is given
-UPLD+ [FILE [PATH]]    the same, acknowledged only when every node has it
-DWLD [PATH [FILE]]     fetch a file; asks for its name; it is saved in the current directory unless FILE is given
-DELF [PATH]            remove a file; asks for its name, and Yes or No
+LIST [PATH]            list a directory (default: /)
+UPLD [FILE [PATH]]     upload a local file to PATH (default: /); prompts for FILE if omitted
+UPLD+ [FILE [PATH]]    like UPLD, but wait until every node has stored the file
+DWLD [PATH [FILE]]     download a file to FILE (default: the current directory); prompts for PATH if omitted
+DELF [PATH]            delete a file after confirmation (Yes or No); prompts for PATH if omitted
 CONN [ENDPOINT]        connect to another server (http://HOST:PORT or HOST:PORT), or show the members
-QUIT                   leave
-As on the command line, and WORD --help explains one:"""
+QUIT                   exit the shell
+These raftfs commands are also available (see COMMAND --help):"""
 _TAKES_STDIN = ("put", "append")
 _NOT_HERE = ("shell", "node", "frontend")  # they would keep the terminal until they end
 
@@ -65,7 +65,9 @@ class Shell:
             try:
                 words = _split(line)
             except ValueError as error:
-                mistake = InvalidRequest(f"{error} in {line.strip()!r}: a quotation mark needs its partner")
+                mistake = InvalidRequest(
+                    f"{error} in {line.strip()!r}: check for an unmatched quote or a trailing backslash"
+                )
                 self._note_code(output.report(mistake))
                 continue
             if not words:
@@ -85,9 +87,9 @@ class Shell:
             if word in self._words:
                 return self._words[word](arguments)
             if word not in self._commands:
-                raise InvalidRequest(f"{habits.explain(words[0], self._commands)}. HELP lists all")
+                raise InvalidRequest(f"{habits.explain(words[0], self._commands)}. Type HELP to list the commands")
             if word in _TAKES_STDIN and "-" in arguments:
-                raise InvalidRequest(f"{word}: standard input holds the commands here; name a file")
+                raise InvalidRequest(f"{word}: cannot read data from standard input in the shell; specify a file")
             return self._run_command([word, *arguments])
         except InvalidRequest as error:
             return output.report(error)
@@ -106,7 +108,7 @@ class Shell:
             return arguments[0]
         answer = (self._ask(question) or "").strip()
         if not answer:
-            raise InvalidRequest("a name was expected on the next line")
+            raise InvalidRequest("expected a file name on the next line")
         return answer
 
     def _conn(self, arguments: list[str]) -> int:
@@ -131,13 +133,13 @@ class Shell:
 
     def _delf(self, arguments: list[str]) -> int:
         name = self._ask_name(arguments, "file: ")
-        answer = (self._ask(f"remove {name}? Yes/No: ") or "").strip().lower()
+        answer = (self._ask(f"delete {name}? Yes/No: ") or "").strip().lower()
         if answer in ("yes", "y"):
             return self._run_command(["rm", "--", name])
         if answer in ("no", "n"):
-            output.emit(f"{name} stays")
+            output.emit(f"{name} was not deleted")
             return exitcodes.OK
-        raise InvalidRequest(f"DELF needs Yes or No on the next line, not {answer!r}; {name} stays")
+        raise InvalidRequest(f"DELF expects Yes or No on the next line, not {answer!r}; {name} was not deleted")
 
     def _help(self, arguments: list[str]) -> int:
         output.emit(*HELP.splitlines(), " ".join(self._commands))
@@ -188,10 +190,10 @@ def run_shell(run: Runner, commands: Collection[str], endpoints: list[str], opti
         return Shell(run, ask_pipe, commands, endpoints, options).loop("")
     shell = Shell(run, ask_terminal, commands, endpoints, options)
     if sys.platform == "win32":
-        output.say("HELP lists the commands, QUIT leaves.")
+        output.say("HELP lists the commands, QUIT exits.")
         return shell.loop(PROMPT)
     from raftfs_cli import prompt  # imports readline, which writes to some terminals at once
 
-    output.say("HELP lists the commands, QUIT leaves, TAB completes.")
+    output.say("HELP lists the commands, QUIT exits, and TAB completes names.")
     with prompt.editing(shell.words, shell.connect):
         return shell.loop(PROMPT)

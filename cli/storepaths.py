@@ -51,7 +51,7 @@ async def expand(client: AsyncClient, words: Iterable[str], **freshness: Any) ->
             continue
         matches = sorted([entry.path async for entry in client.glob(pattern, **options)])
         if not matches:
-            raise NotFound(f"nothing matches {word}")
+            raise NotFound(f"no files match {word}")
         found += matches
     return found
 

@@ -13,7 +13,8 @@ import typer
 
 from raftfs import limits
 from raftfs.errors import InvalidRequest
-from raftfs_cli import connection, output
+from raftfs.wording import plural
+from raftfs_cli import connection, output, revisions
 from raftfs_cli.completion import paths_of_both
 from raftfs_cli.helptext import WORDS
 from raftfs_cli.names import in_store
@@ -52,7 +53,7 @@ _Source = Annotated[
 ]
 _Target = Annotated[
     str,
-    typer.Argument(metavar="DST", help="The directory to change, named in the same way.", autocompletion=paths_of_both),
+    typer.Argument(metavar="DST", help="The destination directory, in the same form.", autocompletion=paths_of_both),
 ]
 _Exclude = Annotated[
     list[str] | None, typer.Option(metavar="PATTERN", help="Skip matching paths on both sides, as rsync does.")
@@ -67,11 +68,13 @@ _MaxDelete = Annotated[
     float | None,
     typer.Option(
         metavar="PERCENT", parser=_percentage,
-        help="Stop if more of one side's files would be deleted. Default with --both: 50. 100 allows anything.",
+        help="Abort if more than this percentage of one side's files would be deleted; 100 disables the check. "
+        "Default with --both: 50.",
     ),
 ]  # fmt: skip
 _Resync = Annotated[
-    bool, typer.Option("--resync", help="With --both: forget the last run and merge both sides, deleting nothing.")
+    bool,
+    typer.Option("--resync", help="With --both: discard the saved sync state and merge both sides without deletions."),
 ]
 _TrashDays = Annotated[
     int | None,
@@ -84,11 +87,9 @@ def sync(
     context: typer.Context,
     source: _Source,
     target: _Target,
-    delete: Annotated[bool, typer.Option("--delete", help="Remove entries that only DST has.")] = False,
+    delete: Annotated[bool, typer.Option("--delete", help="Delete entries in DST that are not in SRC.")] = False,
     update: Annotated[bool, typer.Option("--update", "-u", help="Keep files that are newer in DST.")] = False,
-    both: Annotated[
-        bool, typer.Option("--both", help="Bring the changes of both sides together. One is on this machine.")
-    ] = False,
+    both: Annotated[bool, typer.Option("--both", help="Sync in both directions. One side must be local.")] = False,
     exclude: _Exclude = None,
     include: _Include = None,
     exclude_from: _ExcludeFrom = None,
@@ -96,40 +97,42 @@ def sync(
     resync: _Resync = False,
     trash_days: _TrashDays = None,
     at: Annotated[
-        str | None, typer.Option("--at", metavar="TIME", help="Take SRC as it was then: 2h, yesterday, 2026-12-01.")
+        str | None, typer.Option("--at", metavar="TIME", help=f"Read SRC as of {revisions.AT_VALUES}.")
     ] = None,
-    dry_run: Annotated[bool, typer.Option("--dry-run", "-n", help="Only show what would be done.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", "-n", help="Show what would change, without changing it.")
+    ] = False,
     other_token: Annotated[
         str | None,
-        typer.Option(metavar="TOKEN", help="Your token for the store that a URL names, or @FILE."),
+        typer.Option(metavar="TOKEN", help="Access token, or @FILE, for the cluster specified by URL."),
     ] = None,
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
 ) -> None:
-    """Copy new and changed files from the directory SRC to DST.
+    """Copy new and changed files from the directory SRC to DST, or sync in both directions.
 
-    `raftfs sync photos raftfs:/photos` sends a directory, `raftfs sync raftfs:/photos photos` fetches one. Name another
-    store by its URL: `raftfs sync raftfs:/photos http://10.0.0.9:7400:/photos`. After an interruption, run the command
-    again to continue. With --delete, nothing is removed if a part of SRC could not be read.
+    `raftfs sync photos raftfs:/photos` uploads a directory, and `raftfs sync raftfs:/photos photos` downloads it.
+    Specify another cluster by URL: `raftfs sync raftfs:/photos http://10.0.0.9:7400:/photos`. To resume after an
+    interruption, run the command again. --delete deletes nothing if part of SRC could not be read.
 
-    A file that differs is replaced, even if it is newer in DST; a message names such files. To merge several
-    directories into one, use --update: then the newer version of each file is kept.
+    A file that differs is overwritten even if it is newer in DST, and a warning lists such files. To merge several
+    directories into one, use --update, which keeps the newer version of each file.
 
-    With --both, each side gets the changes of the other one since the last run on this machine. A file that has changed
-    on both sides is kept twice: the version of this machine gets another name. Local files that are replaced or deleted
-    are kept in a trash. After a rollback of the store, both sides are merged and nothing is deleted or overwritten.
+    With --both, changes since the last run on this host propagate in both directions. If a file changed on both sides,
+    both versions are kept and the local one is renamed. Local files that are overwritten or deleted are moved to a
+    trash directory. After a rollback of the store, both sides are merged and nothing is deleted or overwritten.
 
-    The first matching pattern of --exclude, --include and --exclude-from wins. `*.tmp` matches everywhere, `/cache`
-    only at the top, `cache/` only directories. `*` and `?` do not match a slash, `**` does.
+    The first matching pattern of --exclude, --include and --exclude-from wins. `*.tmp` matches at any depth, `/cache`
+    only at the top level, and `cache/` only directories. `*` and `?` do not match a slash; `**` does.
     """
     places = read_place(source), read_place(target)
     if not source or not target or ((delete or both) and any("//" in place.path for place in places)):
-        raise InvalidRequest("SRC or DST is empty or contains //, as when a shell variable is not set")
+        raise InvalidRequest("SRC or DST is empty or contains //; check for an unset shell variable")
     _refuse_wrong_options(places, both=both, changes=delete or update, at=at)
     if not both and (resync or trash_days is not None):
-        raise InvalidRequest("--resync and --trash-days need --both")
+        raise InvalidRequest("--resync and --trash-days require --both")
     if max_delete is not None and not (both or delete):
-        raise InvalidRequest("--max-delete needs --delete or --both")
+        raise InvalidRequest("--max-delete requires --delete or --both")
     how: dict[str, Any] = {
         "exclude": _read_patterns(context.meta[WORDS]), "max_delete": max_delete, "dry_run": dry_run,
         "concurrency": jobs,
@@ -140,22 +143,20 @@ def sync(
         return
     with metering("sent" if places[1].local is None else "fetched", quiet=quiet) as meter:
         skipped = Skipped()
-        how |= {"delete": delete, "update": update, "progress": meter.transfer()} | ({} if at is None else {"at": at})
-        done = connection.run(lambda client: _sync(client, *places, other_token, skipped, how))
+        how |= {"delete": delete, "update": update, "progress": meter.transfer()}
+        done = connection.run(lambda client: _sync(client, *places, other_token, at, skipped, how))
     _report(done, skipped, meter, "fetch" if places[1].local else "send", dry_run=dry_run, quiet=quiet)
     if done.newer and not quiet and not output.json_wanted():
         _say_newer(done.newer, update=update, dry_run=dry_run)
     if skipped.found:
-        raise NotAllSent(f"{len(skipped.found)} of these could not be sent{_kept_text(done)}")
+        raise NotAllSent(f"{plural(len(skipped.found), 'path')} could not be uploaded{_kept_text(done)}")
 
 
 def _refuse_wrong_options(places: tuple[Place, Place], *, both: bool, changes: bool, at: str | None) -> None:
     if at is not None and (both or places[0].local is not None):
-        raise InvalidRequest("--at is for SRC in a store, and not for --both")
+        raise InvalidRequest("--at requires SRC to be in a store, and cannot be combined with --both")
     if both and changes:
-        raise InvalidRequest(
-            "--both removes what one side has removed, and replaces nothing newer: leave out --delete and --update"
-        )
+        raise InvalidRequest("--both already propagates deletions and keeps newer files: omit --delete and --update")
 
 
 def _sync_both(
@@ -163,7 +164,7 @@ def _sync_both(
 ) -> None:
     here, there = places if places[0].local is not None else places[::-1]
     if here.local is None or there.local is not None:
-        raise InvalidRequest("--both needs one directory on this machine, and one in a store")
+        raise InvalidRequest("--both requires one local directory and one directory in a store")
     folder, skipped = here.local, Skipped("synced")
 
     async def bring_together(client: AsyncClient) -> BothSummary:
@@ -180,11 +181,11 @@ def _sync_both(
         _say_notes(done, quiet=quiet)
     if done.behind_links:
         raise NotAllSent(
-            f"not changed on this machine, because a symbolic link is on the path: {_some(done.behind_links)}. Replace "
-            "the link by a directory, or exclude it and sync the directory that it leads to separately"
+            f"not updated locally, because the path contains a symbolic link: {_some(done.behind_links)}. Replace "
+            "the link with a directory, or exclude it and sync its target separately"
         )
     if skipped.found:
-        raise NotAllSent(f"{len(skipped.found)} of these could not be synced")
+        raise NotAllSent(f"{plural(len(skipped.found), 'path')} could not be synced")
 
 
 def _say_notes(done: BothSummary, *, quiet: bool) -> None:
@@ -194,7 +195,7 @@ def _say_notes(done: BothSummary, *, quiet: bool) -> None:
             "deletes and overwrites nothing, and keeps both versions of files that differ"
         )
     if done.late:
-        output.say(f"changed at the same time, so run it again for {_some(done.late)}")
+        output.say(f"modified during the sync; run the command again to sync: {_some(done.late)}")
     if done.trash and not quiet:
         output.say(f"replaced and deleted files are in the trash: {_some(done.trash)}")
 
@@ -202,8 +203,14 @@ def _say_notes(done: BothSummary, *, quiet: bool) -> None:
 def _both_lines(done: BothSummary, would: str) -> list[str]:
     send, fetch, remove = ("send", "fetch", "remove") if would else ("sent", "fetched", "removed")
     return [
-        *(f"{name} has changed on both sides: yours is {new}" for name, new in done.renamed.items()),
-        *(f"{name} differs on both sides: the store's version is {new}" for name, new in done.renamed_there.items()),
+        *(
+            f"{name} has changed on both sides: the local version is kept as {new}"
+            for name, new in done.renamed.items()
+        ),
+        *(
+            f"{name} differs on both sides: the store's version is kept as {new}"
+            for name, new in done.renamed_there.items()
+        ),
         *(f"{would}{send} {name}" for name in done.sent),
         *(f"{would}{fetch} {name}" for name in done.fetched),
         *(f"{would}{remove} {name} on this machine" for name in done.removed_here),
@@ -241,11 +248,17 @@ def read_place(word: str) -> Place:
 
 
 async def _sync(
-    client: AsyncClient, source: Place, target: Place, other_token: str | None, skipped: Skipped, how: dict[str, Any]
+    client: AsyncClient,
+    source: Place,
+    target: Place,
+    other_token: str | None,
+    at: str | None,
+    skipped: Skipped,
+    how: dict[str, Any],
 ) -> SyncSummary:
     if source.local is not None and target.local is not None:
         raise InvalidRequest(
-            f"{source.local} and {target.local} are both on this machine: one of the store is raftfs:/PATH"
+            f"{source.local} and {target.local} are both local: write a path in the store as raftfs:/PATH"
         )
     is_between = source.local is None and target.local is None
     async with (
@@ -254,6 +267,8 @@ async def _sync(
     ):
         if source.local is not None:
             return await goal.sync_put(source.local, target.path, on_error=skipped.add, **how)
+        if at is not None:
+            how = how | {"revision": await revisions.resolve(origin, None, at)}
         if target.local is not None:
             return await origin.sync_get(source.path, target.local, **how)
         return await origin.sync_copy(source.path, target.path, to=goal, **how)
@@ -278,7 +293,7 @@ def _report(done: SyncSummary, skipped: Skipped, meter: Meter, does: str, *, dry
     if dry_run or not quiet:
         output.emit(*(f"{'would remove' if dry_run else 'removed'} {name}" for name in done.removed))
     if done.refusal is not None:
-        output.say(f"raftfs: the real run would stop: {done.refusal}")
+        output.say(f"raftfs: without --dry-run, the sync would abort: {done.refusal}")
     if not quiet and not dry_run:
         files = len(done.added) + len(done.changed)
         output.emit(f"{meter.summary(files, done.size)}; {done.unchanged} unchanged")
@@ -287,9 +302,12 @@ def _report(done: SyncSummary, skipped: Skipped, meter: Meter, does: str, *, dry
 def _say_newer(names: list[str], *, update: bool, dry_run: bool) -> None:
     named = _some(names)
     if update:
-        output.say(f"newer in DST, so {'they would stay' if dry_run else 'they stay'}: {named}")
+        output.say(f"{'would keep' if dry_run else 'kept'} files that are newer in DST: {named}")
     else:
-        output.say(f"newer in DST, and {'would be replaced' if dry_run else 'replaced'} (--update keeps such): {named}")
+        output.say(
+            f"{'would overwrite' if dry_run else 'overwrote'} files that are newer in DST (use --update to keep "
+            f"them): {named}"
+        )
 
 
 def _some(names: list[str]) -> str:
@@ -298,6 +316,6 @@ def _some(names: list[str]) -> str:
 
 def _kept_text(done: SyncSummary) -> str:
     if not done.kept:
-        return "; all else is there"
+        return "; everything else was synced"
     more = ", ..." if len(done.kept) > 1 else ""
-    return f", and what only DST has stays, although --delete was given: {done.kept[0]}{more}"
+    return f", so --delete was skipped and these entries remain in DST: {done.kept[0]}{more}"

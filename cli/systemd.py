@@ -86,15 +86,15 @@ class ServiceManager:
         try:
             self._socket.send("\n".join(lines).encode())
         except OSError as error:
-            log.warning("the service manager was not told %s: %s", lines[0], error.strerror)
+            log.warning("could not send %s to the service manager: %s", lines[0], error.strerror)
 
 
 def _describe_safely(describe: Callable[[], str]) -> str:
     try:
         return describe()
     except Exception:  # a bug here must not let the watchdog kill a server that works
-        log.exception("bug in describing the server")
-        return "serving; how it does cannot be told, the log says why"
+        log.exception("internal error while building the server's status line")
+        return "serving; status unavailable, see the log"
 
 
 def _connect(name: str) -> socket.socket:

@@ -88,14 +88,14 @@ def refuse_twice(goals: Iterable[object]) -> None:
     seen = set()
     for goal in goals:
         if goal in seen:
-            raise InvalidRequest(f"two sources would become {goal}, and only the last would be left")
+            raise InvalidRequest(f"two sources have the same destination {goal}, so one would overwrite the other")
         seen.add(goal)
 
 
 def _plan_upload(source: str, target: str, into: bool, recursive: bool) -> Upload:
     if source == STDIO:
         if into:
-            raise InvalidRequest("standard input has no name: give the whole path where it goes")
+            raise InvalidRequest("standard input has no file name: specify the full destination path")
         return Upload(source, target, directory=False)
     mode = os.stat(source).st_mode
     directory = stat.S_ISDIR(mode)
@@ -114,8 +114,8 @@ def refuse_local(arguments: Iterable[str]) -> None:
     for word in arguments:
         if not word.startswith("/") and os.path.lexists(word):
             raise InvalidRequest(
-                f"{word} is on this machine, and both paths have to be in the store: `raftfs put` sends it, "
-                "`raftfs get` fetches to here, and `raftfs cp` does both if paths of the store begin with raftfs:/"
+                f"{word} is a local path, but both paths must be in the store: use `raftfs put` to upload, "
+                "`raftfs get` to download, or `raftfs cp` with the prefix raftfs:/ on paths in the store"
             )
 
 
@@ -136,7 +136,7 @@ def goes_to_store(arguments: list[str]) -> bool:
     sources are local, False for the other direction. Raises InvalidRequest for other mixtures."""
     *sources, target = (in_store(word) is not None for word in arguments)
     if target in sources:
-        raise InvalidRequest("some sources are in the store and some are not: copy these and those one after the other")
+        raise InvalidRequest("cannot mix local sources and sources in the store: copy them with separate commands")
     return target
 
 
@@ -149,7 +149,7 @@ def remote_target(source: str, target: str, *, into: bool) -> str:
     """Return the path to which ``mv`` and ``cp`` write a source in the store."""
     name = paths.split(paths.normalize(source))[1]
     if not name:
-        raise InvalidRequest("the root cannot be moved or copied: name what is in it")
+        raise InvalidRequest("the root directory cannot be moved or copied: specify its entries instead")
     return paths.join(paths.normalize(target), name) if into else paths.normalize(target)
 
 

@@ -19,15 +19,15 @@ if TYPE_CHECKING:
 
 _SHARES_SHOWN: Final = 20
 
-app = typer.Typer(help="Manage tokens and the rights of clients.")
+app = typer.Typer(help="Manage access tokens, S3 access keys and permissions.")
 
 
 @app.command()
 def new(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="File for the token, readable by you alone.")],
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="Token file, created readable only by you.")],
     json: output.Json = False,
 ) -> None:
-    """Write a new token to FILE, unless it exists, and print its SHA-256 for root_tokens in the nodes'
+    """Generate a token in FILE, unless the file exists, and print its SHA-256 digest for root_tokens in the node
     configuration."""
     _, digest = _keep_token(file)
     output.result({"file": str(file), "sha256": digest}, digest)
@@ -41,33 +41,38 @@ def create(
         list[str] | None,
         typer.Argument(
             metavar="[ROLE:PATH...]",
-            help="Rights at PATH and below: reader, writer or admin. Without any: only the cluster's status.",
+            help="Permissions: the role reader, writer or admin on PATH and its contents. Without any, the token can "
+            "only read the cluster status.",
         ),
     ] = None,
     file: Annotated[
         Path | None,
-        typer.Option(help="Write the token to this file instead of printing it. A token in an existing file is used."),
+        typer.Option(
+            help="Save the token to this file instead of printing it. If the file exists, its token is registered."
+        ),
     ] = None,
     certificate: Annotated[
-        bool, typer.Option("--certificate", help="Create no token, but accept clients with a certificate for NAME.")
+        bool,
+        typer.Option(
+            "--certificate", help="Instead of creating a token, authorize client certificates issued for NAME."
+        ),
     ] = False,
     s3: Annotated[
         bool,
-        typer.Option("--s3", help="Create a key for S3 clients: NAME is its id, and its secret is printed."),
+        typer.Option("--s3", help="Create an S3 access key with the ID NAME, and print its secret."),
     ] = False,
     expires: Annotated[
-        str | None, typer.Option(metavar="TIME", help="Expire after this time: 90s, 15m, 12h or 30d.")
+        str | None, typer.Option(metavar="TIME", help="Expire after this time, such as 90s, 15m, 12h or 30d.")
     ] = None,
     rate: Annotated[
-        int, typer.Option(metavar="N", min=0, help="Maximum requests per second at each node; 0: no limit.")
+        int, typer.Option(metavar="N", min=0, help="Rate limit in requests per second per node; 0 means no limit.")
     ] = 0,
 ) -> None:
-    """Create a token, a key for S3 clients, or access for a certificate. The token is printed once and cannot be shown
-    again."""
+    """Create an access token or an S3 access key, or authorize a client certificate. The secret is shown only once."""
     if certificate and file is not None:
-        raise typer.BadParameter("a certificate needs no token", param_hint="--file")
+        raise typer.BadParameter("cannot be combined with --certificate, which creates no token", param_hint="--file")
     if s3 and (certificate or file is not None):
-        raise typer.BadParameter("a key for S3 has a secret of its own", param_hint="--s3")
+        raise typer.BadParameter("cannot be combined with --certificate or --file", param_hint="--s3")
     expires_s, given = _parse_seconds(expires), None if file is None else _keep_token(file)[0]
 
     async def work(client: AsyncClient) -> tuple[str | None, bool]:
@@ -81,7 +86,7 @@ def create(
 
     token, is_guarded = connection.run(work)
     where = {} if certificate else {"secret" if s3 else "token": token} if file is None else {"file": str(file)}
-    shown = f"{name}: {'a certificate for it' if file is None else f'the token in {file}'} is let in"
+    shown = f"authorized client certificates for {name}" if file is None else f"created token {name} (saved in {file})"
     if token is not None and file is None:
         shown = token
     output.result({"name": name, "grants": grants or [], **where, "access_control": is_guarded}, shown)
@@ -91,7 +96,7 @@ def create(
 @app.command("list")
 @connection.asking
 def list_tokens() -> None:
-    """List the tokens and certificates that you may revoke."""
+    """List the tokens and certificates that you have permission to revoke."""
 
     async def work(client: AsyncClient) -> tuple[list[TokenEntry], bool]:
         return await client.token_list(), await _has_access_control(client)
@@ -104,11 +109,11 @@ def list_tokens() -> None:
             _grants_text(one),
             output.day(one.created_ms),
             output.day(one.expires_ms),
-            one.requests_per_s or "any",
+            one.requests_per_s or "unlimited",
         )
         for one in found
     ]
-    heads = ("NAME", "TYPE", "MAY", "MADE", "ENDS", "REQUESTS/S")
+    heads = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S")
     output.result(found, *output.columns([heads, *rows], right=[5]))
     _warn_if_open(is_guarded)
 
@@ -181,9 +186,9 @@ def _count(shares: list[ShareEntry]) -> str:
 @app.command()
 @connection.asking
 def whoami() -> None:
-    """Show the name by which the servers know you, and your rights."""
+    """Show your authenticated name and your permissions."""
     found = connection.run(lambda client: client.whoami())
-    output.result(found, f"{found.name or 'no name (no access control)'}: {_grants_text(found)}")
+    output.result(found, f"{found.name or 'anonymous (access control is disabled)'}: {_grants_text(found)}")
 
 
 async def _has_access_control(client: AsyncClient) -> bool:
@@ -194,8 +199,8 @@ async def _has_access_control(client: AsyncClient) -> bool:
 def _warn_if_open(is_guarded: bool) -> None:
     if not is_guarded and not output.json_wanted():
         output.say(
-            "raftfs: this cluster runs without access control: every client may do everything, and tokens, keys "
-            "and certificates protect nothing until the configuration of each node has the table [auth]"
+            "raftfs: this cluster runs without access control: every client has full access, and tokens, keys "
+            "and certificates are not enforced until you add an [auth] section to the configuration of every node"
         )
 
 
@@ -206,7 +211,9 @@ def _keep_token(file: Path) -> tuple[str, str]:
     token = keep_token(file)
     digest = digest_of(token)
     if digest is None:
-        raise ConfigError(f"{file} holds no token of raftfs: name another file, and it gets one")
+        raise ConfigError(
+            f"{file} does not contain a raftfs token: specify a file that does not exist yet to generate one"
+        )
     return token, digest.hex()
 
 
@@ -215,9 +222,9 @@ def _parse_seconds(text: str | None) -> float | None:
         return None
     found = read_seconds(text)
     if found is None:
-        raise typer.BadParameter(f"{text!r} is not a time such as 12h or 30d", param_hint="--expires")
+        raise typer.BadParameter(f"{text!r} is not a duration such as 12h or 30d", param_hint="--expires")
     return found
 
 
 def _grants_text(of: TokenEntry | Whoami) -> str:
-    return " ".join(f"{grant.role}:{grant.prefix}" for grant in of.grants) or "see the status of the cluster"
+    return " ".join(f"{grant.role}:{grant.prefix}" for grant in of.grants) or "cluster status only"

@@ -13,6 +13,7 @@ import typer
 
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, RaftfsError
+from raftfs.wording import plural
 from raftfs_cli import connection, output, storepaths, targets
 from raftfs_cli.completion import remote_paths
 from raftfs_cli.names import in_store
@@ -23,10 +24,10 @@ if TYPE_CHECKING:
     from raftfs.models import Entry
 
 Ack = Literal["quorum", "all"]
-Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories with all their entries.")]
+Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories and their contents.")]
 Jobs = Annotated[
     int,
-    typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of files at a time."),
+    typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel transfers."),
 ]
 
 
@@ -37,26 +38,32 @@ def put(
         typer.Argument(metavar="SRC... [DST]", help="Local files, or - for standard input, then a path in the store."),
     ],
     recursive: Recursive = False,
-    ack: Annotated[Ack, typer.Option(help="Return when a majority, or every node, has it on disk.")] = "quorum",
+    ack: Annotated[
+        Ack, typer.Option(help="Wait until the data is on disk on a majority of nodes (quorum) or on every node (all).")
+    ] = "quorum",
     if_absent: Annotated[bool, typer.Option("--if-absent", help="Fail if the file exists.")] = False,
     if_match: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Fail if the old file does not have this revision.")
+        int | None, typer.Option(metavar="REVISION", help="Fail unless the existing file is at this revision.")
     ] = None,
-    content_type: Annotated[str | None, typer.Option(help="Such as text/plain. Default: by the file's name.")] = None,
+    content_type: Annotated[
+        str | None, typer.Option(help="Content type, such as text/plain. Default: guessed from the file name.")
+    ] = None,
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
 ) -> None:
-    """Send files to the store.
+    """Upload files to the store.
 
-    The last of several arguments is DST, a path in the store: `put a b` writes the file a to /b, and `put a b /` sends
-    both. As with cp, SRC is written into DST if DST is a directory or ends with a slash; otherwise it gets the name
-    DST. Missing directories above DST are created. Without DST, SRC is written into /.
+    If there are several arguments, the last one is DST, a path in the store: `put a b` uploads the file a as /b, and
+    `put a b /` uploads both files. As with cp, SRC is placed inside DST if DST is a directory or ends with a slash;
+    otherwise it is stored as DST. Missing parent directories are created. DST defaults to /.
 
-    With -r, files that cannot be read, or whose names the store does not allow, are reported, and all others are sent.
+    With -r, files that are unreadable or have invalid names are reported and skipped, and all other files are uploaded.
     """
     sources, target = targets.split(arguments, "/")
     if stored := next((source for source in sources if in_store(source) and not os.path.lexists(source)), None):
-        raise InvalidRequest(f"{stored} is in the store: `raftfs get` fetches it, `raftfs cp` copies it there")
+        raise InvalidRequest(
+            f"{stored} is a path in the store: download it with `raftfs get`, or copy it with `raftfs cp`"
+        )
     sources, target = targets.local_sources(sources), in_store(target) or target
     options = {"if_absent": if_absent, "if_match": if_match, "content_type": content_type}
     options = {key: value for key, value in options.items() if value is not None and value is not False}
@@ -66,14 +73,14 @@ def put(
     skipped = sending.skipped.found
     _report_result(sent, meter, quiet, skipped=skipped)
     if skipped:
-        raise NotAllSent(f"{len(skipped)} of these could not be sent; all else is in the store")
+        raise NotAllSent(f"{plural(len(skipped), 'path')} could not be uploaded; everything else was uploaded")
 
 
 class NotAllSent(RaftfsError):
     """The error at the end of ``put -r`` if some files were left out."""
 
     code = "not_all_sent"
-    title = "Something could not be sent"
+    title = "Some files could not be transferred"
 
 
 class Skipped:
@@ -118,11 +125,11 @@ class _Sending:
             on_error=self.skipped.add if self.recursive else None,
         )  # fmt: skip
         if self.options and any(upload.directory for upload in plan):
-            raise InvalidRequest("--if-absent, --if-match and --content-type are for files, not for directories")
+            raise InvalidRequest("--if-absent, --if-match and --content-type apply only to files, not to directories")
         if targets.is_mistakable(self.sources, self.target):
             self.meter.say(
-                f"{self.target} is where this goes in the store; the local {self.target} is not sent "
-                "(to send it, too, end with a directory of the store, such as /)"
+                f"{self.target} is treated as the destination in the store; the local {self.target} is not uploaded "
+                "(to upload it too, add a destination directory such as /)"
             )
         results: dict[targets.Upload, dict[str, Any]] = {}
 
@@ -161,19 +168,21 @@ def _standard_input() -> IO[bytes]:
 
 @connection.asking
 def append(
-    source: Annotated[str, typer.Argument(metavar="SRC", help="A local file; - is standard input.")],
+    source: Annotated[str, typer.Argument(metavar="SRC", help="A local file, or - for standard input.")],
     target: Annotated[str, storepaths.argument(metavar="PATH", help="A file in the store.")],
     offset: Annotated[
-        int | None, typer.Option(metavar="BYTES", min=0, help="Fail if the file does not have this size.")
+        int | None, typer.Option(metavar="BYTES", min=0, help="Fail unless the file currently has this size.")
     ] = None,
     if_match: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Fail if the file does not have this revision.")
+        int | None, typer.Option(metavar="REVISION", help="Fail unless the file is at this revision.")
     ] = None,
-    ack: Annotated[Ack, typer.Option(help="Return when a majority, or every node, has it on disk.")] = "quorum",
+    ack: Annotated[
+        Ack, typer.Option(help="Wait until the data is on disk on a majority of nodes (quorum) or on every node (all).")
+    ] = "quorum",
 ) -> None:
-    """Append data to a file, in one step and in one piece, even if other clients append at the same time.
+    """Append data to a file atomically. Concurrent appends are never interleaved.
 
-    A missing file is created, with the directories above it.
+    The file and its parent directories are created if they do not exist.
     """
     with contextlib.ExitStack() as stack:
         data = _standard_input() if source == targets.STDIO else stack.enter_context(open(source, "rb", buffering=0))
@@ -187,7 +196,7 @@ def append(
             )  # fmt: skip
 
         entry = connection.run(work)
-    output.result(entry, f"{entry.path} has {entry.size} bytes now")
+    output.result(entry, f"appended to {entry.path}, now {plural(entry.size, 'byte')}")
 
 
 @connection.reading
@@ -204,12 +213,12 @@ def get(
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
 ) -> None:
-    """Fetch files from the store. If DST is -, they go to standard output.
+    """Download files from the store. If DST is -, write them to standard output.
 
-    As with cp, SRC is written into DST if DST is a directory or ends with a slash; otherwise it gets the name DST.
-    Missing directories above DST are created. Without DST, SRC is written into the current directory.
+    As with cp, SRC is placed inside DST if DST is a directory or ends with a slash; otherwise it is saved as DST.
+    Missing parent directories are created. DST defaults to the current directory.
 
-    A name such as '/logs/*.txt' stands for all files that match, unless there is a file with exactly this name.
+    A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
     """
     sources, target = targets.split(arguments, ".")
     if in_store(target):
@@ -217,7 +226,7 @@ def get(
     sources = storepaths.plain(sources)
     if target == targets.STDIO or _is_stdout(target):
         if recursive or output.json_wanted():
-            raise InvalidRequest("a file goes to standard output as it is: without -r and --json")
+            raise InvalidRequest("-r and --json cannot be used when downloading to standard output")
         _to_stdout(sources, quiet)
         return
 
@@ -262,9 +271,9 @@ def cat(
         bool, typer.Option("--json", callback=output.choose_json, is_eager=True, help="Print errors as JSON.")
     ] = False,
 ) -> None:
-    """Print files of the store, one after the other.
+    """Print files to standard output.
 
-    A name such as '/logs/*.txt' stands for all files that match, unless there is a file with exactly this name.
+    A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
     """
     _to_stdout(sources, quiet=True)
 

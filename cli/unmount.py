@@ -28,7 +28,7 @@ def run(words: list[str]) -> int:
     has_ended = wait_for_end(folder, mount, _WAITS_S)
     unsaved = [one.describe() for one in unsaved_in(folder) if one.mount == str(mount)]
     if not has_ended:
-        unsaved.append(f"{mount} still has files to save; see `raftfs mount --status`")
+        unsaved.append(f"{mount} still has unsaved files; see `raftfs mount --status`")
     for line in unsaved:
         print(f"umount: {line}", file=sys.stderr)
     return exitcodes.FAILURE if unsaved else exitcodes.OK

@@ -28,50 +28,54 @@ _SAVE_S: Final = 60.0  # how often the position is written while nothing changes
 
 @connection.asking
 def watch(
-    path: Annotated[str, storepaths.argument(help="A file, or a directory with all entries below it.")] = "/",
+    path: Annotated[str, storepaths.argument(help="A file, or a directory to watch recursively.")] = "/",
     since: Annotated[
-        int | None, typer.Option(metavar="REVISION", min=0, help="Begin after this revision. Default: now.")
+        int | None, typer.Option(metavar="REVISION", min=0, help="Start after this revision. Default: now.")
     ] = None,
     count: Annotated[int | None, typer.Option(metavar="N", min=1, help="Exit after N events. Default: never.")] = None,
     exec_: Annotated[
         str | None,
-        typer.Option("--exec", metavar="COMMAND", help="Run this in a shell for each change, one after the other."),
+        typer.Option("--exec", metavar="COMMAND", help="Run this shell command for each change, sequentially."),
     ] = None,
     settle: Annotated[
         str | None,
         typer.Option(
             metavar="DURATION",
-            help="Run --exec only for non-empty files that were written or moved in, and unchanged for this long.",
+            help="Run --exec only for non-empty files that were written or moved in, once they are unchanged for this "
+            "long.",
         ),
     ] = None,
-    retry: Annotated[bool, typer.Option(help="Retry a command of --exec that failed.")] = True,
+    retry: Annotated[bool, typer.Option(help="Retry the --exec command if it fails.")] = True,
     post: Annotated[
-        str | None, typer.Option(metavar="URL", help="Send each event there as JSON, signed, until it is accepted.")
+        str | None, typer.Option(metavar="URL", help="POST each event to this webhook as signed JSON.")
     ] = None,
     secret: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="The file with the secret by which --post signs.")
+        Path | None, typer.Option(metavar="FILE", help="File with the secret used to sign --post requests.")
     ] = None,
 ) -> None:
-    """Show every change as it happens, with its revision.
+    """Stream changes as they happen, and optionally run a command or call a webhook for each.
 
-    The watch continues through failovers. To resume after you stopped it, pass the last revision to --since. Exits with
-    3 if the changes since then are no longer kept, and with 4 if the store was rolled back or replaced.
+    The watch continues through failovers. To resume after stopping it, pass the last printed revision to --since. Exits
+    with code 3 if the changes since that revision have expired, and with code 4 if the store was rolled back or
+    replaced.
 
-    With --exec, the command finds the change in its environment: RAFTFS_PATH, RAFTFS_CHANGE (created, modified,
-    removed, renamed ...), RAFTFS_TYPE, RAFTFS_FROM and RAFTFS_REVISION. The same `raftfs watch` resumes where the last
-    one ended. A command that failed is retried with backoff while later changes are handled, and one that was
-    interrupted runs again.
+    With --exec, the command receives the change in the environment variables RAFTFS_PATH, RAFTFS_CHANGE (created,
+    modified, removed, renamed ...), RAFTFS_TYPE, RAFTFS_FROM and RAFTFS_REVISION. Running the same `raftfs watch`
+    command again resumes where it stopped. A failed command is retried with backoff while later changes are processed,
+    and an interrupted command is run again.
 
-    With --post, each event is sent until it gets a 2xx response, in order. That also resumes after a restart.
+    With --post, events are delivered in order, and each is retried until it gets a 2xx response. Delivery also resumes
+    after a restart.
     """
     if exec_ is not None and post is not None:
-        raise typer.BadParameter("give either --exec or --post")
+        raise typer.BadParameter("--exec and --post cannot be used together")
     if (post is None) != (secret is None):
         raise typer.BadParameter(
-            '--post and --secret go together; create a secret with `echo "whsec_$(openssl rand -base64 32)" > FILE`'
+            "--post and --secret must be used together; create a secret with "
+            '`echo "whsec_$(openssl rand -base64 32)" > FILE`'
         )
     if exec_ is None and (settle is not None or not retry):
-        raise typer.BadParameter("--settle and --no-retry need --exec")
+        raise typer.BadParameter("--settle and --no-retry require --exec")
     settle_s = None if settle is None else amounts.read_seconds(settle, "s")
     if settle is not None and settle_s is None:
         raise typer.BadParameter(f"--settle takes a duration such as 10s or 2m, not {settle!r}")
@@ -178,7 +182,7 @@ def _with_advice() -> Iterator[None]:
         yield
     except (Diverged, Pruned) as error:
         raise type(error)(
-            f"{error.detail}. Compare what was done for earlier events with the store's files, then run this command "
+            f"{error.detail}. Reconcile the results of earlier events with the current files, then run this command "
             "once with --since REVISION (`raftfs ls --json` shows the current revision)"
         ) from None
 

@@ -88,7 +88,7 @@ class CommandRunner:
             if self._retries is not None:
                 self._retries.add(job)
             then = "" if self._retries is None else "; it will be retried"
-            output.say(f"the command ended with code {code} for {job}{then}")
+            output.say(f"the command exited with code {code} for {job}{then}")
 
     async def _finish_superseded(self, job: Job) -> None:
         """Make a last attempt at the failed jobs that must not run after this one."""
@@ -104,7 +104,7 @@ class CommandRunner:
 
     async def _retry(self, retries: RetryQueue, failure: Failure) -> None:
         if code := await _run(self._command, failure.job):
-            output.say(f"the command ended with code {code} for {failure.job}; next retry in {failure.backoff_s:g} s")
+            output.say(f"the command exited with code {code} for {failure.job}; next retry in {failure.backoff_s:g} s")
             retries.postpone(failure)
         else:
             retries.remove(failure)

@@ -9,6 +9,7 @@ import msgspec
 
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError
+from raftfs.wording import decoding_problem
 
 if TYPE_CHECKING:
     from raftfs.models import Bookmark, WatchEvent
@@ -40,7 +41,9 @@ class Position:
         except FileNotFoundError:
             return None
         except msgspec.MsgspecError as error:
-            raise ConfigError(f"{self._file} is damaged ({error}); set a new position with --since REVISION") from None
+            raise ConfigError(
+                f"{self._file} is corrupt ({decoding_problem(error)}); set a new position with --since REVISION"
+            ) from None
         return Bookmark(revision=stored.revision, timeline=stored.timeline)
 
     @property

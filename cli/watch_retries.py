@@ -13,6 +13,7 @@ import msgspec
 from raftfs import limits, paths
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError, TooLarge
+from raftfs.wording import decoding_problem, plural
 from raftfs_cli import output
 
 _IN_PLACE: Final = frozenset({"modified", "metadata"})
@@ -72,13 +73,15 @@ class RetryQueue:
             try:
                 self._insert(Failure(msgspec.json.decode(file.read_bytes(), type=Job), file))
             except msgspec.MsgspecError as error:
-                raise ConfigError(f"{file} is damaged ({error}); delete it to skip the change that it held") from None
+                raise ConfigError(
+                    f"{file} is corrupt ({decoding_problem(error)}); delete it to skip the retry that it describes"
+                ) from None
             self._last = int(file.stem)
 
     def discard(self) -> None:
         """Delete the jobs of earlier runs."""
         if files := self._files():
-            output.say(f"discarding the retries of earlier runs: {len(files)}")
+            output.say(f"discarding {plural(len(files), 'pending retry', 'pending retries')} from earlier runs")
             for file in files:
                 file.unlink()
             fsync.sync_directory(self._folder)

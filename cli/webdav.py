@@ -11,7 +11,7 @@ from raftfs_cli.starting import importing_server
 
 LISTEN_DEFAULT = "127.0.0.1:7420"
 
-app = typer.Typer(help="Serve the store as a network drive.")
+app = typer.Typer(help="Run a WebDAV gateway, to use the store as a network drive.")
 
 
 @app.command("run")
@@ -25,10 +25,11 @@ def run(
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
 ) -> None:
-    """Run a WebDAV server for Finder, Explorer, phones and others, until SIGTERM or SIGINT.
+    """Run a WebDAV gateway for Finder, Windows Explorer and other clients, until SIGTERM or SIGINT.
 
-    It stores nothing itself, so you can run several. Clients log in with a token as the password, and any user name.
-    The server's own token gives clients no rights. With reader:/ it can see the locks of all clients.
+    The gateway is stateless, so you can run several. Clients log in with any user name and an access token as the
+    password. The gateway's own token grants no permissions to clients; if it has reader:/, the gateway can see the
+    locks of all clients.
     """
     with importing_server():
         from raftfs.client.doorclient import DoorClient

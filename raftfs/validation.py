@@ -3,16 +3,32 @@
 from __future__ import annotations
 
 import codecs
-from collections.abc import Callable
-from typing import Any, ParamSpec, TypeVar, cast, get_args
+import re
+from collections.abc import Callable, Sized
+from typing import Any, Final, ParamSpec, TypeVar, cast, get_args
 
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
 from raftfs.errors import InvalidRequest
+from raftfs.wording import plural
 
 P = ParamSpec("P")
 Model = TypeVar("Model", bound=BaseModel)
+
+_KINDS: Final = {
+    "int": "an integer", "float": "a number", "finite": "a finite number", "bool": "true or false",
+    "string": "a string", "bytes": "a string", "path": "a path", "list": "a list", "tuple": "a list", "set": "a list",
+    "dict": "an object (in TOML, a table)", "model": "an object (in TOML, a table)", "none": "null",
+}  # fmt: skip
+"""The expected kind of value, by the first word of the type of a pydantic error, such as ``int_parsing``."""
+_BOUNDS: Final = {"gt": "greater than", "ge": "at least", "lt": "less than", "le": "at most"}
+_PATTERNS: Final = {
+    "^[0-9a-f]{64}$": "a SHA-256 digest (64 lowercase hexadecimal digits)",
+    "^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$": "1 to 63 letters, digits, '.', '_' or '-', starting with a letter or digit",
+}
+_SECRET: Final = re.compile(r"token|secret|password|sha256")  # values of such keys must not reach a log
+_SHOWN_MAX: Final = 60  # characters of a value
 
 
 def made(model: Callable[P, Model], *args: P.args, **values: P.kwargs) -> Model:
@@ -28,7 +44,7 @@ def parsed(model: type[Model], data: bytes) -> Model:
     try:
         return model.model_validate_json(data.removeprefix(codecs.BOM_UTF8), strict=True)
     except ValidationError as error:
-        raise InvalidRequest(f"the body is not what is expected here: {wrong_fields(error, model)}") from None
+        raise InvalidRequest(f"invalid request body: {wrong_fields(error, model)}") from None
 
 
 def wrong_fields(error: ValidationError, model: type[BaseModel]) -> str:
@@ -38,10 +54,70 @@ def wrong_fields(error: ValidationError, model: type[BaseModel]) -> str:
 
 def _describe_error(one: ErrorDetails, model: type[BaseModel]) -> list[str]:
     """Return the name of the field, unless the whole value is wrong, and the reason."""
-    where, what = ".".join(map(str, one["loc"])), one["msg"].removeprefix("Value error, ")
+    where = ".".join(map(str, one["loc"]))
     if one["type"] == "extra_forbidden":
-        what = "there is no such field" + _suggest_field(str(one["loc"][-1]), _model_at(model, one["loc"][:-1]))
-    return [where, what] if where else [what]
+        return [where, "unknown field" + _suggest_field(str(one["loc"][-1]), _model_at(model, one["loc"][:-1]))]
+    return [where, reason(one)] if where else [reason(one)]
+
+
+def reason(one: ErrorDetails) -> str:
+    """Return what is allowed and what was given, in words that do not depend on pydantic."""
+    kind, context = one["type"], one.get("ctx", {})
+    match kind:
+        case "value_error" | "assertion_error":  # raised by a validator of raftfs
+            return str(context["error"])
+        case "missing":
+            return "is required"
+        case "json_invalid":
+            place = re.search(r" at line \d+ column \d+", str(context.get("error")))
+            return f"not valid JSON{place[0] if place else ''}"
+        case "union_tag_not_found":
+            return f"the field {context['discriminator']} is required"
+        case "union_tag_invalid":
+            return (
+                f"{context['discriminator']} must be one of {context['expected_tags']}, but is {_shown(context['tag'])}"
+            )
+        case "too_short" | "too_long" | "string_too_short" | "string_too_long" | "bytes_too_short" | "bytes_too_long":
+            bound, limit = ("least", context["min_length"]) if "short" in kind else ("most", context["max_length"])
+            unit = {"string": "character", "bytes": "byte"}.get(kind.partition("_")[0], "item")
+            length = len(one["input"]) if isinstance(one["input"], Sized) else "more"
+            return f"must have at {bound} {plural(limit, unit)}, but has {length}"
+    is_secret = any(_SECRET.search(str(name)) for name in one["loc"])
+    given = "" if is_secret else f", but is {_shown(one['input'])}"
+    return f"must be {_allowed(kind, context)}{given}"
+
+
+def _allowed(kind: str, context: dict[str, Any]) -> str:
+    """Return the values that a field accepts, for the type and the context of a pydantic error."""
+    for name, words in _BOUNDS.items():
+        if name in context:
+            return f"{words} {str(context[name]).removesuffix('.0')}"
+    if "expected" in context:
+        return str(context["expected"])
+    if pattern := context.get("pattern"):
+        if choices := re.fullmatch(r"\^\(([\w|]+)\)\$", pattern):
+            return f"one of {choices[1].replace('|', ', ')}"
+        return _PATTERNS.get(pattern, f"a string that matches {pattern}")
+    if kind == "string_unicode":
+        return "valid Unicode text"
+    if kind == "bytes_invalid_encoding":
+        return f"encoded as {context['encoding']}"
+    if kind == "is_instance_of":
+        return "a path" if "Path" in context["class"] else f"a {context['class']}"
+    return _KINDS.get(kind.partition("_")[0], "a valid value")
+
+
+def _shown(value: object) -> str:
+    """Return a value for a message: short, and without the content of containers, which may include secrets."""
+    if value is None or isinstance(value, bool):
+        return {None: "null", True: "true", False: "false"}[value]
+    if isinstance(value, (str, bytes)):
+        return repr(value[:_SHOWN_MAX]) + "..." * (len(value) > _SHOWN_MAX)
+    if isinstance(value, int) and abs(value) >= 10**_SHOWN_MAX:
+        return f"a number with more than {_SHOWN_MAX} digits"
+    if isinstance(value, (int, float)):
+        return str(value)
+    return "a list" if isinstance(value, (list, tuple, set)) else "an object"
 
 
 def _suggest_field(name: str, model: type[BaseModel] | None) -> str:
@@ -52,7 +128,7 @@ def _suggest_field(name: str, model: type[BaseModel] | None) -> str:
 
     known = [field.alias or name for name, field in model.model_fields.items()]
     near = get_close_matches(name.lower(), known, n=1)
-    return f"; did you mean {near[0]}?" if near else f"; there are {', '.join(known)}"
+    return f"; did you mean {near[0]}?" if near else f"; valid fields: {', '.join(known)}"
 
 
 def _model_at(model: type[BaseModel], where: tuple[int | str, ...]) -> type[BaseModel] | None:

@@ -1,8 +1,34 @@
-"""Formats counts for messages. Imports nothing, so every part of raftfs can use it."""
+"""Formats counts and decoding errors for messages. Imports nothing of raftfs, so that every part can use it."""
 
 from __future__ import annotations
+
+import re
+from typing import Final
+
+_KINDS: Final = {
+    "int": "an integer", "float": "a number", "str": "a string", "bool": "a boolean", "array": "a list",
+    "object": "an object",
+}  # fmt: skip
 
 
 def plural(count: int, noun: str, nouns: str | None = None) -> str:
     """Return a count with its noun: "1 file", "2 files". ``nouns`` is the plural, if that is not ``noun`` + "s"."""
     return f"{count} {noun if count == 1 else nouns or noun + 's'}"
+
+
+def decoding_problem(error: Exception) -> str:
+    """Describe an error of msgspec without its notation, such as "Expected `int`, got `str` - at `$.x`"."""
+    text, _, path = str(error).partition(" - at `")
+    where = path.rstrip("`").rpartition("$")[2].lstrip(".")
+    subject = f"the field {where}" if where else "the content"
+    if found := re.fullmatch(r"Expected `(.+)`, got `(.+)`", text):
+        wanted, given = (" or ".join(_KINDS.get(kind, kind) for kind in side.split(" | ")) for side in found.groups())
+        return f"{subject} must be {wanted}, but is {given}"
+    if found := re.fullmatch(r"Object (missing required|contains unknown) field `(.*)`", text):
+        state = "missing" if found[1] == "missing required" else "unknown"
+        return f"the field {f'{where}.' if where else ''}{found[2]} is {state}"
+    if "truncated" in text:
+        return "the content is incomplete"
+    if text.startswith("JSON is malformed"):
+        return "the content is not valid JSON"
+    return f"{subject} has an invalid value"

@@ -1,4 +1,4 @@
-"""Moments in the past as people name them: ``2h``, ``yesterday``, ``14:30`` or ``2026-12-01``."""
+"""Parses times in the past, such as ``2h``, ``2 hours ago``, ``yesterday 14:00`` or ``2026-12-01``."""
 
 from __future__ import annotations
 
@@ -9,39 +9,54 @@ from typing import Final, TypeAlias
 from raftfs.errors import InvalidRequest
 
 Moment: TypeAlias = datetime | str
-"""a time, as a datetime (without a time zone: of this machine) or a text such as ``2h``, ``yesterday``, ``14:30`` or
-``2026-12-01 14:30``"""
+"""A point in time: a datetime (in local time if it has no time zone), or a string such as ``2h``, ``1h30m``,
+``2 hours ago``, ``yesterday``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01 14:30``."""
+
+TIME_EXAMPLES: Final = '1h30m, "2 hours ago", "yesterday 14:00", 14:30 or "2026-12-01 14:30"'
 
 _UNITS: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
-_AGO: Final = re.compile(r"(\d{1,9})\s*([smhdw])(?:\s+ago)?")
-_CLOCK: Final = re.compile(r"\d{1,2}:\d\d(:\d\d)?")
+_AMOUNT: Final = re.compile(
+    r"(\d{1,9}|\ban?(?=\s))\s*(seconds?|secs?|minutes?|mins?|hours?|hrs?|days?|weeks?|[smhdw])(?![a-z])"
+)
+_AGO: Final = re.compile(rf"{_AMOUNT.pattern}(?:,?\s*(?:and\s+)?{_AMOUNT.pattern}){{0,4}}(?:\s+ago)?")
+_CLOCK: Final = re.compile(r"(?:(today|yesterday)\s+(?:at\s+)?)?(\d{1,2}:\d\d(?::\d\d)?)")
 
 
 def to_datetime(moment: Moment, now: datetime) -> datetime:
     """Return the moment with its time zone. ``now`` has the time zone of this machine. Raises InvalidRequest for a text
-    that names none, and for a moment that is still to come."""
-    found = _read(moment.strip().lower(), now) if isinstance(moment, str) else moment
+    that is not a time, and for a moment in the future."""
+    found = _read(moment, now) if isinstance(moment, str) else moment
     if found is None:
-        raise InvalidRequest(
-            f"{moment!r} is no time: say 2h, yesterday, 14:30, 2026-12-01 or 2026-12-01 14:30", outcome="not_applied"
-        )
+        raise InvalidRequest(f"{moment!r} is not a valid time: use one such as {TIME_EXAMPLES}", outcome="not_applied")
     found = found.astimezone()  # takes a time without a zone for one of this machine
     if found > now:
-        raise InvalidRequest(f"{found:%Y-%m-%d %H:%M:%S} is still to come", outcome="not_applied")
+        raise InvalidRequest(f"{found:%Y-%m-%d %H:%M:%S} is in the future", outcome="not_applied")
     return found
 
 
+def is_time(text: str) -> bool:
+    """Return True if a text is a time, in the past or in the future."""
+    return _read(text, datetime.now().astimezone()) is not None
+
+
 def _read(text: str, now: datetime) -> datetime | None:
+    text = text.strip().lower()
     if text in ("now", "today", "yesterday"):
         midnight = now.replace(hour=0, minute=0, second=0, microsecond=0)
         return {"now": now, "today": midnight, "yesterday": now - timedelta(days=1)}[text]
     try:
-        if ago := _AGO.fullmatch(text):
-            return now - timedelta(**{_UNITS[ago[2]]: int(ago[1])})
-        if _CLOCK.fullmatch(text):  # the last time that clocks showed it
-            shown = datetime.strptime(text, "%H:%M:%S" if text.count(":") == 2 else "%H:%M")
+        if _AGO.fullmatch(text):
+            return now - sum((_duration(*amount) for amount in _AMOUNT.findall(text)), timedelta())
+        if clock := _CLOCK.fullmatch(text):
+            day, shown = clock[1], datetime.strptime(clock[2], "%H:%M:%S" if clock[2].count(":") == 2 else "%H:%M")
             today = datetime.combine(now.date(), shown.time()).astimezone()
-            return today if today <= now else datetime.combine(now.date() - timedelta(days=1), shown.time())
+            if day == "today" or (day is None and today <= now):  # without a day: the last time that clocks showed it
+                return today
+            return datetime.combine(now.date() - timedelta(days=1), shown.time())
         return datetime.fromisoformat(text.upper())
     except (ValueError, OverflowError):
         return None
+
+
+def _duration(number: str, unit: str) -> timedelta:
+    return timedelta(**{_UNITS[unit[0]]: 1 if number in ("a", "an") else int(number)})
