@@ -38,8 +38,8 @@ PAGES = (
     "docs/operations/backup.md",
     "docs/operations/replication.md",
     "docs/operations/monitoring.md",
-    "docs/design/simulation.md",
     "docs/design/testing.md",
+    "docs/design/fault-injection.md",
 )
 """Every page with examples that run, in the order of docs/index.md."""
 
