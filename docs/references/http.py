@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from typing import Any
 
@@ -102,7 +103,7 @@ def _model(schema: dict[str, Any]) -> str:
         (
             f"`{name}`",
             schema_text(field),
-            "" if name in required else f"`{field['default']}`" if "default" in field else "",
+            "" if name in required else f"`{json.dumps(field['default'])}`" if "default" in field else "",
         )
         for name, field in schema.get("properties", {}).items()
     ]
@@ -127,5 +128,6 @@ def schema_text(schema: dict[str, Any]) -> str:
     low, above, high = (schema.get(name) for name in ("minimum", "exclusiveMinimum", "maximum"))
     is_whole = low is not None and low == int(low)  # older releases of pydantic write 0.0
     limits = [f"from {int(low):,}"] if is_whole else [f"greater than {above:g}"] if above is not None else []
-    limits += [f"to {int(high) if high == int(high) else high:,}"] if high is not None and high < 2**63 - 1 else []
+    upto = "to" if is_whole else "and at most" if limits else "up to"
+    limits += [f"{upto} {int(high) if high == int(high) else high:,}"] if high is not None and high < 2**63 - 1 else []
     return " ".join([kind, *limits])

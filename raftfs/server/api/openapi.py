@@ -31,7 +31,7 @@ from raftfs.server.api.operations import (
 from raftfs.server.api.parameters import FORWARD, IN_PATHS, TIMEOUT
 
 _JSON: Final = "application/json"
-_LOCATION: Final = Parameter("Location", "The URL of the same request on the leader.", required=True)
+_LOCATION: Final = Parameter("Location", "In a 307 response, the URL at which to repeat the request.", required=True)
 _TEXT: Final = (
     "The HTTP API of raftfs, a strongly consistent distributed file store replicated with Raft. Every node and every "
     "frontend serves the same API. Errors use the RFC 9457 problem details format and have a stable `code`. The error "
