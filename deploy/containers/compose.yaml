@@ -1,5 +1,5 @@
 # Three nodes and a frontend on one host, to try raftfs out or to develop against it: one host is one disk and one power
-# supply, so this keeps no file safe. README.md beside this file has the commands that make the certificates in ./certs.
+# supply, so this keeps no file safe. docs/operations/containers.md shows how to create the certificates in ./certs.
 name: raftfs
 
 x-server: &server
@@ -11,7 +11,7 @@ x-server: &server
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   stop_grace_period: 30s
-  # Bounded, because no engine can be told which exit codes a restart does not help: 2, 8, 9, 74 (docs/operations/maintenance.md).
+  # Limited, because an engine cannot exclude exit codes 2, 8, 9 and 74 from restarts (docs/operations/troubleshooting.md).
   restart: on-failure:5
   ulimits:
     nofile: 65536
@@ -70,7 +70,7 @@ services:
       - ./certs/frontend.crt:/etc/raftfs/tls/frontend.crt:ro
       - ./certs/frontend.key:/etc/raftfs/tls/frontend.key:ro
 
-  # docker compose --profile s3 up --detach, when its token is there (README.md).
+  # docker compose --profile s3 up --detach, once its token exists (docs/operations/containers.md).
   s3:
     <<: *server
     profiles: [s3]

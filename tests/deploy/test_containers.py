@@ -64,7 +64,7 @@ def test_every_file_that_a_configuration_names_is_mounted(service: str) -> None:
     mounted = mounts(service)
     assert named
     assert named <= set(mounted)
-    # ... from what README.md makes
+    # ... from what docs/operations/containers.md creates
     assert {mounted[path] for path in named} <= {
         f"./certs/{name}" for name in ("ca.crt", f"{service}.crt", f"{service}.key")
     }

@@ -23,7 +23,7 @@ START_S_MAX = 120.0
 
 
 def test_the_services_of_compose_keep_a_file(fleet, tmp_path):
-    """By the commands of ``deploy/containers/README.md``."""
+    """By the commands of ``docs/operations/containers.md``."""
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
     subprocess.run([*pip, "wheel", "--wheel-dir", tmp_path / "wheels", ROOT, "hatchling"], check=True)
     image = build(fleet, tmp_path / "wheels")

@@ -121,10 +121,11 @@ def test_types_of_annotations_can_be_imported_from_raftfs() -> None:
 
 
 def unproved(text: str) -> list[str]:
-    """What stands first in rows of tables that end with a test which is not there."""
-    rows = re.findall(r"^\| (?!---)(.+) \| .+ \| (.+) \|$", text, flags=re.MULTILINE)
-    assert rows
-    return [claim for claim, test in rows if test != "test" and not _is_test(test)]
+    """Return the list items that name no test in an HTML comment, or one that does not exist."""
+    items = re.findall(r"^- (.+)((?:\n  .+)*)", text, flags=re.MULTILINE)
+    assert items
+    named = [(claim, re.findall(r"<!--(.+?)-->", rest)) for claim, rest in items]
+    return [claim for claim, tests in named if not tests or not all(_is_test(f"`{test}`") for test in tests)]
 
 
 def _is_test(text: str) -> bool:
@@ -137,10 +138,12 @@ def _is_test(text: str) -> bool:
 
 def test_each_claim_of_the_threat_model_has_its_test() -> None:
     text = (ROOT / "docs" / "operations" / "threat-model.md").read_text(encoding="utf-8")
-    assert unproved(text) == []
-    assert unproved(text.replace("::test_each_refusal_has_its_code_and_outcome`", "::test_each_refusal`")) == [
-        "`..`, NUL, broken UTF-8 and escapes in a path"
+    defenses = text[: text.index("## Out of scope")]
+    assert unproved(defenses) == []
+    assert unproved(defenses.replace("::test_each_refusal_has_its_code_and_outcome-->", "::test_each_refusal-->")) == [
+        "Paths with `..`, NUL or invalid UTF-8 are rejected."
     ]
+    assert unproved("- A claim without a test.") == ["A claim without a test."]
 
 
 MOUNT_FEATURES = {

@@ -1,5 +1,5 @@
 ---
-# A second site for example-3, whose inventory stays as it is (docs/operations/ansible-replication.md). The addresses are from a range for
+# A second site for example-3, whose inventory stays as it is (docs/operations/replication.md). The addresses are from a range for
 # documentation (RFC 5737): put in your own.
 all:
   vars:
