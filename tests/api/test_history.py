@@ -96,14 +96,14 @@ async def test_snapshots_and_settings(api: Api, cluster: InProcessCluster) -> No
 
 REFUSED: list[tuple[str, str, Any, int, str]] = [
     ("GET", "history/f?revision=1", None, 400, "unknown query parameter 'revision'"),
-    ("POST", "undelete", {"path": "/f"}, 400, "from: Field required"),
-    ("POST", "undelete", {"from": "/f", "revision": -1}, 400, "revision: Input should be greater than or equal to 0"),
+    ("POST", "undelete", {"path": "/f"}, 400, "from: is required"),
+    ("POST", "undelete", {"from": "/f", "revision": -1}, 400, "revision: must be at least 0"),
     ("POST", "undelete", {"from": "/f"}, 404, "the history contains no deleted file or directory at /f"),
-    ("POST", "forget", {"path": "/f", "revisions": []}, 400, "revisions: List should have at least 1 item"),
+    ("POST", "forget", {"path": "/f", "revisions": []}, 400, "revisions: must have at least 1 item"),
     ("POST", "forget", {"path": "/", "revisions": [1]}, 409, "/ is a directory"),
     ("POST", "snapshots", {"name": "a/b"}, 400, "a snapshot name must not be empty or contain a slash"),
     ("POST", "snapshots", {"name": "a", "revision": 99}, 400, "revision"),
-    ("PATCH", "cluster/settings", {"colour": 1}, 400, "colour: there is no such field; there are history_age_s"),
+    ("PATCH", "cluster/settings", {"colour": 1}, 400, "colour: unknown field; valid fields: history_age_s"),
     ("PATCH", "cluster/settings", {"history_versions": -1}, 400, "history_versions"),
 ]
 

@@ -98,17 +98,17 @@ LAST: list[tuple[dict[str, Any], int, str, str]] = [
         {"op": "write", "path": "/f", "data": "a"},
         400,
         "invalid_request",
-        "do.1.write.data: Data should be valid",
+        "do.1.write.data: must be encoded as base64",
     ),
     ({"op": "write", "path": "/f", "upload": "x", "size": 1}, 400, "invalid_request", "do[1]: 'x' is not a valid"),
     ({"op": "write", "path": "/f", "upload": 32 * "x", "size": 1}, 404, "upload_not_found", "do[1]: there is no"),
     ({"op": "write", "path": "/f", "text": (limits.INLINE_BYTES_MAX + 1) * "x"}, 400, "invalid_request", "do[1]: size"),
-    ({"op": "fly", "path": "/f"}, 400, "invalid_request", "do.1: Input tag 'fly'"),
+    ({"op": "fly", "path": "/f"}, 400, "invalid_request", "do.1: 'op' must be one of 'write'"),
     (
         {"op": "mkdir", "path": "/f", "colour": "red"},
         400,
         "invalid_request",
-        "do.1.mkdir.colour: there is no such",
+        "do.1.mkdir.colour: unknown field",
     ),
     ({"op": "copy", "from": "/d", "to": "/d/e"}, 400, "invalid_request", "do[1]: /d/e is inside /d"),
     ({"op": "remove", "path": "/d", "if_match": 2**64}, 400, "invalid_request", "do.1.remove.if_match: "),
@@ -128,7 +128,7 @@ async def test_conditions_and_limits(api: Api) -> None:
     for wrong, status, detail in (
         ({"if": [{"path": "/"}, {"path": "/f"}]}, 412, "if[1]: /f does not exist"),
         ({"if": [{"path": "/f", "exists": False, "revision": 1}]}, 400, "if.0: revision and type cannot"),
-        ({"do": [{"op": "mkdir", "path": "/d"}] * 1001}, 400, "do: List should have at most 1000 items"),
+        ({"do": [{"op": "mkdir", "path": "/d"}] * 1001}, 400, "do: must have at most 1000 items"),
     ):
         answer = await api("POST", "transactions", wrong)
         assert (answer[0], detail in answer[1]["detail"]) == (status, True), answer
