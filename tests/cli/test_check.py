@@ -123,10 +123,10 @@ url = "http://127.0.0.1:7401"
     ("change", "word"),
     [
         (lambda text: f"# größe\n{text}".encode("cp1252"), "line 1 is not valid UTF-8"),
-        (lambda text: MEMBERS.encode() + b"auto_switch = false\n", "auto_switch stands below [[members]]"),
+        (lambda text: MEMBERS.encode() + b"auto_switch = false\n", "auto_switch comes after [[members]]"),
         (lambda text: text.replace("127.0.0.1:7402", "::1:7402").encode(), "needs brackets"),
         (lambda text: text.replace("127.0.0.1:7411", "::1").encode(), "[::1]:PORT"),
-        (lambda text: text.encode() + b"[auth]\ninsecure = true\n", "insecure stands below [auth]"),
+        (lambda text: text.encode() + b"[auth]\ninsecure = true\n", "insecure comes after [auth]"),
         (lambda text: text.encode() + b"[times]\nheartbeat = 50\n", "did you mean heartbeat_ms?"),
         (lambda text: text.replace("data_dir", "datadir").encode(), "did you mean data_dir?"),
         (lambda text: text.replace("peer =", "pear =").encode(), "did you mean peer?"),

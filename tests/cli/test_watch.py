@@ -237,7 +237,7 @@ def test_events_are_posted_signed_and_in_order_until_they_are_taken(
         (["--settle", "5s"], "need --exec"),
         (["--exec", "true", "--settle", "5 parsecs"], "a duration such as 10s"),
         (["--post", "127.0.0.1", "--secret", "short"], "must begin with http://"),
-        (["--post", "http://127.0.0.1:1", "--secret", "short"], "under 24 bytes"),
+        (["--post", "http://127.0.0.1:1", "--secret", "short"], "shorter than 24 bytes"),
         (["--post", "http://127.0.0.1:1", "--secret", "missing"], "cannot read the secret from missing"),
     ],
 )

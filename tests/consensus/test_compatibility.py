@@ -44,7 +44,11 @@ def test_neighbours_work_together(mine: Versions, theirs: Versions) -> None:
         (code(6, 6), code(5, 5), "data format 6, but the release on b supports format 4 to 5: install a release there"),
         (code(7, UNDECIDED), code(5, 5), "uses data format 5, but the release on a supports format 6 to 7: upgrade"),
         (code(7, UNDECIDED), code(5, UNDECIDED), "format 6 to 7.* 4 to 5: upgrade b"),
-        (Versions(2, 3, 5, 5, 5), Versions(1, 1, 5, 5, 5), "a speaks peer protocol 2 to 3, b 1: upgrade b"),
+        (
+            Versions(2, 3, 5, 5, 5),
+            Versions(1, 1, 5, 5, 5),
+            "a supports peer protocol 2 to 3, but b supports 1: upgrade b",
+        ),
     ],
 )
 def test_both_sides_see_who_has_to_be_upgraded(a: Versions, b: Versions, reason: str) -> None:

@@ -37,7 +37,9 @@ async def test_a_member_goes_when_others_have_taken_over_what_it_held(tmp_path: 
         shown = {member.id: member.leaving for member in (await cluster.leader.cluster.status()).members}
         assert shown == {"n1": False, "n2": False, "n3": False, "n4": True}
         await _backfill(cluster, "n1", "n2", "n4")
-        with pytest.raises(Unavailable, match=r"256 of 256 slots .* on 3 other .* complete n1, n2\."):
+        with pytest.raises(
+            Unavailable, match=r"256 of 256 placement slots .* on 3 other .* fully replicated: n1, n2\."
+        ):
             await members.remove("n4", timeout_s=0.3)
         cluster.log.slow.clear()
         cluster.log.catch_up("n3")
@@ -84,7 +86,7 @@ async def test_a_dead_holder_is_replaced_when_enough_others_have_its_chunks(tmp_
         digest = await store_on(cluster, ["n2", "n3"], "/f", data_in(0))
         cluster.network.down.add("n3")
         await _backfill(cluster, "n2", "n4")
-        with pytest.raises(Unavailable, match=r"128 of 256 .* on 2 other .* complete n2, n4\."):
+        with pytest.raises(Unavailable, match=r"128 of 256 .* on 2 other .* fully replicated: n2, n4\."):
             await members.replace("n3", timeout_s=0.3)
         await _backfill(cluster, "n1")
         await members.replace("n3", timeout_s=0.3)
@@ -186,7 +188,7 @@ async def test_a_member_that_joins_with_lost_chunks_stays_until_the_others_have_
         if stopped:
             cluster.network.down.add("n4")
             await _backfill(cluster, "n1", "n2", "n3")
-        with pytest.raises(Unavailable, match="If only n4 had .* --force" if stopped else "complete none"):
+        with pytest.raises(Unavailable, match="If only n4 had .* --force" if stopped else "fully replicated: none"):
             await cluster.leader.members.remove("n4", timeout_s=0.3)
         cluster.network.down.clear()
         await _backfill(cluster, "n1", "n2", "n3")
@@ -243,7 +245,9 @@ async def test_a_dead_member_is_replaced_with_two_copies(tmp_path: Path) -> None
         digest = await store_on(cluster, ["n2", "n3"], "/on a substitute", data_in(0))
         cluster.network.down.add("n2")
         await _backfill(cluster, "n3")
-        with pytest.raises(Unavailable, match=r"128 of 256 slots .* n1 is checking its chunks; complete n3\."):
+        with pytest.raises(
+            Unavailable, match=r"128 of 256 placement slots .* n1 is checking its chunks; fully replicated: n3\."
+        ):
             await cluster.leader.members.replace("n2", timeout_s=0.3)
         await _backfill(cluster, "n1")
         await cluster.leader.members.replace("n2")

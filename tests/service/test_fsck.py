@@ -114,7 +114,7 @@ def break_state(data_dir: Path) -> str:
 def lose_state(data_dir: Path) -> str:
     for path in data_dir.glob("state.db*"):
         path.unlink()
-    return r"state\.db is missing, from offset 0 on"
+    return r"state\.db is missing \(from offset 0 on\)"
 
 
 def lose_journal(data_dir: Path) -> str:

@@ -58,7 +58,7 @@ async def test_nobody_goes_while_the_others_lack_chunks(tmp_path: Path) -> None:
             await cluster.put("/big", pieces(BIG), size=len(BIG))
         cluster.log.catch_up("n3")
         await cluster.backfill("n1")
-        with pytest.raises(Unavailable, match="n3 is checking its chunks; complete n1"):
+        with pytest.raises(Unavailable, match="n3 is checking its chunks; fully replicated: n1"):
             await cluster.leader.members.remove("n2", timeout_s=0.3)
         await cluster.backfill("n3")
         await cluster.leader.members.remove("n2", timeout_s=0.3)
@@ -76,7 +76,7 @@ async def test_a_learner_with_the_only_copy_of_a_chunk_stays(tmp_path: Path) -> 
         for change in (cluster.leader.members.remove, cluster.leader.members.replace):
             if change == cluster.leader.members.replace:
                 cluster.network.down.add("n4")
-            with pytest.raises(Unavailable, match="complete none"):
+            with pytest.raises(Unavailable, match="fully replicated: none"):
                 await change("n4", timeout_s=0.3)
         cluster.network.down.clear()
         for name in ("n1", "n2", "n3"):

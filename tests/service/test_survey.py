@@ -97,7 +97,7 @@ def test_every_command_has_words(tmp_path: Path) -> None:
         ("rename /small to /d/s", "created"),
         ("copy /d/s to /copy", "created"),
         ("change the metadata of /copy", "ok"),
-        ("remove /copy", "ok"),
+        ("delete /copy", "ok"),
         ("begin an upload to /u", "created"),
         ("100000 bytes at offset 0 of the upload to /u", "ok"),
         ("100000 bytes at offset 0 of upload 99", "upload not found"),
@@ -186,7 +186,7 @@ def test_the_survivor_with_the_most_is_chosen(tmp_path: Path) -> None:
         Conflict, match="n1, n2, n3 form a majority of n1, n2, n3, n4, n5, so no recovery is needed: start them"
     ):
         choose([ours, longer, newer])
-    with pytest.raises(ConfigError, match="of cluster 'other'"):
+    with pytest.raises(ConfigError, match="belongs to cluster 'other'"):
         choose([ours, altered(longer, cluster_id="other")])
     with pytest.raises(ConfigError, match="same id"):
         choose([ours, altered(ours, uuid="x")])

@@ -140,7 +140,7 @@ def test_what_a_snapshot_shows_goes_with_it(driver: Driver) -> None:
     (first,) = versions(driver, count=1)
     driver.do(SnapshotCreate("nightly"))
     second = driver.put("/f", b"2").revision
-    assert "'nightly' shows revision 1 of /f until" in driver.do(Forget("/f", [first])).detail
+    assert "revision 1 of /f remains readable in snapshot 'nightly' until" in driver.do(Forget("/f", [first])).detail
     assert told(driver, "/f") == [second]
     prune_all(driver, READ_MS)
     assert driver.read("/f", first) == b"1"

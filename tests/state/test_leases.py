@@ -48,7 +48,7 @@ def under(driver: Driver, lease: Lease, command: Command | None = None, key: str
 def test_one_at_a_time_has_it(driver: Driver) -> None:
     first = take(driver)
     held = driver.refused(LeaseAcquire("/job", "me", TTL_MS), Code.LEASE_HELD)  # a name is no proof
-    assert "me has the lease /job, for 1.0 s" in held.detail
+    assert "me holds the lease /job, which expires in 1.0 s" in held.detail
     other = take(driver, "/other")
     assert driver.reader.leases(driver.now_ms) == [first, other]
     assert driver.do(LeaseRelease("/job", first.token)).code is Code.OK

@@ -47,9 +47,9 @@ def test_a_table_replaces_the_one_with_the_number_that_its_command_names(driver:
     [
         (Place(0, 1, [["a"]] * 256), "copies"),
         (Place(0, 3, SLOTS[1:]), "number of slots"),
-        (Place(0, 3, [*SLOTS[1:], []]), "slot 255 needs 3"),
-        (Place(0, 3, [*SLOTS[1:], ["a", "b"]]), "slot 255 needs 3"),
-        (Place(0, 3, [*SLOTS[1:], ["a", "b", "b"]]), "slot 255 needs 3"),
+        (Place(0, 3, [*SLOTS[1:], []]), "slot 255 must be assigned to 3"),
+        (Place(0, 3, [*SLOTS[1:], ["a", "b"]]), "slot 255 must be assigned to 3"),
+        (Place(0, 3, [*SLOTS[1:], ["a", "b", "b"]]), "slot 255 must be assigned to 3"),
         (Place(0, 3, SLOTS, ["d"]), "d is draining and cannot be assigned slot 7"),
         (Place(0, 3, SLOTS, ["../e"]), "not a valid member id"),
         (Place(0, 0, SLOTS), "copies"),
