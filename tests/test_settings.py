@@ -46,21 +46,21 @@ def test_msgspec_and_pydantic_read_the_same(kind: type[Table], values: dict[str,
     ("wrong", "says"),
     [
         ({"id": "n2"}, "id 'n2' is not among the members"),
-        ({"cluster_id": "c\n"}, "cluster_id: String should match"),
-        ({"member": 1}, "member: there is no such field; did you mean members?"),
-        ({"members": []}, "members: List should have at least 1 item"),
+        ({"cluster_id": "c\n"}, "cluster_id: must be 1 to 63 letters, digits"),
+        ({"member": 1}, "member: unknown field; did you mean members?"),
+        ({"members": []}, "members: must have at least 1 item"),
         ({"public_url": "ftp://x"}, "public_url 'ftp://x' is not a URL"),
         ({"times": {"heartbeat_ms": 400}}, "times: the timeouts must satisfy 3 * heartbeat_ms"),
-        ({"times": {"heartbeat_ms": 4}}, "times.heartbeat_ms: Input should be greater than or equal to 5"),
+        ({"times": {"heartbeat_ms": 4}}, "times.heartbeat_ms: must be at least 5"),
         ({"times": {"verify": "once"}}, "verify comes after [times]"),
         ({"client_listen": "0.0.0.0:7401"}, "client address 0.0.0.0:7401 is not loopback"),
         ({"peer_listen": "0.0.0.0:7501"}, "peer address 0.0.0.0:7501 is not loopback"),
         ({"members": [MEMBER | {"peer": "127.0.0.1"}]}, "members.0: address '127.0.0.1' is not host:port"),
         ({"auth": {}}, "[auth] without [client_tls] requires root_tokens"),
-        ({"reserve_bytes": -1}, "reserve_bytes: Input should be greater than or equal to 0"),
-        ({"verify": "never"}, "verify: String should match pattern '^(always|once)$'"),
-        ({"log_level": "LOUD"}, "log_level: String should match"),
-        ({"scrub_mb_per_s": float("nan")}, "scrub_mb_per_s: Input should be greater than 0"),
+        ({"reserve_bytes": -1}, "reserve_bytes: must be at least 0"),
+        ({"verify": "never"}, "verify: must be one of always, once, but is 'never'"),
+        ({"log_level": "LOUD"}, "log_level: must be one of DEBUG, INFO, WARNING, ERROR"),
+        ({"scrub_mb_per_s": float("nan")}, "scrub_mb_per_s: must be greater than 0"),
     ],
 )
 def test_a_wrong_configuration_of_a_node_is_explained(wrong: dict[str, Any], says: str, tmp_path: Path) -> None:
@@ -73,7 +73,7 @@ def test_a_wrong_configuration_of_a_node_is_explained(wrong: dict[str, Any], say
 @pytest.mark.parametrize(
     ("wrong", "says"),
     [
-        ({"nodes": []}, "nodes: List should have at least 1 item"),
+        ({"nodes": []}, "nodes: must have at least 1 item"),
         ({"nodes": ["x"]}, "url 'x' must start with http"),
         ({"nodes": ["http://files.example:7401"]}, "url http://files.example:7401 is not loopback"),
         ({"listen": "0.0.0.0:7400"}, "listen address 0.0.0.0:7400 is not loopback"),
@@ -98,7 +98,7 @@ def test_a_program_may_give_texts_and_dicts() -> None:
     config = NodeConfig(**LEAST, times={"heartbeat_ms": 60})
     assert (config.data_dir, config.members, config.times.heartbeat_ms) == (Path("d"), [MemberConfig(**MEMBER)], 60)
     assert config.client_address == "127.0.0.1:7401"
-    with pytest.raises(ValueError, match="request_deadline_s: Input should be greater than 0"):
+    with pytest.raises(ValueError, match="request_deadline_s: must be greater than 0"):
         NodeConfig(**LEAST, request_deadline_s=0)
 
 

@@ -79,9 +79,9 @@ def test_a_wrong_configuration_is_refused(check: Check, tmp_path: Path, changes:
 @pytest.mark.parametrize(
     ("old", "new", "word"),
     [
-        ("/data", "~/data", "only a shell knows ~"),
-        ("/data", "$HOME/data", "only a shell knows ~"),
-        ("http://127.0.0.1:7401", "http://127.0.0.1:7401/raftfs", "has a path"),
+        ("/data", "~/data", "~ and $ are not expanded"),
+        ("/data", "$HOME/data", "~ and $ are not expanded"),
+        ("http://127.0.0.1:7401", "http://127.0.0.1:7401/raftfs", "includes a path"),
         ("127.0.0.1:7412", "http://127.0.0.1:7412", "without http://"),
         ("127.0.0.1:7412", "::1", "[::1]:PORT"),
     ],

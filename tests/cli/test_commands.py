@@ -57,7 +57,7 @@ def test_two_local_files_are_a_source_and_a_target(raftfs: Raftfs, home: Path, t
     (home / name).write_text("b")
     done = raftfs("put", "a", name)
     assert (done.code, done.out) == (0, f"sent {top}\n")
-    assert f"{name} is where this goes in the store; the local {name} is not sent" in done.err
+    assert f"{name} is treated as the destination in the store; the local {name} is not uploaded" in done.err
     assert raftfs("put", "-q", "a", name) == Done(0, "", "")
 
 
@@ -105,7 +105,7 @@ def test_what_cannot_be_sent_is_named_and_the_rest_is_sent(raftfs: Raftfs, home:
     assert done.err.splitlines() == [
         "raftfs: not sent: broken: No such file or directory",
         "raftfs: not sent: tree/link: No such file or directory",
-        "raftfs: 2 of these could not be sent; all else is in the store",
+        "raftfs: 2 paths could not be uploaded; everything else was uploaded",
     ]
     done = raftfs("put", "-r", "--json", "tree", top)
     assert [skipped["local"] for skipped in json.loads(done.out)["skipped"]] == ["tree/link"]
@@ -117,13 +117,13 @@ def test_what_cannot_be_sent_is_named_and_the_rest_is_sent(raftfs: Raftfs, home:
 def test_a_directory_needs_the_option(raftfs: Raftfs, home: Path, top: str) -> None:
     _make_tree(home / "tree")
     done = raftfs("put", "tree", top)
-    assert done == Done(exitcodes.CONFLICT, "", "raftfs: tree is a directory (-r takes whole directories)\n")
+    assert done == Done(exitcodes.CONFLICT, "", "raftfs: tree is a directory (use -r to copy directories)\n")
     raftfs("mkdir", top)
     done = raftfs("get", top, "out")
-    assert done == Done(exitcodes.CONFLICT, "", f"raftfs: {top} is a directory (-r takes whole directories)\n")
+    assert done == Done(exitcodes.CONFLICT, "", f"raftfs: {top} is a directory (use -r to copy directories)\n")
     done = raftfs("rm", top)
     assert (done.code, done.out) == (exitcodes.CONFLICT, "")
-    assert "-r removes it with all it holds" in done.err
+    assert "use -r to delete it and its contents" in done.err
 
 
 def test_listing(raftfs: Raftfs, home: Path, top: str) -> None:
@@ -224,8 +224,8 @@ def test_a_local_file_is_no_source_and_no_target_of_moves(raftfs: Raftfs, home: 
         for words in (["a.txt", f"{top}/b.txt"], [f"{top}/a.txt", "a.txt"]):
             done = raftfs(command, *words)
             assert (done.code, done.out) == (exitcodes.USAGE, "")
-            assert "a.txt is on this machine" in done.err
-    assert raftfs("cp", f"{top}/a.txt"[1:], f"{top}/b.txt"[1:]).out == f"made {top}/b.txt\n"
+            assert "a.txt is a local path" in done.err
+    assert raftfs("cp", f"{top}/a.txt"[1:], f"{top}/b.txt"[1:]).out == f"created {top}/b.txt\n"
 
 
 def test_compose(raftfs: Raftfs, home: Path, top: str) -> None:
@@ -233,7 +233,7 @@ def test_compose(raftfs: Raftfs, home: Path, top: str) -> None:
     for name in ("a", "b@5"):
         raftfs("put", "digits", f"{top}/{name}")
     parts = [f"{top}/a@2+3", f"{top}/b@5@0", f"{top}/b@5@8", f"{top}/a"]
-    assert raftfs("compose", f"{top}/made", *parts) == Done(0, f"made {top}/made\n", "")
+    assert raftfs("compose", f"{top}/made", *parts) == Done(0, f"created {top}/made\n", "")
     assert raftfs("cat", f"{top}/made").out == "234" + "0123456789" + "89" + "0123456789"
     assert raftfs("compose", f"{top}/made", f"{top}/a@11").code == exitcodes.USAGE
     assert raftfs("compose", f"{top}/made", f"{top}/b@5").code == exitcodes.NOT_FOUND
@@ -244,7 +244,7 @@ def test_what_is_in_a_directory_is_copied_without_it(raftfs: Raftfs, home: Path,
     raftfs("put", "a", f"{top}/site/css/a")
     raftfs("put", "a", f"{top}/site/b")
     assert raftfs("cp", f"{top}/site/.", f"{top}/copy").code == exitcodes.CONFLICT
-    assert raftfs("cp", "-r", f"{top}/site/.", f"{top}/copy") == Done(0, f"made {top}/copy\n", "")
+    assert raftfs("cp", "-r", f"{top}/site/.", f"{top}/copy") == Done(0, f"created {top}/copy\n", "")
     raftfs("mv", f"{top}/copy/css/a", f"{top}/copy/css/old")
     assert raftfs("cp", "-r", f"{top}/site/.", f"{top}/copy").code == 0
     assert raftfs("ls", "-r", f"{top}/copy").out.split() == ["b", "css/", "css/a", "css/old"]
@@ -273,7 +273,7 @@ def test_rearranging(raftfs: Raftfs, home: Path, top: str) -> None:
 
 def test_appending(raftfs: Raftfs, process: Callable[..., Done], home: Path, top: str) -> None:
     (home / "a.txt").write_text("one")
-    assert raftfs("append", "a.txt", f"{top}/new/log") == Done(0, f"{top}/new/log has 3 bytes now\n", "")
+    assert raftfs("append", "a.txt", f"{top}/new/log") == Done(0, f"appended to {top}/new/log, now 3 bytes\n", "")
     assert process("append", "--offset", "3", "-", f"{top}/new/log", stdin="two").code == 0
     assert raftfs("append", "--offset", "3", "a.txt", f"{top}/new/log").code == exitcodes.CONFLICT
     assert raftfs("cat", f"{top}/new/log").out == "onetwo"
@@ -283,17 +283,17 @@ def test_appending(raftfs: Raftfs, process: Callable[..., Done], home: Path, top
 def test_what_was_done_before_an_error_is_printed(raftfs: Raftfs, home: Path, top: str) -> None:
     raftfs("mkdir", "-p", f"{top}/d")
     (home / "d").write_text("a file")
-    refused = f"raftfs: {top}/d is a directory (no file can replace it: name one in it)\n"
+    refused = f"raftfs: {top}/d is a directory (a file cannot replace a directory: specify a path inside it)\n"
     assert raftfs("put", "d", f"{top}/") == Done(exitcodes.CONFLICT, "", refused)
     done = raftfs("mkdir", f"{top}/new", f"{top}/d")
-    assert (done.code, done.out) == (exitcodes.CONFLICT, f"made {top}/new\n")
+    assert (done.code, done.out) == (exitcodes.CONFLICT, f"created {top}/new\n")
     done = raftfs("--json", "rm", "-r", f"{top}/new", f"{top}/none", f"{top}/d")
     assert (done.code, json.loads(done.out)) == (exitcodes.NOT_FOUND, {"removed": [f"{top}/new"]})
 
 
 def test_directories_are_made(raftfs: Raftfs, top: str) -> None:
     assert raftfs("mkdir", f"{top}/a/b").code == exitcodes.NOT_FOUND
-    assert raftfs("mkdir", "-p", f"{top}/a/b") == Done(0, f"made {top}/a/b\n", "")
+    assert raftfs("mkdir", "-p", f"{top}/a/b") == Done(0, f"created {top}/a/b\n", "")
     assert raftfs("mkdir", f"{top}/a/b").code == exitcodes.CONFLICT
     assert raftfs("mkdir", "-p", f"{top}/a/b").code == 0
 
@@ -402,7 +402,7 @@ def test_the_shell_prompts_on_a_terminal(home: Path) -> None:
         os.write(ours, b"FROB\nQUIT\n")
         shown = _read_terminal(ours)
     assert "raftfs> " in shown
-    assert "there is no command 'FROB'. HELP lists all" in shown
+    assert "unknown command 'FROB'. Type HELP to list the commands" in shown
     assert child.returncode == exitcodes.USAGE
 
 

@@ -74,7 +74,7 @@ def test_a_lost_lease_ends_the_command_and_all_that_it_has_started(home: Path, c
             fs.lease_release("lost")
         out, err = running.communicate(timeout=60)
     assert running.returncode == exitcodes.CONFLICT
-    assert "the lease /lost was lost, so sh was ended, with all that it had started" in err
+    assert "the lease /lost was lost, so sh and its child processes were terminated" in err
     assert out == "asked\n"
     assert len(family) == 3
     assert not any(process is None or process.alive for process in family)

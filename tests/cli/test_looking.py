@@ -44,7 +44,7 @@ def test_paths_of_the_store_may_say_so(raftfs: Raftfs, home: Path, top: str) -> 
     assert raftfs("put", "b.txt", f"raftfs:{top}/b.txt").out == f"sent {top}/b.txt\n"
     assert raftfs("cp", "b.txt", f"raftfs:{top}/c/").out == f"sent {top}/c/b.txt\n"
     assert raftfs("cp", "-r", f"raftfs:{top}/c", "here").out == f"fetched {top}/c/b.txt\n"
-    assert raftfs("cp", f"raftfs:{top}/b.txt", f"raftfs:{top}/d.txt").out == f"made {top}/d.txt\n"
+    assert raftfs("cp", f"raftfs:{top}/b.txt", f"raftfs:{top}/d.txt").out == f"created {top}/d.txt\n"
     assert raftfs("mv", f"raftfs:{top}/b.txt", "b.txt").code == exitcodes.USAGE
     assert raftfs("put", named, "/x").code == exitcodes.USAGE
     assert raftfs("rm", f"raftfs:{top}/d.txt").out == f"removed {top}/d.txt\n"

@@ -29,13 +29,13 @@ def test_each_word_has_its_command() -> None:
 @pytest.mark.parametrize(
     ("word", "meant"),
     [
-        ("delete", "`raftfs rm` does that"),
-        ("upload", "`raftfs put` does that"),
-        ("download", "`raftfs get` does that"),
-        ("copy", "`raftfs cp` does that"),
-        ("move", "`raftfs mv` does that"),
-        ("list", "`raftfs ls` does that"),
-        ("STATUS", "`raftfs cluster status` or `raftfs dev status` does that"),
+        ("delete", ": use `raftfs rm`"),
+        ("upload", ": use `raftfs put`"),
+        ("download", ": use `raftfs get`"),
+        ("copy", ": use `raftfs cp`"),
+        ("move", ": use `raftfs mv`"),
+        ("list", ": use `raftfs ls`"),
+        ("STATUS", ": use `raftfs cluster status` or `raftfs dev status`"),
         ("histroy", "did you mean `raftfs history`?"),
     ],
 )
@@ -54,8 +54,8 @@ def test_each_word_from_elsewhere_leads_to_a_command() -> None:
 def test_who_types_nothing_is_shown_the_commands(capsys: pytest.CaptureFixture[str]) -> None:
     run([])
     shown = capsys.readouterr().out
-    assert "`raftfs dev up` starts one" in shown
-    assert "Send files to the store" in shown
+    assert "start a local cluster with `raftfs dev up`" in " ".join(shown.split())
+    assert "Upload files to the store" in shown
     assert "--endpoint" not in shown
     run(["--help"])
     assert "--endpoint" in capsys.readouterr().out
@@ -114,7 +114,7 @@ def test_the_last_of_several_options_counts(words: str, tmp_path: Path) -> None:
 
 def test_an_option_that_can_stand_only_before_a_command_says_so(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ls", "--version"]) == exitcodes.USAGE
-    assert "goes before the command: `raftfs --version" in capsys.readouterr().err
+    assert "must come before the command: `raftfs --version" in capsys.readouterr().err
 
 
 def test_help_is_whole_on_a_narrow_terminal(
@@ -193,7 +193,7 @@ def test_ends_when_standard_output_takes_nothing(
     words = [*raftfs_command(), *options, *command]
     with open("/dev/full", "wb") as full:
         done = subprocess.run(words, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
-    assert (done.returncode, done.stderr) == (exitcodes.FAILURE, "raftfs: no space left on this machine's disk\n")
+    assert (done.returncode, done.stderr) == (exitcodes.FAILURE, "raftfs: no space left on the local disk\n")
     reader, writer = os.pipe()
     os.close(reader)
     with open(writer, "wb") as left:

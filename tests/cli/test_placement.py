@@ -13,21 +13,21 @@ from .conftest import Raftfs
 
 def test_large_files_are_placed_on_two_of_three_members_and_back(raftfs: Raftfs) -> None:
     said = raftfs("cluster", "capacity").out
-    assert said.startswith("large files are on every member: ")
-    assert "with one more member, " in said
+    assert said.startswith("large files are stored on every member: ")
+    assert "with one more member: capacity " in said
     planned = raftfs("cluster", "place", "--copies", "2", "--dry-run")
-    assert (planned.code, "with 2 copies, " in planned.out) == (0, True)
+    assert (planned.code, "with replication factor 2: " in planned.out) == (0, True)
     assert json.loads(raftfs("cluster", "capacity", "--json").out)["copies"] == 0
 
     assert raftfs("cluster", "place", "--copies", "2", "--without", "n3").code == 0
     now = json.loads(raftfs("cluster", "capacity", "--json").out)
     assert (now["copies"], [member["slots"] for member in now["members"]]) == (2, [256, 256, 0])
-    assert "leaves" in raftfs("cluster", "capacity").out
+    assert "draining" in raftfs("cluster", "capacity").out
     assert raftfs("cluster", "place", "--with", "n3", "--without", "n2").code == 0
     members = json.loads(raftfs("cluster", "capacity", "--json").out)["members"]
     assert [member["leaving"] for member in members] == [False, True, False]
     assert raftfs("cluster", "place", "--copies", "all", "--with-all").code == 0
-    assert raftfs("cluster", "capacity").out.startswith("large files are on every member: ")
+    assert raftfs("cluster", "capacity").out.startswith("large files are stored on every member: ")
 
 
 def test_mistakes_are_named(raftfs: Raftfs) -> None:
@@ -36,7 +36,7 @@ def test_mistakes_are_named(raftfs: Raftfs) -> None:
         (("--copies", "4"), "factor of 4 requires 4 members"),
         (("--copies", "1"), "a replication factor of 1 would lose data"),
         (("--without", "n9"), "not a member: n9"),
-        (("--without", "n1", "--with-all"), "exclude each other"),
+        (("--without", "n1", "--with-all"), "cannot be used together"),
     ):
         done = raftfs("cluster", "place", *words)
         assert (done.code != exitcodes.OK, reason in done.err) == (True, True), done
@@ -46,4 +46,4 @@ def test_the_progress_of_a_member_that_has_not_counted_its_chunks() -> None:
     member = Member(
         id="n4", url="u", peer="p", role="learner", reachable=True, applied_index=0, lag=7, missing_chunks=None
     )
-    assert _progress_text(member) == "n4: 7 entries behind, chunks not counted yet"
+    assert _progress_text(member) == "n4: 7 log entries behind, missing chunks not counted yet"

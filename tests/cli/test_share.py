@@ -23,7 +23,7 @@ def test_a_link_is_printed_alone_and_listed_until_it_is_revoked(raftfs: Raftfs) 
     assert made.code == 0
     assert "/s/" in made.out
     assert made.out.count("\n") == 1
-    assert "only this machine" in made.err
+    assert "works only on this host" in made.err
     listed = raftfs("share", "--list").out
     assert made.out.strip().rpartition("/")[2] not in listed
     assert listed.splitlines()[1].split()[1] == "link"
@@ -44,7 +44,7 @@ def test_a_password_comes_from_standard_input(process: Callable[..., Done], raft
 
 def test_a_path_for_everybody(raftfs: Raftfs) -> None:
     assert raftfs("share", "/photos", "--public").out.endswith("/v1/files/photos\n")
-    assert "everybody" in raftfs("share", "--list").out
+    assert " public " in raftfs("share", "--list").out
     assert raftfs("share", "--revoke", "/photos").code == 0
 
 

@@ -61,7 +61,7 @@ def test_blank_lines_and_comments_are_nothing_and_quit_ends() -> None:
 
 def test_no_keeps_the_file_and_is_no_failure(capsys: pytest.CaptureFixture[str]) -> None:
     assert session("DELF\na.txt\nNo\nLIST") == ([["ls", "/"]], exitcodes.OK)
-    assert "a.txt stays" in capsys.readouterr().out
+    assert "a.txt was not deleted" in capsys.readouterr().out
 
 
 def test_neither_yes_nor_no_removes_nothing_and_fails() -> None:
@@ -73,7 +73,7 @@ def test_neither_yes_nor_no_removes_nothing_and_fails() -> None:
 def test_a_name_that_does_not_come_is_a_failure(word: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert session(word) == ([], exitcodes.USAGE)
     assert session(f"{word}\n \n") == ([], exitcodes.USAGE)
-    assert "a name was expected" in capsys.readouterr().err
+    assert "expected a file name" in capsys.readouterr().err
 
 
 def test_the_session_goes_on_after_a_failure_and_reports_the_first() -> None:
@@ -89,7 +89,7 @@ def test_an_unknown_word_is_named(capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_a_lonely_quotation_mark_is_a_failure_of_its_line(capsys: pytest.CaptureFixture[str]) -> None:
     assert session("ls 'a\nLIST") == ([["ls", "/"]], exitcodes.USAGE)
-    assert "quotation" in capsys.readouterr().err
+    assert "unmatched quote" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("address", ["http://h:1", "h:1", "h 1"])

@@ -75,7 +75,7 @@ def test_both_ways(raftfs: Raftfs, photos: Path, home: Path, monkeypatch: pytest
     lines = raftfs("sync", "--both", "raftfs:/both", "photos").out.splitlines()
     assert lines[:2] == ["fetched three.jpg", "removed a/one.jpg in the store"]
     done = raftfs("sync", "--both", "--delete", "photos", "raftfs:/both")
-    assert (done.code, "leave out --delete" in done.err) == (exitcodes.USAGE, True)
+    assert (done.code, "omit --delete" in done.err) == (exitcodes.USAGE, True)
     assert raftfs("sync", "--both", "raftfs:/both", "raftfs:/x").code == exitcodes.USAGE
 
 
@@ -87,7 +87,7 @@ def test_nothing_is_removed_if_something_could_not_be_read(raftfs: Raftfs, photo
     assert done.code == exitcodes.FAILURE
     assert done.err.splitlines() == [
         "raftfs: not sent: photos/link: No such file or directory",
-        "raftfs: 1 of these could not be sent, and what only DST has stays, although --delete was given: a/one.jpg",
+        "raftfs: 1 path could not be uploaded, so --delete was skipped and these entries remain in DST: a/one.jpg",
     ]
     assert raftfs("cat", "/kept/a/one.jpg").out == "one"
 
@@ -174,8 +174,8 @@ def test_wrong_arguments_change_nothing(raftfs: Raftfs, photos: Path, home: Path
         (["--exclude-from=ansi"], "save it as UTF-8"),
         (["--exclude-from=missing"], "missing: No such file"),
         (["--both", "--max-delete=200"], "not a percentage"),
-        (["--max-delete=10"], "needs --delete or --both"),
-        (["--resync"], "need --both"),
+        (["--max-delete=10"], "requires --delete or --both"),
+        (["--resync"], "require --both"),
     ):
         done = raftfs("sync", *words, "photos", "raftfs:/wrong")
         assert (done.code != 0, reason in done.err) == (True, True), done.err
@@ -201,7 +201,7 @@ def test_two_way_sync_writes_nothing_through_a_link(raftfs: Raftfs, photos: Path
     raftfs("sync", "--both", "photos", "raftfs:/linked")
     raftfs("put", "photos/two *.jpg", "/linked/a/new.jpg")
     done = raftfs("sync", "--both", "photos", "raftfs:/linked")
-    assert (done.code, "symbolic link is on the path: a/new.jpg" in done.err) == (exitcodes.FAILURE, True)
+    assert (done.code, "the path contains a symbolic link: a/new.jpg" in done.err) == (exitcodes.FAILURE, True)
     assert os.listdir(home / "outside") == ["one.jpg"]
     assert raftfs("get", "-r", "/linked/a/.", "photos/a").code == 0
     assert sorted(os.listdir(home / "outside")) == ["new.jpg", "one.jpg"]

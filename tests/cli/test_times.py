@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs_cli import exitcodes
+from raftfs_cli import exitcodes, mount
 
 from .conftest import Raftfs
 
@@ -51,6 +51,41 @@ def test_all_commands_that_read_a_revision(raftfs: Raftfs, home: Path, then: str
     assert raftfs("cat", f"{top}/again").out == "old"
 
 
+@pytest.mark.parametrize("option", ["--at", "--revision"])
+def test_snapshot_names_select_a_revision(raftfs: Raftfs, home: Path, then: str, option: str) -> None:
+    top, name = f"/then{home.name}", f"before-{home.name}"
+    revision = json.loads(raftfs("snapshot", "create", name, "--at", then, "--json").out)["snapshots"][0]["revision"]
+    assert raftfs("ls", top, option, name).out == "changed\ngone\n"
+    assert raftfs("cat", f"{top}/g*", option, name).out == "old"
+    assert raftfs("du", "-s", top, option, name).out.split()[0] == "6"
+    assert raftfs("diff", top, option, name).out == "~ changed\n- gone\n+ made\n"
+    assert raftfs("get", "-r", top, "copy", option, name).code == 0
+    assert raftfs("sync", "-q", f"raftfs:{top}", "synced", "--at", name).code == 0
+    for folder in ("copy", "synced"):
+        assert {path.name: path.read_text() for path in (home / folder).iterdir()} == {"changed": "old", "gone": "old"}
+    assert len(raftfs("history", f"{top}/changed", "--at", name).out.splitlines()) == 2
+    assert raftfs("snapshot", "create", f"{name}-2", option, name).out.splitlines()[1].split()[1] == str(revision)
+    assert raftfs("undelete", f"{top}/changed", f"{top}/again", option, name).code == 0
+    assert raftfs("cat", f"{top}/again").out == "old"
+    assert mount._past(*((name, None) if option == "--revision" else (None, name)), {}) == {"revision": revision}
+
+
+def test_numbers_and_times_take_precedence_over_snapshot_names(raftfs: Raftfs, home: Path, then: str) -> None:
+    top = f"/then{home.name}"
+    current = str(json.loads(raftfs("ls", top, "--json").out)["revision"])
+    for name in (current, "now"):
+        assert raftfs("snapshot", "create", name, "--at", then).code == 0
+    assert raftfs("ls", top, "--revision", current).out == raftfs("ls", top, "--at", "now").out == "changed\nmade\n"
+    assert raftfs("ls", top, "--at", current).out == raftfs("ls", top, "--revision", "now").out == "changed\ngone\n"
+
+
+def test_the_root_directory_has_no_times(raftfs: Raftfs, then: str) -> None:
+    shown = dict(line.split(maxsplit=1) for line in raftfs("stat", "/").out.splitlines())
+    assert (shown["created"], shown["modified"]) == ("-", "-")
+    assert json.loads(raftfs("stat", "/", "--json").out)["created_ms"] == 0
+    assert "1970-" not in raftfs("history", "/").out + raftfs("ls", "-l", "/").out
+
+
 def test_what_was_deleted_anywhere_below(raftfs: Raftfs, home: Path) -> None:
     top = f"/deleted{home.name}"
     (home / "file").write_text("12345")
@@ -60,11 +95,11 @@ def test_what_was_deleted_anywhere_below(raftfs: Raftfs, home: Path) -> None:
         raftfs("rm", "-r", f"{top}/{name}")
     done = raftfs("ls", "--deleted", top)
     heads, *rows = (line.split() for line in done.out.splitlines())
-    assert heads == ["REMOVED", "SIZE", "REVISION", "PATH"]
+    assert heads == ["DELETED", "SIZE", "REVISION", "PATH"]
     assert [(row[-3], row[-1]) for row in rows] == [
         ("-", f"{top}/b/d/"), ("5", f"{top}/b/c/second.txt"), ("5", f"{top}/a/first")
     ]  # fmt: skip
-    assert done.err == "raftfs undelete PATH brings one back\n"
+    assert done.err == "to restore an entry, run `raftfs undelete PATH`\n"
     assert raftfs("ls", "--deleted", "-0", "--glob", "*.txt", top).out == f"{top}/b/c/second.txt\0"
     (found,) = json.loads(raftfs("ls", "--deleted", "--json", f"{top}/a").out)["entries"]
     assert (found["path"], found["removed"]) == (f"{top}/a/first", True)
@@ -76,8 +111,10 @@ def test_what_was_deleted_anywhere_below(raftfs: Raftfs, home: Path) -> None:
 
 def test_times_that_cannot_be_meant(raftfs: Raftfs) -> None:
     done = raftfs("ls", "--at", "soon")
-    assert (done.code, done.err) == (
-        exitcodes.USAGE, "raftfs: 'soon' is no time: say 2h, yesterday, 14:30, 2026-12-01 or 2026-12-01 14:30\n"
-    )  # fmt: skip
+    assert done.code == exitcodes.USAGE
+    assert done.err.startswith("raftfs: --at 'soon' is neither a time nor a snapshot name (use a time such as 1h30m, ")
+    done = raftfs("ls", "--revision", "soon")
+    assert done.code == exitcodes.USAGE
+    assert done.err.startswith("raftfs: --revision 'soon' is neither a revision number nor a snapshot name (")
     assert raftfs("ls", "--at", "1h", "--revision", "1").code == exitcodes.USAGE
     assert raftfs("sync", "--at", "1h", ".", "raftfs:/x").code == exitcodes.USAGE

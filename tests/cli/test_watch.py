@@ -54,7 +54,7 @@ def test_a_command_runs_once_for_each_change_also_after_a_restart(raftfs: Raftfs
         fs.write("/w/it's $(here)", b"1")
         fs.write("/w/bad", b"2")
         assert run(1, "--since", str(since)) == ""
-        assert run(1).startswith("the command ended with code 1 for /w/bad (created, r")
+        assert run(1).startswith("the command exited with code 1 for /w/bad (created, r")
         with fs.transaction() as together:
             together.rename("/w/bad", "/w/good")
             together.mkdir("/w/new")
@@ -233,8 +233,8 @@ def test_events_are_posted_signed_and_in_order_until_they_are_taken(
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["--post", "http://127.0.0.1:1"], "--post and --secret go together"),
-        (["--settle", "5s"], "need --exec"),
+        (["--post", "http://127.0.0.1:1"], "--post and --secret must be used together"),
+        (["--settle", "5s"], "require --exec"),
         (["--exec", "true", "--settle", "5 parsecs"], "a duration such as 10s"),
         (["--post", "127.0.0.1", "--secret", "short"], "must begin with http://"),
         (["--post", "http://127.0.0.1:1", "--secret", "short"], "shorter than 24 bytes"),

@@ -27,6 +27,14 @@ def berlin(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         ("2h", "2026-12-22 12:30:15"),
         ("90 s", "2026-12-22 14:28:45"),
         ("3d ago", "2026-12-19 14:30:15"),
+        ("2 hours ago", "2026-12-22 12:30:15"),
+        ("an hour ago", "2026-12-22 13:30:15"),
+        ("1h30m", "2026-12-22 13:00:15"),
+        ("1 day, 2 hours and 5 mins ago", "2026-12-21 12:25:15"),
+        ("1 week", "2026-12-15 14:30:15"),
+        ("yesterday 14:00", "2026-12-21 14:00:00"),
+        ("Yesterday at 23:59:59", "2026-12-21 23:59:59"),
+        ("today 9:00", "2026-12-22 09:00:00"),
         ("yesterday", "2026-12-21 14:30:15"),
         (" Today ", "2026-12-22 00:00:00"),
         ("now", "2026-12-22 14:30:15"),
@@ -46,7 +54,26 @@ def test_times(text: str | datetime, found: str) -> None:
     assert f"{to_datetime(text, now):%Y-%m-%d %H:%M:%S}" == found
 
 
-@pytest.mark.parametrize("text", ["", "soon", "25:00", "2026-13-01", "12", "999999999w", "2026-12-23", "-2h"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "",
+        "soon",
+        "25:00",
+        "2026-13-01",
+        "12",
+        "999999999w",
+        "2026-12-23",
+        "-2h",
+        "2 months ago",
+        "1h30",
+        "ah",
+        "ago",
+        "today 14:31",
+        "yesterday 24:00",
+        "1h yesterday",
+    ],
+)
 def test_what_is_no_time_in_the_past(text: str) -> None:
-    with pytest.raises(InvalidRequest, match=r"is no time|still to come"):
+    with pytest.raises(InvalidRequest, match=r"is not a valid time|is in the future"):
         to_datetime(text, datetime(2026, 12, 22, 14, 30, 15).astimezone())

@@ -54,13 +54,13 @@ def test_a_dry_run_tells_what_is_in_doubt(recover: Command, tmp_path: Path) -> N
     for line in (
         "node n3 of cluster c, uuid uuid-3",
         "last entry (term 4, index 13); applied up to index 11, revision 2",
-        "time of the last write in it: 1970-01-01 00:00:01.012 UTC",
-        "  n3  votes  127.0.0.1:7413  http://127.0.0.1:7403  this node",
-        "in doubt: 2 entries of its log are not known to be committed",
+        "time of the last write in the log: 1970-01-01 00:00:01.012 UTC",
+        "  n3  voter  127.0.0.1:7413  http://127.0.0.1:7403  this node",
+        "in doubt: 2 log entries not known to be committed",
         "  entry 12  1970-01-01 00:00:01.012 UTC  write /tail (4 bytes): created",
-        "lost: nothing that its log and state refer to",
-        "cannot be seen from here: writes that the other members acknowledged without this node",
-        "this one: (4, 13)",
+        "lost: nothing that this node's log and state refer to",
+        "unknown: this node cannot detect writes that the other members acknowledged after its last log entry",
+        "this node: (4, 13)",
     ):
         assert line in done.out
     assert json.loads(recover("--data-dir", data_dir, "--dry-run", "--json").out)["recovered"] is None
@@ -71,9 +71,9 @@ def test_what_is_lost_is_named_and_what_is_in_no_doubt_is_said(recover: Command,
     chunk_path(data_dir / "chunks", REFS[0].digest).unlink()
     done = recover("--data-dir", data_dir, "--dry-run", "--verify")
     assert "in doubt: nothing" in done.out
-    assert "lost: 1 chunks, 100000 bytes (their bytes were compared)" in done.out
-    assert f"/big  {BIG_BYTES} bytes, revision 2: 100000 bytes are not here" in done.out
-    assert "/unfinished  100000 bytes: 100000 bytes are not here" in done.out
+    assert "lost: 1 chunk, 100000 bytes (checksums verified)" in done.out
+    assert f"/big  {BIG_BYTES} bytes, revision 2: 100000 bytes missing" in done.out
+    assert "/unfinished  100000 bytes: 100000 bytes missing" in done.out
 
 
 def test_long_lists_are_cut_for_people_and_whole_in_json(recover: Command, tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_long_lists_are_cut_for_people_and_whole_in_json(recover: Command, tmp_p
             log.add(MakeDirectory(f"/d{number:02}"), applied=False)
     text = recover("--data-dir", tmp_path / "n3", "--dry-run").out
     assert text.count("create directory") == limits.RECOVERY_LINES_MAX
-    assert "and 5 more: --json has all" in text
+    assert "and 5 more (use --json to list all)" in text
     found = json.loads(recover("--data-dir", tmp_path / "n3", "--dry-run", "--json").out)
     assert [change["paths"] for change in found["open_changes"]] == [
         [f"/d{number:02}"] for number in range(limits.RECOVERY_LINES_MAX + 5)
@@ -98,9 +98,9 @@ def test_a_person_has_to_type_the_name_of_the_cluster(recover: Command, tmp_path
         assert "nothing was changed" in done.err
     done = recover("--data-dir", data_dir, typed="c\n")
     assert done.code == 0
-    assert "never start again with their old data: n1, n2" in done.out
+    assert "never restart these members with their old data: n1, n2" in done.out
     check_recovered(data_dir)
-    assert "was recovered before, at" in recover("--data-dir", data_dir, "--dry-run").out
+    assert "previously recovered at" in recover("--data-dir", data_dir, "--dry-run").out
     assert recover("--data-dir", data_dir, "--yes").code == 4
 
 
@@ -128,10 +128,10 @@ def test_a_better_survivor_is_named_and_the_worse_one_left_alone(recover: Comman
     words = ("--data-dir", tmp_path / "n3", "--compare", tmp_path / "n1.json")
     done = recover(*words, "--dry-run")
     assert done.code == 0
-    assert "n3 (4, 11), applied 11, lacks 0 bytes, n1 (4, 12), applied 11, lacks 0 bytes. Recover n1" in done.out
+    assert "n3 (4, 11), applied 11, missing 0 bytes, n1 (4, 12), applied 11, missing 0 bytes. Recover n1" in done.out
     assert json.loads(recover(*words, "--dry-run", "--json").out)["choose"] == "n1"
     done = recover(*words, "--yes")
-    assert (done.code, "n1 has more than n3: recover that one" in done.err) == (4, True)
+    assert (done.code, "n1 has more data than n3: recover n1 instead" in done.err) == (4, True)
     assert recover("--data-dir", tmp_path / "n3", "--dry-run", "--json").out == text
     (tmp_path / "n1.json").write_text("{}")
     assert recover(*words, "--yes").code == 2
@@ -150,10 +150,10 @@ def test_an_interrupted_recovery_is_finished_and_nothing_else(recover: Command, 
     data_dir = in_doubt(tmp_path / "n3")
     interrupt(data_dir, DECIDED)
     done = recover("--data-dir", data_dir, "--dry-run")
-    assert (done.code, "was begun at" in done.err) == (4, True)
+    assert (done.code, "was started at" in done.err) == (4, True)
     done = recover("--data-dir", data_dir)
     assert (done.code, "finishing the recovery" in done.err) == (0, True)
-    assert "n3 is a cluster of one from entry 14" in done.out
+    assert "n3 is a single-node cluster as of log entry 14" in done.out
     check_recovered(data_dir)
 
 

@@ -85,7 +85,7 @@ def test_a_single_member_does_not_claim_to_have_erased_what_a_snapshot_shows() -
         fs.snapshot_create("monday")
         done = run(cluster, "history", "/key", "--forget", str(wrong.revision), "--wait")
         assert (done.returncode != 0, "raftfs cluster wait --erased" in done.stderr) == (True, True), done.stderr
-        assert "snapshots keep 1 forgotten" in run(cluster, "cluster", "status").stdout
+        assert "snapshots prevent the erasure of 1 forgotten version" in run(cluster, "cluster", "status").stdout
         fs.snapshot_delete("monday")
         assert run(cluster, "cluster", "wait", "--erased").returncode == 0
         assert files_with(SECRET, cluster.dir) == []

@@ -144,9 +144,7 @@ def test_changes_that_may_not_be_are_refused() -> None:
             capture_output=True, text=True, check=False,
         )  # fmt: skip
         assert done.returncode == exitcodes.UNAVAILABLE
-        assert (
-            "--timeout is over (2 s), and this is not done yet: n4: waiting for its node at 127.0.0.1:1" in done.stderr
-        )
+        assert "timed out after 2 s (--timeout); still pending: n4: waiting for its node at 127.0.0.1:1" in done.stderr
 
 
 def test_members_with_new_addresses_keep_their_data() -> None:

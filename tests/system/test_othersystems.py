@@ -59,12 +59,12 @@ def test_the_tests_of_clients(system: str) -> None:
 @pytest.mark.parametrize(
     ("line", "says"),
     [
-        ("mount files", "only Linux can mount the store"),
-        ("lease run name true", "`raftfs lease run` needs Linux"),
-        ("dev up", "`raftfs dev` needs Linux or macOS"),
-        ("frontend run --listen 127.0.0.1:1 --node http://127.0.0.1:2", "`raftfs frontend` needs Linux or macOS"),
-        ("s3 run", "`raftfs s3` needs Linux or macOS"),
-        ("webdav run", "`raftfs webdav` needs Linux or macOS"),
+        ("mount files", "FUSE mounts require Linux"),
+        ("lease run name true", "`raftfs lease run` requires Linux"),
+        ("dev up", "`raftfs dev` requires Linux or macOS"),
+        ("frontend run --listen 127.0.0.1:1 --node http://127.0.0.1:2", "`raftfs frontend` requires Linux or macOS"),
+        ("s3 run", "`raftfs s3` requires Linux or macOS"),
+        ("webdav run", "`raftfs webdav` requires Linux or macOS"),
     ],
 )
 def test_what_windows_cannot_do_says_so(line: str, says: str) -> None:

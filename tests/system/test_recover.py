@@ -113,8 +113,8 @@ def check_dry_run(disaster: Disaster) -> None:
     text = command("--config", disaster.config, "--dry-run")
     assert f"last entry (term {found['last_term']}, index {found['last_index']})" in text
     assert "write /tail (18 bytes): created" in text
-    assert "Every chunk is there" in text
-    assert "cannot be seen from here" in text
+    assert "All chunks are present" in text
+    assert "this node cannot detect writes" in text
 
 
 def check_dry_run_without_a_chunk(disaster: Disaster) -> None:
@@ -152,8 +152,8 @@ def recover(disaster: Disaster) -> None:
     assert disaster.survey() == before
     cluster_id = disaster.before["cluster_id"]
     done = command("--config", disaster.config, stdin=f"{cluster_id}\n")
-    assert f"{disaster.survivor} is a cluster of one from entry {before['last_index'] + 1}" in done
-    assert "only voting member" in command("--config", disaster.config, "--yes", code=4)
+    assert f"{disaster.survivor} is a single-node cluster as of log entry {before['last_index'] + 1}" in done
+    assert "already the only voter" in command("--config", disaster.config, "--yes", code=4)
 
 
 def _takes_writes(url: str) -> bool:

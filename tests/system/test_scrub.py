@@ -62,7 +62,7 @@ def test_fsck_finds_damage_on_any_disk_and_says_from_whom_it_was_repaired() -> N
             _flip(chunk_files(cluster.data_dir(node))[lost])
         said = _fsck(cluster, DAMAGED)
         assert said.count(f"chunk {lost}: NOT REPAIRED YET") == 3
-        assert "of 1 chunks no member has an undamaged copy" in said
+        assert "no member has an intact replica of 1 chunk:" in said
         assert "This affects 1 file: /f" in cluster.log_tail("n1", 100)
         assert put(cluster.url, "/again", DATA).status == 201
         settle(cluster)

@@ -87,7 +87,7 @@ def test_put_goes_on_after_it_was_killed(cluster: LocalCluster, source: Path, tm
         second = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=True)
         broken, rest = relay.puts
         print(f"{held} bytes were durable when it was killed; then: {second.stderr}")
-        assert second.stderr.startswith("going on with /killed: ")
+        assert second.stderr.startswith("resuming /killed: ")
         assert rest.name == broken.name
         assert rest.offset >= held
         assert rest.sent_bytes < SIZE - rest.offset + HEAD_BYTES_MAX

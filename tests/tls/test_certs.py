@@ -115,7 +115,7 @@ def test_the_command(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     folder = str(tmp_path / "pki")
     assert run(["certs", "ca", folder]) == 0
     assert run(["certs", "issue", folder, "n1", "--host", "10.0.0.1", "--days", "30"]) == 0
-    assert f"made {folder}/n1.crt and {folder}/n1.key" in capfd.readouterr().out
+    assert f"created {folder}/n1.crt and {folder}/n1.key" in capfd.readouterr().out
     assert run(["certs", "show", "--json", f"{folder}/n1.crt", f"{folder}/ca.crt"]) == 0
     node, ca = json.loads(capfd.readouterr().out)
     assert node.keys() >= {"file", "subject", "names", "issuer", "not_after_ms"}

@@ -174,7 +174,7 @@ def test_leaders_die(server: Server) -> None:
 
 @pytest.mark.parametrize(
     ("listen", "words"),
-    [("0.0.0.0", "give --tls-cert and --tls-key, or --insecure"), ("http://127.0.0.1", "host:port")],
+    [("0.0.0.0", "enable TLS with --tls-cert and --tls-key, or pass --insecure"), ("http://127.0.0.1", "host:port")],
 )
 def test_where_it_does_not_listen(listen: str, words: str) -> None:
     (port,) = free_ports(1)
