@@ -1,4 +1,5 @@
-"""The Debian package on three machines that boot: a cluster as docs/getting-started/install.md makes it, upgraded and removed."""
+"""The Debian package on three machines that boot: a cluster as docs/getting-started/install.md makes it, upgraded and
+removed."""
 
 from __future__ import annotations
 
@@ -24,6 +25,14 @@ raftfs cat /hello.txt
 raftfs dev down'"""
 FRONTEND = "n1"
 STATE = "systemctl show --property=ActiveState,MainPID raftfs-node"
+POLICY = "/usr/sbin/policy-rc.d"
+HELP = {
+    "/usr/share/doc/raftfs/changelog.gz",
+    "/usr/share/man/man1/raftfs.1.gz",
+    "/usr/share/bash-completion/completions/raftfs",
+    "/usr/share/zsh/vendor-completions/_raftfs",
+    "/usr/share/fish/vendor_completions.d/raftfs.fish",
+}
 
 
 def test_a_cluster_from_the_package(fleet, tmp_path):
@@ -34,6 +43,7 @@ def test_a_cluster_from_the_package(fleet, tmp_path):
         package.install(machine, first)
         assert machine.run("raftfs --version").stdout == f"raftfs {raftfs.__version__}\n"
     assert "\nhello\n" in machines["n1"].run(TRY).stdout
+    assert set(machines["n1"].run("dpkg --listfiles raftfs").stdout.split()) >= HELP
 
     configure(machines)
     for machine in machines.values():
@@ -58,8 +68,14 @@ def test_a_cluster_from_the_package(fleet, tmp_path):
     machines["n3"].run("systemctl start raftfs-node")
     machines["n1"].run(f"{member} cluster wait")
 
+    check_restart_policy(machines["n3"], newer)
+    machines["n1"].run(f"{member} cluster wait")
+
     for word in ("remove", "purge"):
-        assert f"stay in {DATA}" in machines["n2"].run(f"apt-get {word} --yes raftfs 2>&1").stdout
+        assert (
+            f"the data in {DATA} and the configuration in /etc/raftfs were kept"
+            in machines["n2"].run(f"apt-get {word} --yes raftfs 2>&1").stdout
+        )
     machines["n2"].run(f"test -e {DATA}/node.json && test -e /etc/raftfs/node.toml && ! systemctl cat raftfs-node")
     machines["n2"].run("! command -v raftfs && ! test -L /sbin/umount.fuse.raftfs")
     machines["n1"].run(f"{frontend} --token @me.token cat /kept.txt | grep kept")
@@ -85,6 +101,22 @@ def test_beside_the_playbooks(fleet, tmp_path):
     assert not asyncio.run(site.play("site.yml")).touched
     machine.run("apt-get purge --yes raftfs")
     assert machine.run(look).stdout == before
+
+
+def check_restart_policy(machine, built):
+    """policy-rc.d can forbid the restart. Without it, a running service is restarted even if it is disabled."""
+    (machine.root / "srv/again.deb").write_bytes(built.read_bytes())
+    before = machine.run(STATE).stdout
+    machine.run(f"printf '#!/bin/sh\\nexit 101\\n' > {POLICY} && chmod 755 {POLICY}")
+    machine.run("dpkg --install /srv/again.deb 2>&1", timeout_s=300)
+    assert machine.run(STATE).stdout == before
+
+    machine.run(f"rm {POLICY} && systemctl disable raftfs-node")
+    machine.run("dpkg --install /srv/again.deb 2>&1", timeout_s=300)
+    after = machine.run(STATE).stdout
+    assert after != before
+    assert "ActiveState=active" in after
+    assert machine.run("systemctl show --property=UnitFileState --value raftfs-node").stdout == "disabled\n"
 
 
 def configure(machines):

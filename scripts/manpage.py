@@ -1,0 +1,92 @@
+"""Print the manual page raftfs(1) in roff format. It is generated from the same text as ``--help``."""
+
+from __future__ import annotations
+
+import inspect
+import re
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+import typer
+
+import raftfs
+from raftfs_cli import connection, helptext
+from raftfs_cli.main import app
+
+_ESCAPES = {"\\": r"\e", "-": r"\-", "'": r"\(aq", "`": r"\(ga", '"': r"\(dq", "~": r"\(ti", "^": r"\(ha"}
+
+
+def page() -> str:
+    """Return the manual page, with a subsection for every command."""
+    program = typer.main.get_command(app)
+    lines = [
+        f'.TH RAFTFS 1 "" "raftfs {raftfs.__version__}" "User Commands"',
+        ".nr HY 0",  # no hyphenation, which would split the names of options
+        ".nh",
+        ".ad l",
+        ".SH NAME",
+        r"raftfs \- replicated, strongly consistent file store",
+        ".SH SYNOPSIS",
+        _text(f"`raftfs` {' '.join(helptext.usage(program))}"),
+        ".SH DESCRIPTION",
+        *_paragraphs(inspect.cleandoc(program.help or "")),
+        *_paragraphs(program.epilog or ""),
+        ".SH OPTIONS",
+        *_parameters(program, hidden=""),
+        ".SH COMMANDS",
+        *_commands(program, "raftfs"),
+        ".SH FILES",
+        ".TP",
+        _text("`/etc/raftfs/node.toml`, `/etc/raftfs/frontend.toml`"),
+        _text("Configuration of the services raftfs-node and raftfs-frontend."),
+        ".TP",
+        _text("`/usr/share/doc/raftfs/examples`"),
+        "Example configuration files for a cluster of three nodes.",
+    ]
+    return "\n".join(lines) + "\n"
+
+
+def _commands(group: Any, above: str) -> Iterator[str]:
+    """Yield a subsection for each command. The connection options are listed only once, under OPTIONS."""
+    for word, command in getattr(group, "commands", {}).items():
+        if command.hidden:
+            continue
+        name = f"{above} {word}"
+        yield f".SS {_escape(name)}"
+        yield _text(f"`{name}` {' '.join(helptext.usage(command))}")
+        yield from _paragraphs(inspect.cleandoc(command.help or ""))
+        yield from _parameters(command, hidden=connection.GROUP)
+        yield from _paragraphs(command.epilog or "")
+        yield from _commands(command, name)
+
+
+def _parameters(command: Any, *, hidden: str) -> Iterator[str]:
+    for part in helptext.parts(command):
+        if part.meaning and part.heading != hidden:
+            yield from (".TP", _text(f"`{part.name}`"), _text(part.meaning))
+
+
+def _paragraphs(text: str) -> Iterator[str]:
+    """Yield filled paragraphs. Indented ones are examples or tables, and keep their line breaks."""
+    for paragraph in filter(None, text.split("\n\n")):
+        yield ".PP"
+        if paragraph.startswith("    "):
+            yield from (".EX", *(r"\&" + _escape(line) for line in paragraph.splitlines()), ".EE")
+        else:
+            yield _text(paragraph)
+
+
+def _text(text: str) -> str:
+    """Return one line of roff, with text in backticks set in bold."""
+    pieces = re.split(r"`+([^`]+)`+", " ".join(text.split()))
+    return r"\&" + "".join(rf"\fB{_escape(each)}\fR" if i % 2 else _escape(each) for i, each in enumerate(pieces))
+
+
+def _escape(text: str) -> str:
+    """Keep roff from interpreting characters or replacing them with typographic ones, which a shell would reject."""
+    return "".join(_ESCAPES.get(each, each) if each.isascii() else rf"\[u{ord(each):04X}]" for each in text)
+
+
+if __name__ == "__main__":
+    sys.stdout.write(page())
