@@ -5,12 +5,12 @@
 #
 #   ansible-playbook -i inventories/example-5 add_node.yml
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
   vars:
     raftfs_whole: true
 
-- name: Look through inventory and machines before anything is touched
+- name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
   vars:
     raftfs_expects: add
@@ -21,21 +21,21 @@
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Sort
+    - name: Group the new nodes
       ansible.builtin.group_by:
         key: "raftfs_now_{{ 'joining' if raftfs_role_now in ['', 'learner'] else 'member' }}"
       changed_when: false
 
-- name: Configure everything, also the access to the other nodes
+- name: Configure all hosts and allow access between the nodes
   ansible.builtin.import_playbook: plays/configure.yml
 
-- name: Let them join
+- name: Join the new nodes to the cluster
   ansible.builtin.import_playbook: plays/join.yml
   vars:
     raftfs_command_word: add
 
-- name: Tell the frontends, and bring all to their settings
+- name: Update the frontends and restart services whose configuration changed
   ansible.builtin.import_playbook: plays/roll.yml
 
-- name: Mount what has to be mounted again
+- name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml

@@ -1,20 +1,20 @@
 ---
-# Take a backup now on each host of the group raftfs_backups (with --limit, on one of them). The service of the nightly
-# backups does it: it takes a backup, checks all existing ones, and removes old ones. Fails if one of these steps fails.
+# Create a backup now on each host in raftfs_backups, or on the hosts selected with --limit. This runs the scheduled
+# backup service, which creates a backup, verifies all backups and prunes old ones. The playbook fails if any step fails.
 #
 #   ansible-playbook -i inventories/example-3 backup.yml
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
   vars:
     raftfs_alone: false
 
-- name: Take a backup
+- name: Back up the cluster
   hosts: raftfs_backups
   gather_facts: false
   become: true
   tasks:
-    - name: Take it, check it, remove old ones
+    - name: Create a backup, verify it and prune old backups
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: backup_now

@@ -1,26 +1,27 @@
 ---
-# Let the cluster raftfs_change_to take writes, and the other site follow it. Both have to serve, and nothing is lost. If the
-# cluster is the target, this is a planned change of sites. If promote.yml has promoted it, the old source comes back as its
-# target. After an interruption, the same command continues. It always takes the inventory that has the replicators:
+# Make the cluster raftfs_change_to the source and the other site its standby, without data loss. Both sites must be
+# available. If the cluster is currently the standby, this is a planned switchover. If promote.yml has already promoted
+# it, the former source rejoins as its standby. After an interruption, run the same command again. Always use the
+# inventory that lists the replicators:
 #
 #   ansible-playbook -i inventories/example-second-site change_sites.yml -e raftfs_change_to=files-b
 #   ansible-playbook -i inventories/example-second-site change_sites.yml -e raftfs_change_to=files
 #
-# It works on the first host of raftfs_replicators; --limit chooses another one.
+# The playbook runs on the first host in raftfs_replicators. Use --limit to choose another.
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
 
-- name: Choose a replicator's machine
+- name: Select a replicator host
   ansible.builtin.import_playbook: plays/replicator.yml
 
-- name: Change sites
+- name: Switch over to the other site
   hosts: raftfs_now_changing
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Change sites
+    - name: Switch over to the other site
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: change_sites

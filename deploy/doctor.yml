@@ -5,62 +5,62 @@
 #
 #   ansible-playbook -i inventories/example-3 doctor.yml
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
   vars:
     raftfs_alone: false
 
-- name: Look at the machines
+- name: Check the hosts
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
   gather_facts: false
   become: true
   any_errors_fatal: false
   ignore_unreachable: true
   tasks:
-    - name: See what runs
+    - name: Check the services
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: services
 
-- name: Ask the cluster, from a member that answers
+- name: Check the cluster from a reachable member
   hosts: raftfs_now_answering
   gather_facts: false
   become: true
   any_errors_fatal: false
   tasks:
-    - name: Run the doctor
+    - name: Run raftfs doctor
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: doctor
 
-- name: Look at the backups
+- name: Check the backups
   hosts: raftfs_backups:!raftfs_now_silent
   gather_facts: false
   become: true
   any_errors_fatal: false
   tasks:
-    - name: Look at their age
+    - name: Check the age of the backups
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: backup_age
 
-- name: Look at both sites
+- name: Check replication
   hosts: raftfs_replicators:!raftfs_now_silent
   gather_facts: false
   become: true
   any_errors_fatal: false
   tasks:
-    - name: See whether one follows the other
+    - name: Check the replication state and lag
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: sites_doctor
 
-- name: Say what is wrong
+- name: Report problems
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
   gather_facts: false
   any_errors_fatal: false
   tasks:
-    - name: Fail if something is wrong
+    - name: Fail if any check found a problem
       ansible.builtin.assert:
         that: raftfs_wrong | length == 0
         fail_msg: "{{ raftfs_wrong | join('\n') }}"

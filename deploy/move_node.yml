@@ -1,37 +1,37 @@
 ---
-# Give members the addresses that the inventory has for them now. Each keeps its data. Its machine must already have the new
-# address.
+# Change the addresses of members to those in the inventory. The members keep their data. Each host must already have
+# its new address.
 #
 #   ansible-playbook -i inventories/example-3 move_node.yml
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
   vars:
     raftfs_whole: true
 
-- name: Look through inventory and machines before anything is touched
+- name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
   vars:
     raftfs_expects: move
 
-- name: Configure everything, also the access to the other nodes
+- name: Configure all hosts and allow access between the nodes
   ansible.builtin.import_playbook: plays/configure.yml
 
-- name: Move, one at a time
+- name: Move members to their new addresses, one at a time
   hosts: raftfs_nodes
   gather_facts: false
   become: true
   any_errors_fatal: true
   serial: 1
   tasks:
-    - name: Move
+    - name: Move the member
       ansible.builtin.include_role:
         name: raftfs
         tasks_from: move
       when: raftfs_has_moved | bool and not ansible_check_mode
 
-- name: Tell the frontends, and bring all to their settings
+- name: Update the frontends and restart services whose configuration changed
   ansible.builtin.import_playbook: plays/roll.yml
 
-- name: Mount what has to be mounted again
+- name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml

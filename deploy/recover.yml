@@ -1,9 +1,9 @@
 ---
-# More than half of the members are gone FOR GOOD: make the best survivor a cluster of one. THIS CAN LOSE ACKNOWLEDGED WRITES;
-# docs/operations/recovery.md says what to try before. The hosts of raftfs_nodes that can be reached are the
-# survivors; keep the lost ones in the inventory.
+# Recover from the PERMANENT loss of a majority of the members by turning the best survivor into a single-node cluster.
+# THIS CAN LOSE ACKNOWLEDGED WRITES; see docs/operations/recovery.md for what to try first. The reachable hosts in
+# raftfs_nodes count as survivors; keep the lost ones in the inventory.
 #
-# The first run only checks. It stops, surveys and restarts each survivor, and changes nothing:
+# The first run only checks. It stops, inspects and restarts each survivor, and changes nothing:
 #
 #   ansible-playbook -i inventories/example-3 recover.yml
 #
@@ -14,39 +14,39 @@
 #
 # The other survivors are stopped and disabled, as they must never run with their old data again.
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
 
-- name: Find the survivors
+- name: Find the surviving members
   hosts: raftfs_nodes
   gather_facts: false
   become: true
   any_errors_fatal: false
   ignore_unreachable: true
   tasks:
-    - name: Find the survivors
+    - name: Find the surviving members
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: survivors
 
-- name: Look at each survivor
+- name: Inspect the surviving members
   hosts: raftfs_now_survivor
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Look
+    - name: Inspect and compare the survivors
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: lost
 
-- name: Recover the one that was chosen
+- name: Recover the cluster from the selected survivor
   hosts: raftfs_now_survivor
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Recover
+    - name: Recover the cluster
       ansible.builtin.include_role:
         name: raftfs
         tasks_from: recover

@@ -1,23 +1,24 @@
 ---
-# Rehearse a change of sites: really change to the target, and back, without loss. Before, between and after, the source has
-# to take a write, the target has to refuse one, and the replicators have to bring it that of the source. THE SOURCE REFUSES
-# THE WRITES OF ITS CLIENTS MEANWHILE; the playbook says for how long. It takes the inventory that has the replicators:
+# Rehearse a switchover by actually switching to the standby and back, without data loss. At each stage, the playbook
+# checks that the source accepts a write, that the standby rejects one, and that the write is replicated. THE SOURCE
+# REJECTS CLIENT WRITES DURING THE REHEARSAL; the playbook reports for how long. Use the inventory that lists the
+# replicators:
 #
 #   ansible-playbook -i inventories/example-second-site rehearse_change.yml
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
 
-- name: Choose a replicator's machine
+- name: Select a replicator host
   ansible.builtin.import_playbook: plays/replicator.yml
 
-- name: Rehearse a change of sites
+- name: Rehearse a switchover
   hosts: raftfs_now_changing
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Change, and change back
+    - name: Switch over and switch back
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: rehearse_change

@@ -5,44 +5,46 @@
 #
 #   ansible-playbook -i inventories/example-5 remove_node.yml -e raftfs_remove=n4,n5
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
   vars:
     raftfs_whole: true
 
-- name: Find the node to remove
+- name: Find the nodes to remove
   hosts: localhost
   connection: local
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Refuse hosts that are no nodes
+    - name: Check that the hosts to remove are nodes
       ansible.builtin.assert:
         that:
           - raftfs_remove is defined
           - raftfs_remove.split(',') | difference(groups['raftfs_nodes']) | length == 0
-        fail_msg: "raftfs_remove has to name hosts of raftfs_nodes, with commas between: {{ groups['raftfs_nodes'] | join(', ') }}"
+        fail_msg: >-
+          raftfs_remove must be a comma-separated list of hosts in raftfs_nodes:
+          {{ groups['raftfs_nodes'] | join(', ') }}
         quiet: true
 
-    - name: Sort
+    - name: Group the nodes to remove and to keep
       ansible.builtin.add_host:
         name: "{{ item }}"
         groups: raftfs_now_leaving
       changed_when: false
       loop: "{{ raftfs_remove.split(',') }}"
 
-- name: Look through inventory and machines before anything is touched
+- name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
   vars:
     raftfs_expects: remove
 
-- name: End the memberships
+- name: Remove the members from the cluster
   hosts: raftfs_nodes:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: End each
+    - name: Remove each member
       ansible.builtin.include_role:
         name: raftfs
         tasks_from: leave
@@ -50,23 +52,23 @@
       loop_control:
         loop_var: raftfs_leaving
 
-- name: Stop their nodes, where they can be reached
+- name: Stop the removed nodes that are reachable
   hosts: raftfs_now_leaving
   gather_facts: false
   become: true
   ignore_unreachable: true
   tasks:
-    - name: Stop the node, for good
+    - name: Stop and disable the node
       ansible.builtin.systemd_service:
         name: raftfs-node.service
         state: stopped
         enabled: false
 
-- name: Configure the others, so that they let those no more in
+- name: Reconfigure the remaining hosts to block the removed nodes
   ansible.builtin.import_playbook: plays/configure.yml
 
-- name: Tell the frontends, and bring all to their settings
+- name: Update the frontends and restart services whose configuration changed
   ansible.builtin.import_playbook: plays/roll.yml
 
-- name: Mount what has to be mounted again
+- name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml

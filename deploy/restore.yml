@@ -2,7 +2,7 @@
 # Restore a backup. raftfs_restore_from: a directory of backups (or a .tar file) on the host raftfs_restore_on; by default
 # raftfs_backup_dir on the first host of raftfs_backups.
 #
-# Restore everything into a new and empty cluster, which site.yml has made. No other client may write until this has ended:
+# Restore everything into a new and empty cluster, created with site.yml. No other client may write until the restore finishes:
 #
 #   ansible-playbook -i inventories/new restore.yml -e raftfs_restore_on=n1 -e raftfs_restore_from=/srv/copy
 #
@@ -19,33 +19,33 @@
 #
 # -e raftfs_restore_backup=NAME restores this backup instead of the newest one.
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
 
-- name: Find the machine with the backups
+- name: Find the host that has the backups
   hosts: localhost
   connection: local
   gather_facts: false
   tasks:
-    - name: Refuse to do nothing
+    - name: Require a host to restore from
       ansible.builtin.assert:
         that: groups['raftfs_backups'] | default([]) | length > 0 or raftfs_restore_on | default('') in groups['all']
-        fail_msg: "No host was named: set raftfs_restore_on, or list hosts in raftfs_backups"
+        fail_msg: "No host to restore from. Set raftfs_restore_on, or add a host to raftfs_backups."
         quiet: true
 
-- name: Restore
+- name: Restore a backup
   hosts: "{{ raftfs_restore_on | default('raftfs_backups[0]') }}"
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Refuse what is no one host
+    - name: Require exactly one host
       ansible.builtin.assert:
         that: ansible_play_hosts_all | length == 1
-        fail_msg: "raftfs_restore_on has to name one host of the inventory"
+        fail_msg: "raftfs_restore_on must name exactly one host in the inventory."
         quiet: true
 
-    - name: Check the backups, and put them back
+    - name: Verify and restore the backup
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: restore

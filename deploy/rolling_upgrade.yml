@@ -1,38 +1,38 @@
 ---
-# Upgrade a running cluster to another release, one member at a time. The leader is the last, and transfers its leadership
-# before. Each member is restarted only when all others have all data. At the first error the playbook stops, and the cluster
-# goes on serving; run the playbook again to continue.
+# Upgrade a running cluster to another release, one member at a time. The leader transfers its leadership and is upgraded
+# last. A member is restarted only when all others have caught up. The playbook stops at the first error, and the cluster
+# remains available; run the playbook again to continue.
 #
 #   ansible-playbook -i inventories/example-3 rolling_upgrade.yml -e raftfs_wheel=/path/of/raftfs-0.2.0-py3-none-any.whl
 #
 # Afterwards put the new raftfs_wheel into the inventory.
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
 
-- name: Look through inventory and machines before anything is touched
+- name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
   vars:
     raftfs_expects: upgrade
 
-- name: The cluster has to be at rest
+- name: Check that the cluster is ready for an upgrade
   hosts: raftfs_nodes
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Refuse to upgrade what is not there
+    - name: Require an existing cluster
       ansible.builtin.assert:
         that: raftfs_is_formed | bool
-        fail_msg: "There is no cluster to upgrade here: site.yml makes one"
+        fail_msg: "There is no cluster to upgrade. Run site.yml to create one."
         quiet: true
       run_once: true
 
-- name: Install the release beside the one that runs
+- name: Install the new release next to the running one
   ansible.builtin.import_playbook: plays/configure.yml
 
-- name: Switch and restart
+- name: Activate the new release with a rolling restart
   ansible.builtin.import_playbook: plays/roll.yml
 
-- name: Mount what has to be mounted again
+- name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml

@@ -9,31 +9,31 @@
 #
 #   ansible-playbook -i inventories/example-3 rotate_certs.yml -e raftfs_tls_new_ca=true
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
   vars:
     raftfs_whole: "{{ raftfs_tls_new_ca | default(false) | bool }}"
 
-- name: Look through inventory and machines before anything is touched
+- name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
   vars:
     raftfs_expects: site
 
-- name: A CA to come, which all trust besides the present one
+- name: Create a new CA and trust it alongside the current one
   ansible.builtin.import_playbook: plays/ca.yml
   vars:
     raftfs_tls_step: trust
     raftfs_round: 1
   when: raftfs_tls_new_ca | default(false) | bool
 
-- name: Certificates of the new CA, or again of the present one
+- name: Reissue the certificates
   ansible.builtin.import_playbook: plays/ca.yml
   vars:
     raftfs_tls_step: issue
     raftfs_round: 2
     raftfs_tls_renew: "{{ not raftfs_tls_new_ca | default(false) | bool }}"
 
-- name: The old CA goes
+- name: Retire the old CA
   ansible.builtin.import_playbook: plays/ca.yml
   vars:
     raftfs_tls_step: drop

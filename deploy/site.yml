@@ -4,18 +4,18 @@
 #
 #   ansible-playbook -i inventories/example-3 site.yml
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
 
-- name: Look through inventory and machines before anything is touched
+- name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
   vars:
     raftfs_expects: site
 
-- name: Configure everything
+- name: Configure all hosts
   ansible.builtin.import_playbook: plays/configure.yml
 
-- name: Start a cluster that does not serve, new or not
+- name: Start the cluster if it is new or unavailable
   hosts: raftfs_nodes
   gather_facts: false
   become: true
@@ -24,7 +24,7 @@
     - name: Start all members at once
       when: not raftfs_status.quorum | default(false) and not ansible_check_mode
       block:
-        - name: See what it starts with
+        - name: Compute the checksum of the node configuration
           ansible.builtin.import_role:
             name: raftfs
             tasks_from: wanted
@@ -32,26 +32,26 @@
             raftfs_service: node
             raftfs_taken_in: "{{ raftfs_node_taken_in }}"
 
-        - name: Start
+        - name: Start the node
           ansible.builtin.include_role:
             name: raftfs
             tasks_from: start
           when: not raftfs_is_running
 
-- name: Bring a cluster that runs to its settings
+- name: Apply configuration changes with a rolling restart
   ansible.builtin.import_playbook: plays/roll.yml
 
-- name: Rights of the programs that use the cluster
+- name: Grant permissions to the services that use the cluster
   hosts: raftfs_nodes
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Let them in
+    - name: Register tokens and certificates
       ansible.builtin.include_role:
         name: raftfs
         tasks_from: let_in
       when: not raftfs_insecure | default(false) | bool
 
-- name: Mount what has to be mounted again
+- name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml

@@ -1,5 +1,5 @@
-# Three nodes and a frontend on one host, to try raftfs out or to develop against it: one host is one disk and one power
-# supply, so this keeps no file safe. docs/operations/containers.md shows how to create the certificates in ./certs.
+# Three nodes and a frontend on one host, for evaluation and development. This setup does not survive the loss of the
+# host or its disk. See README.md in this directory for the commands that create the certificates in ./certs.
 name: raftfs
 
 x-server: &server
@@ -11,7 +11,8 @@ x-server: &server
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   stop_grace_period: 30s
-  # Limited, because an engine cannot exclude exit codes 2, 8, 9 and 74 from restarts (docs/operations/troubleshooting.md).
+  # Restarts are limited because container engines cannot exclude the exit codes that need an operator: 2, 8, 9 and 74
+  # (docs/operations/troubleshooting.md).
   restart: on-failure:5
   ulimits:
     nofile: 65536
@@ -70,7 +71,7 @@ services:
       - ./certs/frontend.crt:/etc/raftfs/tls/frontend.crt:ro
       - ./certs/frontend.key:/etc/raftfs/tls/frontend.key:ro
 
-  # docker compose --profile s3 up --detach, once its token exists (docs/operations/containers.md).
+  # Optional S3 gateway. Create its token (see README.md), then run: docker compose --profile s3 up --detach
   s3:
     <<: *server
     profiles: [s3]

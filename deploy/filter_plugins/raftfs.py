@@ -23,7 +23,7 @@ ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 FOLLOW_OPTIONS = ("--rate", "--jobs", "--with", "--timeout", "--no-direct")
 NOT_FOUND = 3
 """The exit code of ``raftfs follow --status`` for a cluster that has never followed another one."""
-_STATES = {"writable": "takes writes", "read-only": "refuses writes", "silent": "cannot be asked"}
+_STATES = {"writable": "accepts writes", "read-only": "is read-only", "silent": "is unavailable"}
 
 
 def members(hosts: Iterable[str], hostvars: Mapping[str, Any], defaults: Mapping[str, Any]) -> list[dict[str, Any]]:
@@ -70,7 +70,7 @@ def not_running(found: Iterable[Mapping[str, Any]], refused: Sequence[str]) -> l
 def stopped(service: tuple[str, str], host: str) -> str:
     """Return a sentence about a service and its state in systemd."""
     name, state = service
-    return f"{name} on {host} is {state}: `journalctl -u {name}` there says why, and site.yml starts it"
+    return f"{name} on {host} is {state}. See `journalctl -u {name}` on the host; run site.yml to start it."
 
 
 def frontend_targets(hosts: Iterable[str], hostvars: Mapping[str, Any], port: int) -> list[str]:
@@ -127,19 +127,21 @@ def inventory_problems(found: list[dict[str, Any]], even_allowed: bool = False) 
         counted = Counter(str(member[what]) for member in found)
         for value in sorted(value for value, times in counted.items() if times > 1):
             hosts = ", ".join(member["host"] for member in found if member[what] == value)
-            problems.append(f"{hosts} have the same {what}, {value}: one machine is among the members twice")
+            problems.append(f"{hosts} have the same {what} ({value}); it must be unique for each member")
     for member in found:
         if not ID.fullmatch(member["id"]):
             problems.append(
-                f"{member['host']}: {member['id']!r} is no id: letters, digits, '.', '_' and '-', at most 63"
+                f"{member['host']}: {member['id']!r} is not a valid node ID; "
+                "use up to 63 letters, digits, '.', '_' and '-'"
             )
         if member["client_port"] == member["peer_port"]:
             problems.append(f"{member['host']}: client port and peer port are both {member['peer_port']}")
         if member["address"].startswith("127.") or member["address"] in ("localhost", "::1"):
-            problems.append(f"{member['host']}: the others cannot reach {member['address']}; set raftfs_address")
+            problems.append(f"{member['host']}: other hosts cannot reach {member['address']}; set raftfs_address")
     if len(found) % 2 == 0 and not even_allowed:
         problems.append(
-            f"{len(found)} members are no safer than {len(found) - 1}: use an odd number, or set raftfs_even_members"
+            f"{len(found)} members tolerate no more failures than {len(found) - 1}; "
+            "use an odd number, or set raftfs_even_members"
         )
     return problems
 
@@ -153,8 +155,8 @@ def unknown_variables(names: Iterable[str], deploy: str) -> list[str]:
         plain = name.lower().replace("-", "_")
         alike = difflib.get_close_matches(plain, known, 1, 0.8 if plain.startswith("raftfs_") else 0.9)
         if alike or plain.startswith("raftfs_"):
-            hint = f"is it {alike[0]}?" if alike else "roles/*/meta/argument_specs.yml has all there are"
-            problems.append(f"No playbook knows the variable {name}: {hint}")
+            hint = f"did you mean {alike[0]}?" if alike else "see roles/*/meta/argument_specs.yml for valid names"
+            problems.append(f"Unknown variable {name}: {hint}")
     return problems
 
 
@@ -180,18 +182,18 @@ def fixed_problems(seen: Mapping[str, Any], member: str, cluster: str, data_dir:
     ):
         if wanted != there:
             problems.append(
-                f"{name} is {wanted!r}, and the data in {data} belong to {there!r}, for ever: set it back. If this "
-                "machine is to begin anew, stop its node and empty that directory first"
+                f"{name} is {wanted!r}, but the data in {data} belongs to {there!r}, which cannot be changed. "
+                "Restore the previous value. To start over on this host, stop its node and empty that directory first."
             )
     if data != data_dir and "node.json" not in seen["data"]:
         problems.append(
-            f"raftfs_data_dir is {data_dir}, and the data are in {data}: set it back, or stop the node, move the "
-            "directory yourself, and run this again"
+            f"raftfs_data_dir is {data_dir}, but the data is in {data}. Restore the previous value, or stop the node, "
+            "move the directory, and run the playbook again."
         )
     if bool(configured.get("insecure", False)) != insecure:
         problems.append(
-            f"raftfs_insecure is {str(insecure).lower()}, and the cluster was made the other way, for ever: set it "
-            "back. A new cluster from a backup can have it otherwise"
+            f"raftfs_insecure is {str(insecure).lower()}, but the cluster was created with the opposite setting. "
+            "Restore the previous value. To change it, create a new cluster and restore a backup into it."
         )
     return problems
 
@@ -201,16 +203,16 @@ def membership_problems(found: list[dict[str, Any]], status: Mapping[str, Any]) 
     playbook that makes the change."""
     inside = {member["id"]: member for member in status["members"]}
     listed = {member["id"]: member for member in found}
-    problems = [f"{name} is no member of the cluster: add_node.yml adds it" for name in listed if name not in inside]
+    problems = [f"{name} is not a cluster member. Run add_node.yml to add it." for name in listed if name not in inside]
     problems += [
-        f"{name} is a member of the cluster and not in the inventory: list it, or remove it with remove_node.yml"
+        f"{name} is a cluster member but is not in the inventory. Add it, or remove the member with remove_node.yml."
         for name in inside
         if name not in listed
     ]
     if status["quorum"]:  # without one, members may have to start at their new addresses before the cluster can be told
         problems += [
-            f"{name} is a member at {inside[name]['peer']} and {inside[name]['url']}, the inventory says "
-            f"{listed[name]['peer']} and {listed[name]['url']}: move_node.yml takes it there, with its data"
+            f"{name} is a member at {inside[name]['peer']} and {inside[name]['url']}, but the inventory has "
+            f"{listed[name]['peer']} and {listed[name]['url']}. Run move_node.yml to move it; it keeps its data."
             for name in moved(found, status)
         ]
     return problems
@@ -280,23 +282,25 @@ def replicator_problems(
     problems = [] if urls else ["raftfs_other_urls is empty: a replicator needs the URLs of the other site"]
     for url in urls:
         if not re.fullmatch(r"https?://[^\s,]+", url):
-            problems.append(f"raftfs_other_urls has {url!r}, which is no URL such as https://192.0.2.11:7401")
+            problems.append(f"raftfs_other_urls contains {url!r}, which is not a URL such as https://192.0.2.11:7401")
         elif url.rstrip("/") in own:
-            problems.append(f"raftfs_other_urls has {url}, which is a member of this site")
+            problems.append(f"raftfs_other_urls contains {url}, which is a member of this site")
     if "ca" not in files and any(url.startswith("https:") for url in urls):
-        problems.append("raftfs_other_ca is empty: it has to be the file with the CA of the other site")
+        problems.append("raftfs_other_ca is empty: set it to the CA certificate file of the other site")
     for kind, file in files.items():
         if not Path(file).is_absolute() or not Path(file).is_file():  # not named: it may be a token instead of its file
-            problems.append(f"raftfs_other_{kind} has to be the absolute path of a file on this computer")
+            problems.append(f"raftfs_other_{kind} must be the absolute path of a file on the controller")
     if not paths or not all(path.startswith("/") for path in paths):
-        problems.append("raftfs_follow_paths has to list paths of the store, which begin with /")
+        problems.append("raftfs_follow_paths must list paths in the cluster, each starting with /")
     if any(re.search(r"\$[\w{]", path) for path in paths):
-        problems.append("raftfs_follow_paths has a $ before a name, which Ansible expands: follow the directory above")
+        problems.append("raftfs_follow_paths contains $NAME, which Ansible expands; use the parent directory instead")
     for name in (option.partition("=")[0] for option in options):
         if not name.startswith("--"):
-            problems.append("raftfs_follow_options takes each option with its value in one word, as --jobs=4")
+            problems.append("raftfs_follow_options requires each option and its value in one item, such as --jobs=4")
         elif name not in FOLLOW_OPTIONS:
-            problems.append(f"raftfs_follow_options has {name}: a service takes only {', '.join(FOLLOW_OPTIONS)}")
+            problems.append(
+                f"raftfs_follow_options contains {name}; the service supports only {', '.join(FOLLOW_OPTIONS)}"
+            )
     return problems
 
 
@@ -317,19 +321,19 @@ def pair(asked: Sequence[Mapping[str, Any]], cluster: str) -> dict[str, Any]:
     source = target = ""
     if writable and waiting and not sites[waiting[0]]["status"]["is_returning"]:
         (source,), (target,) = writable, waiting
-        says.append(f"{sites[target]['id']} follows {sites[source]['id']}.")
+        says.append(f"{sites[target]['id']} is the standby of {sites[source]['id']}.")
     elif writable and waiting:
-        says.append(f"A change of sites is not finished: run {change}{sites[writable[0]]['id']}")
+        says.append(f"A switchover is incomplete. To finish it, run {change}{sites[writable[0]]['id']}")
     elif len(waiting) == 2:
         goal = there if here["status"]["is_returning"] else here
-        says.append(f"A change of sites is not finished: run {change}{goal['id']}")
+        says.append(f"A switchover is incomplete. To finish it, run {change}{goal['id']}")
     elif len(writable) == 2 and here["status"]:
         goal = max(here, there, key=lambda site: site["status"].get("turn", -1))  # the one that was promoted last
-        says.append(f"Neither follows the other: run {change}{goal['id']}")
+        says.append(f"Replication is not running in either direction. To resume it, run {change}{goal['id']}")
     elif len(writable) == 2:
-        says.append(f"{cluster} has not begun to follow: `journalctl -u raftfs-replicator` says why.")
+        says.append(f"Replication to {cluster} has not started. See `journalctl -u raftfs-replicator`.")
     elif waiting:
-        says.append(f"If the other one is lost, run promote.yml with the inventory of {sites[waiting[0]]['id']}.")
+        says.append(f"If the source is lost, run promote.yml with the inventory of {sites[waiting[0]]['id']}.")
     return {**sites, "source": source, "target": target, "says": " ".join(says)}
 
 

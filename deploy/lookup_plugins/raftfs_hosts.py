@@ -77,7 +77,7 @@ class LookupModule(LookupBase):
         if problems := group_problems(variables["groups"], sources):
             raise AnsibleError("\n".join(problems))
         if given.get("subset") and self.get_option("whole"):
-            raise AnsibleError("This playbook is about the cluster as a whole: run it without --limit")
+            raise AnsibleError("This playbook operates on the whole cluster. Run it without --limit.")
         looks_only = any(given.get(word) for word in ("check", "listhosts", "listtasks", "listtags"))
         if self.get_option("alone") and not looks_only:
             for path in sorted({*sources, *files}):
@@ -88,7 +88,7 @@ class LookupModule(LookupBase):
         try:
             self._loader.load_from_file(file)
         except AnsibleError as error:
-            raise AnsibleError(f"The inventory {file} cannot be read, so its hosts are missing: {error}") from error
+            raise AnsibleError(f"The inventory {file} cannot be read: {error}") from error
 
 
 def check_version(version: str) -> None:
@@ -96,7 +96,7 @@ def check_version(version: str) -> None:
     if not OLDEST <= found <= NEWEST:
         wanted = " to ".join(".".join(map(str, each)) for each in (OLDEST, NEWEST))
         raise AnsibleError(
-            f"This is ansible-core {version}, and the playbooks need {wanted}: "
+            f"The playbooks require ansible-core {wanted}, but this is {version}. Run: "
             f'pip install "ansible-core>={OLDEST[0]}.{OLDEST[1]},<{NEWEST[0]}.{NEWEST[1] + 1}"'
         )
 
@@ -104,7 +104,7 @@ def check_version(version: str) -> None:
 def files_of(source: str) -> list[str]:
     """Those that Ansible reads as an inventory: hidden ones and copies of editors are none."""
     if not os.path.exists(source):
-        raise AnsibleError(f"There is no inventory {source}")
+        raise AnsibleError(f"The inventory {source} does not exist")
     if not os.path.isdir(source):
         return [source]
     names = [name for name in sorted(os.listdir(source)) if not name.startswith(".") and not name.endswith("~")]
@@ -119,17 +119,17 @@ def group_problems(groups: Mapping[str, Sequence[str]], sources: Sequence[str]) 
     for name in own:
         plain = name.lower().replace("-", "_")
         if alike := difflib.get_close_matches(plain, GROUPS, 1, ALIKE):
-            problems.append(f"The inventory has a group {name}, which no playbook knows: it is called {alike[0]}")
+            problems.append(f"The inventory has an unknown group {name}: did you mean {alike[0]}?")
         elif plain.startswith("raftfs_") and (lost := [host for host in groups[name] if host not in known]):
             problems.append(
-                f"The inventory has a group {name}, which no playbook knows, and {', '.join(lost)} in none of "
+                f"The inventory has an unknown group {name}. Add its hosts ({', '.join(lost)}) to one of "
                 f"{', '.join(GROUPS)}"
             )
     if not groups.get("raftfs_nodes"):
         found = ", ".join(own) or "none"
         problems.append(
-            f"The inventory ({', '.join(sources) or 'none was given: -i names it'}) has no hosts in the group "
-            f"raftfs_nodes, which are the members of the cluster; other groups: {found}"
+            f"The inventory ({', '.join(sources) or 'none given; specify one with -i'}) has no hosts in the group "
+            f"raftfs_nodes, which must list the members of the cluster. Other groups: {found}"
         )
     return problems
 
@@ -142,8 +142,8 @@ def keep(path: str) -> None:
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        Display().warning(f"Another playbook is at work with {path}: this one waits until it has ended")
+        Display().warning(f"Another playbook is using {path}. Waiting for it to finish.")
         fcntl.flock(fd, fcntl.LOCK_EX)
     except OSError as error:  # some network file systems have no locks
-        Display().warning(f"Nothing keeps a second run away: {path} cannot be locked: {error.strerror}")
+        Display().warning(f"Cannot lock {path}, so concurrent playbook runs are not prevented: {error.strerror}")
     _kept[path] = fd

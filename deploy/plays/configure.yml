@@ -1,28 +1,28 @@
 ---
 # Installs and configures everything, but starts and restarts no server.
-- name: Certificates
+- name: Set up certificates
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Make and install certificates
+    - name: Issue and install certificates
       ansible.builtin.include_role:
         name: raftfs_tls
       when: not raftfs_insecure | default(false) | bool
 
-- name: The program, on all at once
+- name: Install raftfs on all hosts
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Install the program
+    - name: Install raftfs
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: install
 
-- name: Nodes
+- name: Configure the nodes
   hosts: raftfs_nodes:!raftfs_now_leaving
   gather_facts: false
   become: true
@@ -30,7 +30,7 @@
   roles:
     - role: raftfs
 
-- name: Frontends
+- name: Configure the frontends
   hosts: raftfs_frontends:!raftfs_now_leaving
   gather_facts: false
   become: true
@@ -38,66 +38,66 @@
   roles:
     - role: raftfs_frontend
 
-- name: S3 endpoints
+- name: Configure the S3 gateways
   hosts: raftfs_s3:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Write the unit
+    - name: Write the systemd unit
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: unit
       vars:
         raftfs_unit: raftfs-s3
 
-- name: WebDAV servers
+- name: Configure the WebDAV gateways
   hosts: raftfs_webdav:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Write the unit
+    - name: Write the systemd unit
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: unit
       vars:
         raftfs_unit: raftfs-webdav
 
-- name: Mounts
+- name: Configure the mounts
   hosts: raftfs_clients:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Write the unit
+    - name: Write the systemd unit
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: unit
       vars:
         raftfs_unit: raftfs-mount
 
-- name: Backups
+- name: Configure backups
   hosts: raftfs_backups:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Let a timer take backups
+    - name: Schedule backups
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: backup
 
-- name: Replicators
+- name: Configure the replicators
   hosts: raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Write the unit, and what it needs for the other site
+    - name: Install the systemd unit and the credentials for the other site
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: replicator
 
-- name: Prometheus
+- name: Configure Prometheus
   ansible.builtin.import_playbook: prometheus.yml

@@ -1,14 +1,14 @@
 ---
 # Adds the machines of the group raftfs_now_joining to the cluster, one at a time: the cluster gets the new member, then the
 # empty node starts, and the next machine follows when this node votes. raftfs_command_word: add or replace.
-- name: Join, one at a time
+- name: Join new nodes, one at a time
   hosts: raftfs_now_joining
   gather_facts: false
   become: true
   any_errors_fatal: true
   serial: 1
   tasks:
-    - name: Join
+    - name: Join the cluster
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: join

@@ -1,13 +1,13 @@
 ---
 # The last play of a playbook. Each mount is handled by itself: if programs are using one, it stays as it is, and the others
 # go on.
-- name: Mounts
+- name: Update the mounts
   hosts: raftfs_clients:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: false
   tasks:
-    - name: Mount again if need be
+    - name: Remount if needed
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: remount

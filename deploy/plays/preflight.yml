@@ -1,34 +1,34 @@
 ---
 # Checks the inventory and the machines before anything is changed. raftfs_expects: the purpose of the playbook (site,
 # upgrade, add, replace, remove or move), which decides what state of the machines is allowed.
-- name: Look through the inventory
+- name: Validate the inventory
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Look through the inventory
+    - name: Validate the inventory
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: inventory
 
-    - name: Look at the machines
+    - name: Check the hosts
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: machine
 
-- name: Look at the nodes
+- name: Check the nodes
   hosts: raftfs_nodes:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Look for the disk
+    - name: Check the data disk
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: mount
 
-    - name: See what is there already
+    - name: Gather the current state of the node
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: survey
@@ -38,7 +38,7 @@
         name: raftfs
         tasks_from: expectations
 
-    - name: Let the release look at the settings of the node
+    - name: Validate the node configuration
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: check
@@ -46,27 +46,27 @@
         raftfs_asked_words: [node, check, --config, /dev/stdin]
         raftfs_asked_text: "{{ lookup('ansible.builtin.template', 'node.toml.j2') }}"
 
-- name: Look at the frontends
+- name: Check the frontends
   hosts: raftfs_frontends:!raftfs_now_leaving
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Take the variables of the role
+    - name: Load the role variables
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: variables
 
-    - name: Let the release look at the settings of the frontend
+    - name: Validate the frontend configuration
       ansible.builtin.import_role:
         name: raftfs_frontend
         tasks_from: check
 
-- name: Look at the endpoints for other protocols
+- name: Check the S3 and WebDAV gateways
   hosts: raftfs_s3:raftfs_webdav:!raftfs_now_leaving
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Let the release look at their options
+    - name: Validate the gateway options
       ansible.builtin.include_role:
         name: raftfs
         tasks_from: check
@@ -76,24 +76,24 @@
       loop_control:
         loop_var: word
 
-- name: Look at the hosts of Prometheus
+- name: Check the Prometheus hosts
   hosts: raftfs_prometheus
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Look for its folder and group
+    - name: Check the Prometheus directory and group
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: prometheus_ready
 
-- name: Look at the hosts of backups
+- name: Check the backup hosts
   hosts: raftfs_backups:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Look for the disk of the backups
+    - name: Check the backup disk
       ansible.builtin.include_role:
         name: raftfs
         tasks_from: mount
@@ -101,17 +101,17 @@
         raftfs_data_mount: "{{ raftfs_backup_mount | default('') }}"
         raftfs_data_dir: "{{ raftfs_backup_dir }}"
 
-    - name: Look at the time of the backups
+    - name: Validate the backup schedule
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: backup_time
 
-- name: Look at the replicators
+- name: Check the replicators
   hosts: raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Look at their settings, and at the other site
+    - name: Validate the replicator settings and access to the other site
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: replicator_ready

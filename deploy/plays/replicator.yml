@@ -1,19 +1,20 @@
 ---
 # Puts one host into the group raftfs_now_changing: the first replicator that --limit leaves.
-- name: Choose a replicator's machine
+- name: Select a replicator host
   hosts: all
   gather_facts: false
   any_errors_fatal: true
   vars:
     raftfs_candidates: "{{ groups['raftfs_replicators'] | default([]) | select('in', ansible_play_hosts_all) | list }}"
   tasks:
-    - name: Refuse to do nothing
+    - name: Require a replicator host
       ansible.builtin.assert:
         that: raftfs_candidates | length > 0
-        fail_msg: "There is no host of raftfs_replicators: run this with the inventory of the second site, which has them"
+        fail_msg: >-
+          The group raftfs_replicators has no hosts. Run this playbook with the inventory that lists the replicators.
         quiet: true
 
-    - name: Sort
+    - name: Select the replicator host
       ansible.builtin.group_by:
         key: raftfs_now_changing
       changed_when: false

@@ -2,13 +2,13 @@
 # Restarts the servers that run with outdated settings, certificates or another release: one member at a time, the leader
 # last, then the frontends, the endpoints for other protocols and the replicators. raftfs_round: a different number for each
 # use of this play in one run, as Ansible never removes hosts from the groups that it makes here.
-- name: Find the servers to restart
+- name: Find the nodes to restart
   hosts: raftfs_nodes:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Compare what runs with what should run
+    - name: Check whether the node needs a restart
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: wanted
@@ -22,60 +22,60 @@
         tasks_from: leader
       when: ansible_play_hosts | map('extract', hostvars, 'raftfs_has_to_start') | select | length > 0
 
-    - name: Sort
+    - name: Group the nodes by restart order
       ansible.builtin.group_by:
         key: "raftfs_now_{{ raftfs_round | default(0) }}_{{ 'leader' if raftfs_me.id == raftfs_leader else 'follower' }}"
       changed_when: false
       when: raftfs_has_to_start | bool and not ansible_check_mode
 
-- name: Followers, one at a time
+- name: Restart the followers, one at a time
   hosts: "raftfs_now_{{ raftfs_round | default(0) }}_follower"
   gather_facts: false
   become: true
   any_errors_fatal: true
   serial: 1
   tasks:
-    - name: Restart it
+    - name: Restart the member
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: restart
 
-- name: The one that led, last
+- name: Restart the leader last
   hosts: "raftfs_now_{{ raftfs_round | default(0) }}_leader"
   gather_facts: false
   become: true
   any_errors_fatal: true
   serial: 1
   tasks:
-    - name: Restart it
+    - name: Restart the member
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: restart
 
-- name: Frontends, one at a time
+- name: Restart the frontends, one at a time
   hosts: raftfs_frontends:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   serial: 1
   tasks:
-    - name: Take the variables of the role
+    - name: Load the role variables
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: variables
 
-    - name: Restart if need be
+    - name: Restart if needed
       ansible.builtin.import_role:
         name: raftfs_frontend
         tasks_from: roll
 
-- name: Rights of endpoints and replicators
+- name: Grant permissions to gateways and replicators
   hosts: raftfs_nodes:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Let the endpoints in
+    - name: Register tokens and certificates
       ansible.builtin.include_role:
         name: raftfs
         tasks_from: let_in
@@ -83,14 +83,14 @@
         - groups['raftfs_s3'] | default([]) + groups['raftfs_webdav'] | default([]) + groups['raftfs_replicators'] | default([]) != []
         - not raftfs_insecure | default(false) | bool
 
-- name: S3 endpoints, one at a time
+- name: Restart the S3 gateways, one at a time
   hosts: raftfs_s3:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   serial: 1
   tasks:
-    - name: Restart if need be
+    - name: Restart if needed
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: roll
@@ -99,14 +99,14 @@
         raftfs_service_url: "{{ raftfs_s3_url }}"
         raftfs_taken_in_files: ["{{ raftfs_tls_on_machine }}/s3.token"]
 
-- name: WebDAV servers, one at a time
+- name: Restart the WebDAV gateways, one at a time
   hosts: raftfs_webdav:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   serial: 1
   tasks:
-    - name: Restart if need be
+    - name: Restart if needed
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: roll
@@ -116,14 +116,14 @@
         raftfs_service_ready: /?readyz
         raftfs_taken_in_files: ["{{ raftfs_tls_on_machine }}/webdav.token"]
 
-- name: Replicators, one at a time
+- name: Restart the replicators, one at a time
   hosts: raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   serial: 1
   tasks:
-    - name: Restart if need be
+    - name: Restart if needed
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: replicator_roll
@@ -131,13 +131,13 @@
         raftfs_service: replicator
         raftfs_taken_in_files: "{{ raftfs_sites.there.files.values() | map('regex_replace', '^', raftfs_tls_on_machine ~ '/') | list }}"
 
-- name: Hosts of backups
+- name: Update the backup hosts
   hosts: raftfs_backups:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Switch to the release
+    - name: Activate the release
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: switch

@@ -26,7 +26,7 @@ async def power_off(trial: Trial) -> None:
     if await trial.leader() == leader:
         raise Wrong(f"{leader}, whose machine has no power, is said to lead")
     looked = await site.play("doctor.yml", refused=True)
-    copies.expect_said(looked, f"{leader} does not answer by ssh")
+    copies.expect_said(looked, f"{leader} is unreachable over SSH")
     copies.expect_said(looked, "raftfs doctor found something")
     await asyncio.to_thread(trial.fleet.boot, [site.places[leader]])
     await site.settled()
@@ -72,7 +72,7 @@ async def move(trial: Trial) -> None:
     await site.run(moved, f"ip address add {_ELSEWHERE}/24 dev eth0 && {_CALL_FROM.format(_ELSEWHERE)}")
     identity = await site.run(moved, f"cat {DATA}/node.json")
     recap = await site.play("site.yml", hosts={moved: {"raftfs_address": _ELSEWHERE}}, refused=True)
-    copies.expect_said(recap, "move_node.yml takes it there")
+    copies.expect_said(recap, "Run move_node.yml to move it")
     await site.play("move_node.yml", hosts={moved: {"raftfs_address": _ELSEWHERE}})
     async with site.connect() as client:
         peers = {member.id: member.peer for member in (await client.cluster_status()).members}

@@ -43,13 +43,13 @@ async def mistakes(trial: Trial) -> None:
     wrong: list[tuple[dict[str, Any], str]] = [
         ({"raftfs_id": "n1"}, "have the same id"),
         ({"raftfs_address": address}, "have the same peer"),
-        ({"raftfs_id": "not an id"}, "is no id"),
-        ({"raftfs_address": _NOBODY}, "there is no way to"),
+        ({"raftfs_id": "not an id"}, "is not a valid node ID"),
+        ({"raftfs_address": _NOBODY}, "cannot reach"),
         ({"ansible_python_interpreter": f"{_LATE}/python3"}, "s apart"),
         ({"raftfs_data_mount": "/srv"}, "nothing is mounted at /srv"),
-        ({"raftfs_data_dir": "/srv/raftfs"}, "/srv/raftfs is not in it"),
+        ({"raftfs_data_dir": "/srv/raftfs"}, "/srv/raftfs is not under that mount point"),
         ({"raftfs_node_settings": {"log_levle": "INFO"}}, "did you mean log_level"),
-        ({"raftfs_client_sources": ["192.0.2.300"]}, "raftfs_client_sources has 192.0.2.300"),
+        ({"raftfs_client_sources": ["192.0.2.300"]}, "raftfs_client_sources contains invalid entries: 192.0.2.300"),
     ]
     if is_set.strip() == "no":
         wrong.append(({"raftfs_check_time_sync": True}, "is not synchronized"))
@@ -62,8 +62,8 @@ async def mistakes(trial: Trial) -> None:
         *(site.play("site.yml", refused=True, hosts={"n2": values}) for values, _ in wrong),
     )
     _expect_refused(few, "two members", "use an odd number")
-    _expect_refused(limited, "a new cluster of one host", "--limit leaves out n2, n3")
-    _expect_refused(unwatched, "no Prometheus", "there is no group nobody-here")
+    _expect_refused(limited, "a new cluster of one host", "--limit excludes n2, n3")
+    _expect_refused(unwatched, "no Prometheus", "the group nobody-here (raftfs_prometheus_group) does not exist")
     for (values, reason), recap in zip(wrong, others, strict=True):
         _expect_refused(recap, str(values), reason)
     await _expect_no_traces(trial)
@@ -108,7 +108,7 @@ async def check_after(trial: Trial) -> None:
         trial.site.play("site.yml", "--check"),
         trial.site.play("site.yml", "--check", variables={"raftfs_cluster_id": "flies"}, refused=True),
     )
-    _expect_refused(renamed, "another name for the cluster", "belong to 'files', for ever")
+    _expect_refused(renamed, "another name for the cluster", "belongs to 'files', which cannot be changed")
     if looked.touched:
         raise Wrong(f"--check would change something: {looked.touched}")
     await _use_all_ways_in(trial, "second-run")
@@ -123,7 +123,7 @@ async def defences(trial: Trial) -> None:
     await site.run("n1", "nft flush ruleset")
     await site.run("f1", "systemctl stop raftfs-webdav")
     looked = await site.play("doctor.yml", refused=True)
-    copies.expect_said(looked, "is gone on n1, so everybody reaches the peer port")
+    copies.expect_said(looked, "is missing on n1, so the peer port is open to any host")
     copies.expect_said(looked, "raftfs-webdav on f1 is inactive")
     await site.play("site.yml")
     address = site.machine("n1").address

@@ -48,7 +48,10 @@ async def upgrade(trial: Trial) -> None:
 
 def expect_order(recap: Recap, members: Sequence[str], leader: str) -> None:
     """Raises Wrong unless each member was restarted once, the leader last and after it had handed over."""
-    restarted, handed_over = recap.did("raftfs : Restart the node"), recap.did("raftfs : Let another member lead")
+    restarted, handed_over = (
+        recap.did("raftfs : Restart the node"),
+        recap.did("raftfs : Transfer leadership to another member"),
+    )
     if sorted(restarted) != sorted(members) or restarted[-1] != leader or handed_over != [leader]:
         raise Wrong(f"{leader} led; restarted were {restarted}, in this order, and {handed_over} handed over before")
 

@@ -54,7 +54,7 @@ async def _install(trial: Trial, first: Site, second: Site) -> None:
         second.play("site.yml", "--check"),
     )
     _expect_idle(weak, "raftfs_other_token needs admin:/")
-    _expect_idle(twin, "each needs a raftfs_cluster_id of its own")
+    _expect_idle(twin, "Each site needs a unique raftfs_cluster_id")
     if "raftfs-replicator.service" not in bare.said:
         raise Wrong("--check on bare machines does not say that a replicator would be installed")
     installed = await second.play("site.yml")
@@ -72,8 +72,8 @@ async def _install(trial: Trial, first: Site, second: Site) -> None:
 
 async def _rehearse(trial: Trial, first: Site, second: Site) -> None:
     rehearsed = await second.play("rehearse_change.yml")
-    expect_said(rehearsed, "site-b follows site-a")
-    if (found := re.search(r"site-a refused writes for at most [0-9.]+ s", rehearsed.said)) is None:
+    expect_said(rehearsed, "site-b is the standby of site-a")
+    if (found := re.search(r"site-a rejected writes for at most [0-9.]+ s", rehearsed.said)) is None:
         raise Wrong(f"the rehearsal does not say how long writes were refused:\n{rehearsed.said[-2000:]}")
     say(f"in the rehearsal, {found[0]}")
     await _expect_following(trial, first, second, "rehearsed")
@@ -82,12 +82,12 @@ async def _rehearse(trial: Trial, first: Site, second: Site) -> None:
 async def _lose_the_source(first: Site, second: Site) -> None:
     """With a file that no replicator has seen."""
     promote = {"raftfs_promote": second.cluster_id}
-    _expect_idle(await second.play("promote.yml", variables=promote, refused=True), "The other site serves")
+    _expect_idle(await second.play("promote.yml", variables=promote, refused=True), "The other site is still available")
     await _tell_replicators(second, "stop")
     await _write(first, "last", b"only at the source")
     await asyncio.to_thread(first.machine(_FIRST).cut)
     await _tell_replicators(second, "start")
-    expect_said(await second.play("promote.yml", variables=promote), "site-b takes writes")
+    expect_said(await second.play("promote.yml", variables=promote), "site-b now accepts writes")
     await _write(second, "meanwhile", b"only at the target")
     await _expect_file(second, "large", _LARGE)
     await _expect_file(second, "last", None)

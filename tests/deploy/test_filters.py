@@ -65,7 +65,7 @@ def test_an_inventory_without_a_mistake_passes() -> None:
         (_three(n3={"ansible_host": "192.0.2.3", "raftfs_id": "n1"}), "same id"),
         (_three(n4={"ansible_host": "192.0.2.4"}), "odd number"),
         (_three(n3={"ansible_host": "127.0.0.1"}), "cannot reach"),
-        (_three(n3={"ansible_host": "192.0.2.3", "raftfs_id": "no spaces"}), "is no id"),
+        (_three(n3={"ansible_host": "192.0.2.3", "raftfs_id": "no spaces"}), "is not a valid node ID"),
         (_three(n3={"ansible_host": "192.0.2.3", "raftfs_peer_port": 7401}), "client port and peer port"),
     ],
 )
@@ -83,8 +83,8 @@ def test_an_inventory_of_other_members_than_the_cluster_is_refused() -> None:
     hosts = _three(n3={"ansible_host": "192.0.2.9"}, n4={"ansible_host": "192.0.2.4"})
     del hosts["n2"]
     problems = "\n".join(filters.membership_problems(_members(**hosts), _status()))
-    assert "n4 is no member" in problems
-    assert "n2 is a member of the cluster and not" in problems
+    assert "n4 is not a cluster member" in problems
+    assert "n2 is a cluster member but is not" in problems
     assert "n3 is a member at" in problems
     assert filters.moved(_members(**hosts), _status()) == ["n3"]
     assert "n3 is a member at" not in "".join(
@@ -122,10 +122,10 @@ OWNER = {"uuid": "1", "id": "n1", "cluster_id": "files"}
     ("changed", "word"),
     [
         ({}, None),
-        ({"cluster": "flies"}, "belong to 'files'"),
-        ({"member": "n2"}, "belong to 'n1'"),
-        ({"data_dir": "/srv"}, "the data are in /data"),
-        ({"insecure": True}, "was made the other way"),
+        ({"cluster": "flies"}, "belongs to 'files'"),
+        ({"member": "n2"}, "belongs to 'n1'"),
+        ({"data_dir": "/srv"}, "the data is in /data"),
+        ({"insecure": True}, "was created with the opposite setting"),
     ],
 )
 def test_what_never_changes_is_compared_with_the_data(changed: dict[str, Any], word: str | None) -> None:
@@ -204,14 +204,14 @@ REPLICATOR = {
     ("changed", "reason"),
     [
         ({"urls": []}, "raftfs_other_urls is empty"),
-        ({"urls": ["192.0.2.11:7401"]}, "is no URL"),
+        ({"urls": ["192.0.2.11:7401"]}, "is not a URL"),
         ({"urls": ["https://192.0.2.31:7401/"]}, "a member of this site"),
         ({"files": {}}, "raftfs_other_ca is empty"),
-        ({"files": {"ca": __file__, "token": "raftfs_secret"}}, "raftfs_other_token has to be the absolute path"),
-        ({"paths": []}, "begin with /"),
-        ({"paths": ["team"]}, "begin with /"),
+        ({"files": {"ca": __file__, "token": "raftfs_secret"}}, "raftfs_other_token must be the absolute path"),
+        ({"paths": []}, "starting with /"),
+        ({"paths": ["team"]}, "starting with /"),
         ({"paths": ["/a/$HOME"]}, "which Ansible expands"),
-        ({"options": ["--jobs", "4"]}, "in one word"),
+        ({"options": ["--jobs", "4"]}, "in one item"),
         ({"options": ["--back"]}, "has --back"),
         ({"options": ["--to-token=raftfs_secret"]}, "has --to-token"),
     ],
@@ -234,18 +234,23 @@ NEVER, SILENT = {"rc": 3}, {"rc": 5, "stderr": '{"status": 503, "detail": "no qu
 @pytest.mark.parametrize(
     ("here", "there", "source", "says"),
     [
-        (_marker("a"), NEVER, "there", "b refuses writes. a takes writes. b follows a."),
-        (_marker("a"), _marker("b", is_promoted=True), "there", "b follows a."),
-        (_marker("a", is_promoted=True), _marker("b"), "here", "b takes writes. a refuses writes. a follows b."),
+        (_marker("a"), NEVER, "there", "b is read-only. a accepts writes. b is the standby of a."),
+        (_marker("a"), _marker("b", is_promoted=True), "there", "b is the standby of a."),
+        (
+            _marker("a", is_promoted=True),
+            _marker("b"),
+            "here",
+            "b accepts writes. a is read-only. a is the standby of b.",
+        ),
         (_marker("a", is_promoted=True), NEVER, "", "raftfs_change_to=b"),
         (_marker("a", is_promoted=True), _marker("b", is_returning=True), "", "raftfs_change_to=b"),
         (_marker("a"), _marker("b", is_returning=True), "", "raftfs_change_to=b"),
         (_marker("a", is_returning=True), _marker("b"), "", "raftfs_change_to=a"),
         (_marker("a", is_promoted=True), _marker("b", is_promoted=True, turn=2), "", "raftfs_change_to=a"),
         (_marker("a", is_promoted=True, turn=3), _marker("b", is_promoted=True, turn=2), "", "raftfs_change_to=b"),
-        (_marker("a"), SILENT, "", "(no quorum). If the other one is lost, run promote.yml with the inventory of b."),
-        (_marker("a", is_promoted=True), SILENT, "", "b takes writes. a cannot be asked (no quorum)."),
-        (NEVER, NEVER, "", "`journalctl -u raftfs-replicator` says why."),
+        (_marker("a"), SILENT, "", "(no quorum). If the source is lost, run promote.yml with the inventory of b."),
+        (_marker("a", is_promoted=True), SILENT, "", "b accepts writes. a is unavailable (no quorum)."),
+        (NEVER, NEVER, "", "has not started. See `journalctl -u raftfs-replicator`."),
     ],
 )
 def test_two_sites_are_told_with_what_to_run(here: object, there: object, source: str, says: str) -> None:

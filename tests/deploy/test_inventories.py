@@ -48,10 +48,10 @@ def refused(folder: Path, playbook: str, *options: str) -> str:
     [
         ("all:\n  children:\n  - raftfs_nodes: [\n", [], "hosts.yml cannot be read"),
         ("all:\n  children:\n  - raftfs_nodes: [\n", ["--limit", "n1"], "hosts.yml cannot be read"),
-        (GOOD.replace("raftfs_nodes", "raftfs_node"), [], "it is called raftfs_nodes"),
+        (GOOD.replace("raftfs_nodes", "raftfs_node"), [], "did you mean raftfs_nodes?"),
         (GOOD.replace("raftfs_nodes", "servers"), [], "has no hosts in the group raftfs_nodes"),
-        (GOOD.replace("ansible_host:", "raftfs_adress:"), [], "raftfs_adress: is it raftfs_address?"),
-        (GOOD, ["-e", "raftfs_clusterid=files"], "raftfs_clusterid: is it raftfs_cluster_id?"),
+        (GOOD.replace("ansible_host:", "raftfs_adress:"), [], "raftfs_adress: did you mean raftfs_address?"),
+        (GOOD, ["-e", "raftfs_clusterid=files"], "raftfs_clusterid: did you mean raftfs_cluster_id?"),
     ],
 )
 def test_a_mistake_that_ansible_passes_over_is_refused(
@@ -64,14 +64,14 @@ def test_a_mistake_that_ansible_passes_over_is_refused(
 @pytest.mark.cluster
 def test_what_is_about_the_whole_cluster_takes_no_limit(tmp_path: Path) -> None:
     (tmp_path / "hosts.yml").write_text(GOOD)
-    assert "run it without --limit" in refused(tmp_path, "add_node.yml", "--limit", "n1")
+    assert "Run it without --limit" in refused(tmp_path, "add_node.yml", "--limit", "n1")
 
 
 @pytest.mark.cluster
 @pytest.mark.parametrize("playbook", ["change_sites.yml", "rehearse_change.yml"])
 def test_sites_do_not_change_with_an_inventory_without_replicators(tmp_path: Path, playbook: str) -> None:
     (tmp_path / "hosts.yml").write_text(GOOD)
-    assert "There is no host of raftfs_replicators" in refused(tmp_path, playbook)
+    assert "The group raftfs_replicators has no hosts" in refused(tmp_path, playbook)
 
 
 @pytest.mark.cluster
@@ -83,9 +83,11 @@ def test_a_second_run_waits_and_says_so(tmp_path: Path) -> None:
         process = start(tmp_path, "site.yml", "-e", "raftfs_clusterid=files")
         assert process.stdout is not None
         said = iter(process.stdout.readline, "")
-        assert any("is at work with" in line for line in said)
+        assert any("Another playbook is using" in line for line in said)
         assert process.poll() is None
-    assert "is it raftfs_cluster_id?" in process.communicate(timeout=300)[0], "it goes on when the other one has ended"
+    assert "did you mean raftfs_cluster_id?" in process.communicate(timeout=300)[0], (
+        "it goes on when the other one has ended"
+    )
 
 
 @pytest.mark.parametrize("playbook", PLAYBOOKS)

@@ -16,12 +16,18 @@ def said(*steps: tuple[str, str]) -> Recap:
     tasks = [f"TASK [raftfs : {task}] ********\n--- before\n+++ after\nchanged: [{host}]\n" for task, host in steps]
     return Recap(
         0,
-        "\n".join(["PLAY [Followers] ****\n", "TASK [raftfs : Let another member lead] ***\nskipping: [n1]\n", *tasks]),
+        "\n".join(
+            [
+                "PLAY [Followers] ****\n",
+                "TASK [raftfs : Transfer leadership to another member] ***\nskipping: [n1]\n",
+                *tasks,
+            ]
+        ),
     )
 
 
 def test_the_leader_last_and_by_transfer_is_right() -> None:
-    steps = [("Restart the node", "n1"), ("Restart the node", "n3"), ("Let another member lead", "n2")]
+    steps = [("Restart the node", "n1"), ("Restart the node", "n3"), ("Transfer leadership to another member", "n2")]
     expect_order(said(*steps, ("Restart the node", "n2")), MEMBERS, "n2")
 
 
@@ -29,11 +35,12 @@ def test_the_leader_last_and_by_transfer_is_right() -> None:
     "steps",
     [
         pytest.param(
-            [("Let another member lead", "n2"), *(("Restart the node", n) for n in ("n2", "n1", "n3"))], id="first"
+            [("Transfer leadership to another member", "n2"), *(("Restart the node", n) for n in ("n2", "n1", "n3"))],
+            id="first",
         ),
         pytest.param([("Restart the node", n) for n in ("n1", "n3", "n2")], id="without a transfer"),
         pytest.param(
-            [("Restart the node", "n1"), ("Let another member lead", "n2"), ("Restart the node", "n2")],
+            [("Restart the node", "n1"), ("Transfer leadership to another member", "n2"), ("Restart the node", "n2")],
             id="one left out",
         ),
         pytest.param([], id="nothing done"),

@@ -1,12 +1,12 @@
 ---
-# Three members and a frontend. The addresses are from a range for documentation (RFC 5737): put in your own.
+# Three members and a frontend. The addresses are placeholders (RFC 5737); replace them with your own.
 all:
   vars:
-    # How Ansible gets in, and becomes root there.
+    # The SSH user for Ansible. It must be able to become root.
     ansible_user: admin
   children:
-    # The members. An odd number: three live through the loss of one, five of two. The name of a host is the id of its
-    # member, for ever; raftfs_id gives it another one.
+    # The cluster members. Use an odd number: three tolerate one failure, five tolerate two. The inventory name of a
+    # host becomes its permanent node ID, unless you set raftfs_id.
     raftfs_nodes:
       hosts:
         n1:
@@ -15,26 +15,26 @@ all:
           ansible_host: 192.0.2.12
         n3:
           ansible_host: 192.0.2.13
-          # Where the other machines reach it, if that is not where Ansible does:
+          # The address that other hosts use to reach this node, if it differs from ansible_host:
           # raftfs_address: 198.51.100.13
 
-    # Any number of frontends, which keep nothing. They may be machines of the group above, too.
+    # Any number of stateless frontends. They can share hosts with the nodes.
     raftfs_frontends:
       hosts:
         f1:
           ansible_host: 192.0.2.21
 
-    # Endpoints for programs that speak S3, as many as you like, on any of these machines:
+    # Any number of S3 gateways, on any of these hosts:
     # raftfs_s3:
     #   hosts:
     #     f1:
 
-    # Servers for network drives (WebDAV), in the same way:
+    # WebDAV gateways, for network drives:
     # raftfs_webdav:
     #   hosts:
     #     f1:
 
-    # Machines on which the store is a directory, for programs that open files:
+    # Hosts that mount the cluster as a filesystem (FUSE):
     # raftfs_clients:
     #   hosts:
     #     web1:

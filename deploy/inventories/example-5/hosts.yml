@@ -1,6 +1,6 @@
 ---
-# Five members, which live through the loss of any two, and two frontends, of which one may be away. The addresses are from
-# ranges for documentation (RFC 5737, RFC 3849): put in your own.
+# Five members, which tolerate two failures, and two redundant frontends. The addresses are placeholders (RFC 5737,
+# RFC 3849); replace them with your own.
 all:
   vars:
     ansible_user: admin
@@ -21,7 +21,7 @@ all:
       hosts:
         f1:
           ansible_host: 192.0.2.21
-          # A name that its clients use has to be in its certificate.
+          # The certificate must include every host name that clients use.
           raftfs_tls_hosts: [files.example.org]
         f2:
           ansible_host: 192.0.2.22

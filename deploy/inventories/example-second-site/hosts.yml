@@ -1,6 +1,6 @@
 ---
-# A second site for example-3, whose inventory stays as it is (docs/operations/replication.md). The addresses are from a range for
-# documentation (RFC 5737): put in your own.
+# A standby cluster for example-3, whose own inventory needs no changes (docs/operations/replication.md). The addresses
+# are placeholders (RFC 5737); replace them with your own.
 all:
   vars:
     ansible_user: admin
@@ -14,7 +14,7 @@ all:
         r3:
           ansible_host: 192.0.2.33
 
-    # Two, of which one works at a time, on any machines of this site. They keep nothing.
+    # Two stateless replicators, on any hosts of this site. Only one is active at a time.
     raftfs_replicators:
       hosts:
         r1:

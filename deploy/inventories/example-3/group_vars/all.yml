@@ -1,19 +1,19 @@
 ---
-# The settings of the cluster; roles/*/meta/argument_specs.yml has all there are.
+# Cluster settings. All variables are documented in roles/*/meta/argument_specs.yml.
 
-# A name that no other cluster has. It stays for ever.
+# A unique name for the cluster. It cannot be changed later.
 raftfs_cluster_id: files
 
-# The program: `pip wheel --wheel-dir deploy/wheels .` makes it in a work tree. Its version is the release.
+# The raftfs release to install. Build the wheel in the repository with `pip wheel --wheel-dir deploy/wheels .`
 raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.2.0-py3-none-any.whl"
 
-# A folder with the wheels that it needs, for machines that reach no package index: the same command makes them, under the
-# Python version that the machines have. Without it, each machine asks its index.
+# For hosts without access to a package index: a directory with the wheels of all dependencies. The same command builds
+# them; run it with the Python version of the hosts. By default, each host downloads them from its package index.
 # raftfs_wheelhouse: "{{ inventory_dir }}/../../wheels"
 
-# The disk of the data, if it has one of its own: nothing starts while it is not mounted.
+# The mount point of a dedicated data disk. The node does not start until the disk is mounted.
 # raftfs_data_mount: /var/lib/raftfs
 
-# Keys for node.toml (docs/reference/configuration.md):
+# Additional settings for node.toml (docs/reference/configuration.md):
 # raftfs_node_settings:
 #   log_level: INFO

@@ -1,18 +1,19 @@
 ---
-# The settings of the cluster; roles/*/meta/argument_specs.yml has all there are.
+# Cluster settings. All variables are documented in roles/*/meta/argument_specs.yml.
 
-# Another name than that of the first site. It stays for ever.
+# Must differ from the ID of the source cluster, and cannot be changed later.
 raftfs_cluster_id: files-b
 
 raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.2.0-py3-none-any.whl"
 
-# The first site: its members, its CA, and a token that `raftfs token create second-site admin:/ --file FILE` has made there.
+# The source cluster: the URLs of its members, its CA certificate, and a token created on it with
+# `raftfs token create second-site admin:/ --file FILE`.
 raftfs_other_urls: ["https://192.0.2.11:7401", "https://192.0.2.12:7401", "https://192.0.2.13:7401"]
 raftfs_other_ca: "{{ inventory_dir }}/../example-3/pki/ca.crt"
 raftfs_other_token: "{{ inventory_dir }}/../example-3/pki/second-site.token"
 
-# What is followed, if not everything:
+# Paths to replicate (default: everything):
 # raftfs_follow_paths: [/team, /shared]
 
-# More options of `raftfs follow` (docs/operations/replication.md):
+# Additional options for `raftfs follow` (docs/operations/replication.md):
 # raftfs_follow_options: ["--rate=08:00-18:00=5M", --with=quotas]

@@ -1,5 +1,5 @@
 ---
-# What each one means stands in meta/argument_specs.yml.
+# These variables are documented in meta/argument_specs.yml.
 raftfs_id: "{{ inventory_hostname }}"
 raftfs_address: "{{ ansible_host | default(inventory_hostname) }}"
 raftfs_client_port: 7401

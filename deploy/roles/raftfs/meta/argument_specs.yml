@@ -1,26 +1,28 @@
 ---
 argument_specs:
   main:
-    short_description: A member of a raftfs cluster
+    short_description: A node of a raftfs cluster
     description:
-      - Configures the node and lets its members alone to the peer port. Its tasks `install` put a release beside those that
-        are there, for all that runs.
-      - Starts and restarts nothing; the playbooks do, one member after the other.
+      - Configures the node and restricts its peer port to cluster members. The `install` tasks install a release next
+        to the existing ones, for use by all raftfs services on the host.
+      - Does not start or restart services. The playbooks do that, one member at a time.
     options:
       raftfs_cluster_id:
         type: str
         required: true
-        description: Name of the cluster, for ever. Letters, digits, '.', '_' and '-'; nodes of another one are turned away.
+        description: >-
+          Name of the cluster (letters, digits, '.', '_' and '-'). It cannot be changed later. Nodes with a different
+          cluster ID are rejected.
       raftfs_id:
         type: str
         default: "{{ inventory_hostname }}"
-        description: The member's id, for ever. Its certificate names it.
+        description: ID of the node, which also appears in its certificate. It cannot be changed later.
       raftfs_address:
         type: str
         default: "{{ ansible_host | default(inventory_hostname) }}"
-        description:
-          - Where the other machines and the clients reach this one, a name or an IP address.
-          - The packet filter takes the addresses that a name has when a playbook runs.
+        description: >-
+          Host name or IP address at which other hosts and clients reach this host. The firewall rules use the addresses
+          that the name resolves to when the playbook runs.
       raftfs_client_port:
         type: int
         default: 7401
@@ -28,315 +30,343 @@ argument_specs:
       raftfs_peer_port:
         type: int
         default: 7411
-        description: Port on which members talk to each other.
+        description: Port for traffic between members.
       raftfs_even_members:
         type: bool
         default: false
-        description: Put up with an even number of members, which is no safer than one less.
+        description: Allow an even number of members, although it tolerates no more failures than one member fewer.
       raftfs_wheel:
         type: path
         required: true
-        description: Path of raftfs-VERSION-py3-none-any.whl on the controller. Its version names the release.
+        description: Path of raftfs-VERSION-py3-none-any.whl on the controller. Its version identifies the release.
       raftfs_wheelhouse:
         type: str
         default: ""
-        description: Folder on the controller with the wheels of all dependencies. If empty, each machine's pip asks its index.
+        description: >-
+          Directory on the controller with the wheels of all dependencies. If empty, each host downloads them from its
+          package index.
       raftfs_releases_kept:
         type: int
         default: 3
-        description: How many releases stay on a machine, for a way back.
+        description: Number of releases to keep on each host for rollback.
       raftfs_python:
         type: path
         default: /usr/bin/python3
-        description: The Python (3.11 or newer) of the virtual environments.
+        description: Python interpreter (3.11 or later) for the virtual environments.
       raftfs_packages:
         type: list
         elements: str
         default: [nftables, python3-venv]
-        description: Debian packages that the machine needs; apt is asked only if one is missing.
+        description: Debian packages to install. apt runs only if one of them is missing.
       raftfs_root:
         type: path
         default: /opt/raftfs
-        description: Where the releases lie, and `current`, the link to the one in use.
+        description: Directory that contains the installed releases and `current`, a symbolic link to the active one.
       raftfs_user:
         type: str
         default: raftfs
-        description: User and group of the processes. They are made.
+        description: User and group that the services run as. Both are created if necessary.
       raftfs_data_dir:
         type: path
         default: /var/lib/raftfs
-        description: The directory of the node's data. It belongs to this node alone.
+        description: Data directory of the node. It must not be shared with anything else.
       raftfs_data_mount:
         type: str
         default: ""
-        description: Where the disk of the data has to be mounted. A node waits until it is. Empty = not checked.
+        description: >-
+          Mount point of the data disk. The node does not start until the disk is mounted. If empty, this is not
+          checked.
       raftfs_insecure:
         type: bool
         default: false
-        description: No TLS and no access control. For a network that is yours alone.
+        description: Disable TLS and access control. Use this only on a trusted private network.
       raftfs_require_client_cert:
         type: bool
         default: false
-        description: Clients need a certificate of the cluster's CA, on nodes and frontends, also if they have a token.
+        description: >-
+          Require a client certificate signed by the cluster's CA on nodes and frontends, even from clients that have a
+          token.
       raftfs_root_token:
         type: str
         default: ""
         description: >-
-          The first token, which may do everything, from a vault for instance; `raftfs token new` makes one. Empty = the one in root.token in
-          raftfs_tls_dir on the controller, which is made. The nodes get its SHA-256 alone.
+          The initial access token, which has full permissions. Generate one with `raftfs token new` and keep it in
+          Ansible Vault, for example. If empty, root.token in raftfs_tls_dir on the controller is used, and created if
+          necessary. Nodes receive only its SHA-256 hash.
       raftfs_requests_per_s:
         type: int
         default: 0
-        description: As many requests a second a node takes from one address. 0 = any number.
+        description: Maximum number of requests per second that a node accepts from one address. 0 means unlimited.
       raftfs_public_url:
         type: str
         default: ""
-        description: Where a reverse proxy shows the nodes, as https://files.example.org/store (docs/operations/reverse-proxy.md). Empty = nowhere.
+        description: >-
+          Public URL of the nodes behind a reverse proxy, such as https://files.example.org/store
+          (docs/operations/reverse-proxy.md). Leave it empty if there is no proxy.
       raftfs_trusted_proxies:
         type: list
         elements: str
         default: []
-        description: IP addresses and networks of reverse proxies that the nodes believe when they name the client.
+        description: IP addresses and networks of reverse proxies that the nodes trust to report the client's address.
       raftfs_node_settings:
         type: dict
         default: {}
-        description: More keys for node.toml (docs/reference/configuration.md), as log_level. Tables have no place here.
+        description: >-
+          Additional top-level settings for node.toml, such as log_level (docs/reference/configuration.md). TOML tables
+          are not supported.
       raftfs_node_times:
         type: dict
         default: {}
-        description: The table `times` of node.toml, in milliseconds.
+        description: Settings for the `times` table of node.toml, in milliseconds.
       raftfs_firewall:
         type: bool
         default: true
-        description: Let members alone to the peer port, by an nftables table of our own. Other tables are not touched.
+        description: Restrict the peer port to members, using a dedicated nftables table. Other tables are not changed.
       raftfs_client_sources:
         type: list
         elements: str
         default: []
         description: >-
-          IP addresses, networks, ranges (192.0.2.1-192.0.2.9) and host names that may use the client port besides the members. Empty =
-          everybody.
+          IP addresses, networks, ranges (192.0.2.1-192.0.2.9) and host names that can connect to the client port, in
+          addition to the members. If empty, any address can connect.
       raftfs_watchdog_s:
         type: int
         default: 30
-        description: Seconds without a sign of life after which systemd restarts a process.
+        description: Watchdog timeout in seconds. systemd restarts a process that is unresponsive for this long.
       raftfs_start_s_max:
         type: int
         default: 600
-        description: Seconds that a node may take until its ports listen, besides the time in which it reads its data.
+        description: Startup timeout of a node in seconds, not counting the time that it spends loading its data.
       raftfs_stop_s_max:
         type: int
         default: 60
-        description: Seconds that a process may take to stop before it is killed.
+        description: Shutdown timeout in seconds, after which the process is killed.
       raftfs_check_time_sync:
         type: bool
         default: true
-        description: Refuse machines without a synchronised clock. Turn it off for containers, whose host synchronises it.
+        description: >-
+          Fail on hosts whose clock is not synchronized. Disable this for containers, which use the clock of their host.
       raftfs_clock_apart_s_max:
         type: float
         default: 2
-        description: How far, in seconds, a machine's clock may be from the controller's.
+        description: Maximum clock skew between a host and the controller, in seconds.
       raftfs_settle_s_max:
         type: int
         default: 600
-        description: About how many seconds to wait until a member has caught up and serves, before a playbook gives up.
+        description: Approximate time in seconds that a playbook waits for a member to catch up and become available.
   s3:
-    short_description: An endpoint for programs that speak S3
+    short_description: An S3 gateway
     description:
-      - For the hosts of the group raftfs_s3, after the tasks `install`. Keeps nothing; it asks all members of raftfs_nodes.
+      - For hosts in raftfs_s3, after the `install` tasks. The gateway is stateless and connects to all members in
+        raftfs_nodes.
     options:
       raftfs_s3_port:
         type: int
         default: 7410
-        description: Port on which it listens.
+        description: Port that the S3 gateway listens on.
       raftfs_s3_listen:
         type: str
         default: "{{ raftfs_address }}"
-        description: Address on which it listens.
+        description: Address that the S3 gateway listens on.
       raftfs_s3_options:
         type: list
         elements: str
         default: []
-        description: More options of `raftfs s3 run` (docs/how-to/s3.md), as --domain=s3.example.org.
+        description: Additional options for `raftfs s3 run`, such as --domain=s3.example.org (docs/how-to/s3.md).
   webdav:
-    short_description: A WebDAV server, for network drives
+    short_description: A WebDAV gateway, for network drives
     description:
-      - For the hosts of the group raftfs_webdav, after the tasks `install`. Keeps nothing; it asks all members of raftfs_nodes.
+      - For hosts in raftfs_webdav, after the `install` tasks. The gateway is stateless and connects to all members in
+        raftfs_nodes.
     options:
       raftfs_webdav_port:
         type: int
         default: 7420
-        description: Port on which it listens.
+        description: Port that the WebDAV gateway listens on.
       raftfs_webdav_listen:
         type: str
         default: "{{ raftfs_address }}"
-        description: Address on which it listens.
+        description: Address that the WebDAV gateway listens on.
       raftfs_webdav_options:
         type: list
         elements: str
         default: []
-        description: More options of `raftfs webdav run` (docs/how-to/webdav.md).
+        description: Additional options for `raftfs webdav run` (docs/how-to/webdav.md).
   remount:
-    short_description: The store as a directory
+    short_description: A FUSE mount of the cluster
     description:
-      - For the hosts of the group raftfs_clients, after the tasks `install`. Mounts the store, or a directory of it, and mounts it again
-        only if it has to be another one, or with other options. While programs use it, that is refused.
+      - For hosts in raftfs_clients, after the `install` tasks. Mounts the whole file tree or one directory, and
+        remounts it only if its configuration has changed. Remounting fails while the mount is in use.
     options:
       raftfs_mount_dir:
         type: path
         default: /mnt/raftfs
-        description: The directory of the machine. It is made.
+        description: Mount point on the host. It is created if necessary.
       raftfs_mount_path:
         type: str
         default: /
-        description: What of the store it shows. It is made, and the machine may read and change nothing else.
+        description: >-
+          Directory in the cluster to mount. It is created if necessary, and the host has no access outside it.
       raftfs_mount_options:
         type: list
         elements: str
         default: []
-        description: Options as in /etc/fstab (docs/how-to/mount.md), such as ro, uid=1000 or link=copy.
+        description: Mount options in /etc/fstab format, such as ro, uid=1000 or link=copy (docs/how-to/mount.md).
   backup:
     short_description: Scheduled backups of a raftfs cluster
     description:
-      - For the hosts of the group raftfs_backups, after the tasks `install`. A timer takes a backup, checks all backups and removes old
-        ones, each only if the one before it went well. If anything goes wrong, the service is in the state `failed`.
+      - For hosts in raftfs_backups, after the `install` tasks. A systemd timer creates a backup, verifies all backups
+        and prunes old ones. If a step fails, the remaining steps are skipped and the service enters the `failed` state.
     options:
       raftfs_backup_dir:
         type: path
         default: /var/backups/raftfs
-        description: Directory of the backups. On another disk than the cluster's; one directory is for one cluster.
+        description: >-
+          Directory for the backups. Use a different disk from the cluster's data, and a separate directory for each
+          cluster.
       raftfs_backup_mount:
         type: str
         default: ""
-        description: Where the disk of the backups has to be mounted. If nothing is mounted there, no backup is taken. Empty = not checked.
+        description: >-
+          Mount point of the backup disk. No backup is created unless the disk is mounted. If empty, this is not
+          checked.
       raftfs_backup_calendar:
         type: str
         default: "*-*-* 02:30:00 UTC"
-        description: When, as systemd.time(7) writes it. One that was missed is made up for at the next boot.
+        description: Backup schedule, as a systemd.time(7) calendar expression. A missed backup runs at the next boot.
       raftfs_backup_delay_s_max:
         type: int
         default: 900
-        description: The timer waits up to so many seconds longer, at random, so that not all machines begin at once.
+        description: Maximum random delay in seconds, so that the hosts do not all start their backups at once.
       raftfs_backup_keep:
         type: int
         default: 7
-        description: How many of the newest backups stay.
+        description: Number of most recent backups to keep.
       raftfs_backup_keep_daily:
         type: int
         default: 14
-        description: And of how many days the newest stays.
+        description: Number of days for which the last backup of the day is also kept.
       raftfs_backup_keep_weekly:
         type: int
         default: 8
-        description: And of how many weeks.
+        description: Number of weeks for which the last backup of the week is also kept.
       raftfs_backup_keep_monthly:
         type: int
         default: 12
-        description: And of how many months.
+        description: Number of months for which the last backup of the month is also kept.
       raftfs_backup_age_h_max:
         type: int
         default: 30
-        description: doctor.yml complains if the newest backup is older than so many hours.
+        description: doctor.yml reports a problem if the newest backup is older than this many hours.
       raftfs_backup_on_failure:
         type: str
         default: ""
-        description: A unit of yours that systemd starts when a backup fails, to send a message. Empty = none.
+        description: Optional systemd unit to start when a backup fails, for example to send a notification.
   restore:
-    short_description: Put a backup back, or rehearse it
+    short_description: Restore a backup, or rehearse a restore
     description:
-      - For one host that has the backups and an installed raftfs. All of a backup goes into an empty cluster, paths of it into one that
-        serves.
+      - For one host that has the backups and raftfs installed. A full restore requires an empty cluster. Selected paths
+        can be restored into a cluster that is in use.
     options:
       raftfs_restore_on:
         type: str
-        description: The host of the inventory that has the backups. By default the first one of raftfs_backups.
+        description: Inventory host that has the backups. Defaults to the first host in raftfs_backups.
       raftfs_restore_from:
         type: path
         default: "{{ raftfs_backup_dir }}"
-        description: Directory of backups, or a .tar file, on the host.
+        description: Backup directory or .tar file on that host.
       raftfs_restore_backup:
         type: str
         default: ""
-        description: Name of the backup. Empty = the newest.
+        description: Name of the backup to restore. If empty, the newest backup is restored.
       raftfs_restore_paths:
         type: str
         default: ""
-        description: Only these paths, with commas between, into a cluster that serves. Empty = all, into an empty one.
+        description: >-
+          Comma-separated paths to restore into a cluster that is in use. If empty, everything is restored into an empty
+          cluster.
       raftfs_restore_to:
         type: str
         default: ""
-        description: Where the one path of raftfs_restore_paths goes instead.
+        description: Alternative destination, if raftfs_restore_paths contains a single path.
       raftfs_restore_existing:
         type: str
         default: refuse
         choices: [refuse, skip, replace]
-        description: What to do with files that are there and differ. `refuse` writes nothing at all then.
+        description: >-
+          How to handle existing files that differ from the backup. With `refuse`, nothing is written if there are any.
       raftfs_restore_verify:
         type: bool
         default: true
-        description: Read every backup there first, and refuse if any is damaged.
+        description: Verify all backups first, and fail if any is corrupt.
       raftfs_restore_rehearse:
         type: bool
         default: false
-        description: Restore into a scratch cluster on the host, compare, and remove it again. The cluster of the inventory is not touched.
+        description: >-
+          Restore into a temporary cluster on the host, verify the result, and delete that cluster. The cluster in the
+          inventory is not changed.
       raftfs_restore_scratch:
         type: path
         default: /var/tmp
-        description: Where the folder of the scratch cluster is made. It needs the space of the whole tree.
+        description: Parent directory for the temporary cluster. It needs enough free space for the whole backup.
   join:
-    short_description: A node joins the cluster
+    short_description: Add a node to the cluster
     description:
-      - For one host at a time, after everything else on it. Tells the cluster, starts the empty node, and waits until it votes.
+      - For one host at a time, after it has been configured. Adds the node to the membership, starts it with an empty
+        data directory, and waits until it is a voter.
     options:
       raftfs_replace:
         type: str
         description: >-
-          For replace_node.yml, which needs it: the host of raftfs_nodes whose machine or disk is lost, and in whose place an empty one
-          stands now.
+          Required by replace_node.yml. The host in raftfs_nodes whose machine or disk was lost and has been replaced
+          with an empty one.
   leave:
-    short_description: The membership of a node ends
+    short_description: Remove a member from the cluster
     description:
-      - Run on the members that stay, for one node after the other.
+      - Runs on the remaining members, once for each member to remove.
     options:
       raftfs_remove:
         type: str
-        description: "For remove_node.yml, which needs it: the hosts of raftfs_nodes whose memberships end, with commas between."
+        description: Required by remove_node.yml. Comma-separated hosts in raftfs_nodes to remove from the cluster.
   lost:
-    short_description: What each survivor of a lost quorum has
+    short_description: Inspect the survivors after a loss of quorum
     description:
-      - Stops the survivors, surveys and compares them, and starts them again without a confirmation.
+      - Stops, inspects and compares the surviving members. Unless the recovery is confirmed, it then starts them again.
     options:
       raftfs_recover:
         type: str
         default: ""
-        description: The name of the cluster, if it shall be recovered. Empty = only look.
+        description: Set this to the cluster ID to confirm the recovery. If empty, the survivors are only inspected.
       raftfs_recover_lost:
         type: str
         default: ""
-        description: The hosts of raftfs_nodes that are lost for good, with commas between. It has to be exactly those that do not answer.
+        description: >-
+          Comma-separated hosts in raftfs_nodes that are permanently lost. They must be exactly the hosts that did not
+          respond.
   prometheus:
-    short_description: What Prometheus asks a raftfs cluster for, and its alert rules
+    short_description: Prometheus scrape configuration and alert rules
     description:
-      - For the hosts of the group raftfs_prometheus. Writes raftfs-scrape.yml, raftfs-alerts.yml, raftfs-ca.crt and raftfs.token; Prometheus
-        itself and its own configuration are not touched.
+      - For hosts in raftfs_prometheus. Writes raftfs-scrape.yml, raftfs-alerts.yml, raftfs-ca.crt and raftfs.token.
+        Does not install Prometheus or change its main configuration.
     options:
       raftfs_prometheus_dir:
         type: path
         default: /etc/prometheus
-        description: The folder that they are put into. It has to be there.
+        description: Existing directory to write the files to.
       raftfs_prometheus_tls:
         type: dict
         default: {}
-        description: More for `tls_config`, as cert_file and key_file, if raftfs_require_client_cert is set.
+        description: >-
+          Additional `tls_config` settings, such as cert_file and key_file if raftfs_require_client_cert is set.
       raftfs_prometheus_group:
         type: str
         default: prometheus
-        description: The group that may read the token with which Prometheus asks the nodes.
+        description: Group that can read the access token that Prometheus uses to scrape the nodes.
   replicator:
-    short_description: A replicator between this site and another one
+    short_description: Asynchronous replication between this site and another
     description:
-      - For the hosts of the group raftfs_replicators, which only the inventory of the second site has. They let this site follow the
-        other one, and after a change of sites the other one follow this one.
+      - For hosts in raftfs_replicators, a group that only the inventory of the standby site defines. The replicators
+        copy changes from the other site to this one, and in the opposite direction after a switchover.
     options:
       raftfs_other_urls:
         type: list
@@ -346,52 +376,59 @@ argument_specs:
       raftfs_other_ca:
         type: str
         default: ""
-        description: File on the controller with the CA of the other site. Empty = it has no TLS.
+        description: >-
+          File on the controller with the CA certificate of the other site. Leave it empty if that site does not use
+          TLS.
       raftfs_other_token:
         type: str
         default: ""
-        description: File on the controller with a token of the other site that has admin:/. Empty = it needs none.
+        description: >-
+          File on the controller with a token that has admin:/ on the other site. Leave it empty if that site needs no
+          token.
       raftfs_other_cert:
         type: str
         default: ""
-        description: File on the controller with a certificate and its key, if the other site requires one of its clients.
+        description: File on the controller with a client certificate and its key, if the other site requires one.
       raftfs_follow_paths:
         type: list
         elements: str
         default: [/]
-        description: What is followed.
+        description: Paths to replicate.
       raftfs_follow_options:
         type: list
         elements: str
         default: []
-        description: More options of `raftfs follow` (docs/operations/replication.md), as --rate=08:00-18:00=5M, --jobs=4 or --with=quotas.
+        description: >-
+          Additional options for `raftfs follow`, such as --rate=08:00-18:00=5M, --jobs=4 or --with=quotas
+          (docs/operations/replication.md).
       raftfs_follow_lag_s_max:
         type: int
         default: 300
-        description: doctor.yml complains if the target is more than so many seconds behind.
+        description: doctor.yml reports a problem if the replication lag exceeds this many seconds.
   promote:
-    short_description: A target takes writes, as its source is lost
+    short_description: Fail over to the standby cluster after the source is lost
     description:
-      - Run on one member of the target.
+      - Runs on one member of the standby cluster.
     options:
       raftfs_promote:
         type: str
         default: ""
-        description: The name of the cluster, if it shall be promoted. Empty = only look.
+        description: >-
+          Set this to the cluster ID to confirm the promotion. If empty, only the replication status is shown.
       raftfs_promote_anyway:
         type: bool
         default: false
-        description: Promote although the other site serves. Both take writes then.
+        description: Promote the standby even if the other site is available. Both sites then accept writes.
   change_sites:
-    short_description: One site takes writes, and the other one follows it
+    short_description: Switch over between the source and the standby
     description:
-      - Run on one host of raftfs_replicators. Both sites have to serve.
+      - Runs on one host in raftfs_replicators. Both sites must be available.
     options:
       raftfs_change_to:
         type: str
         default: ""
-        description: "For change_sites.yml, which needs it: the name of the cluster that shall take writes."
+        description: Required by change_sites.yml. ID of the cluster that should accept writes.
       raftfs_rehearsal_file:
         type: str
         default: .raftfs-rehearsal in the first of raftfs_follow_paths
-        description: The file that rehearse_change.yml writes and removes. It has to be at a path that is followed.
+        description: Test file that rehearse_change.yml writes and deletes. It must be under a replicated path.

@@ -1,7 +1,7 @@
 ---
 galaxy_info:
   author: raftfs
-  description: A member of a raftfs cluster, with its user, releases, unit and packet filter
+  description: Installs and configures a raftfs node, including its system user, releases, systemd unit and firewall rules
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

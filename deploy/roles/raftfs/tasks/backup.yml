@@ -1,6 +1,6 @@
 ---
 # A timer and a service that take backups. backup.yml starts the same service.
-- name: Make the directory of the backups
+- name: Create the backup directory
   ansible.builtin.file:
     path: "{{ raftfs_backup_dir }}"
     state: directory
@@ -10,7 +10,7 @@
   vars: # in check mode, the user may not exist yet
     raftfs_owner_now: "{{ omit if ansible_check_mode and raftfs_account is changed else raftfs_user }}"
 
-- name: Write service and timer
+- name: Write the systemd service and timer
   ansible.builtin.template:
     src: "{{ item }}.j2"
     dest: /etc/systemd/system/{{ item }}

@@ -1,7 +1,7 @@
 ---
 # Checks, without changing anything: did the last backup succeed, is the timer enabled, and is the newest backup recent
 # enough?
-- name: Ask systemd
+- name: Get the state of the backup service and timer
   ansible.builtin.command:
     argv: [/usr/bin/systemctl, show, --property=ActiveState, --value, raftfs-backup.service, raftfs-backup.timer]
   register: raftfs_backup_states
@@ -16,7 +16,7 @@
   failed_when: false
   check_mode: false
 
-- name: Keep what is wrong with them
+- name: Record backup problems
   ansible.builtin.set_fact:
     raftfs_wrong_backups: "{{ raftfs_backup_problems }}"
   vars:
@@ -25,11 +25,11 @@
     raftfs_backup_age_h: "{{ ((now().timestamp() - raftfs_backups_listed[-1].created_ms / 1000) / 3600) | round(1)
       if raftfs_backups_listed else 0 }}"
     raftfs_backup_problems: >-
-      {{ (['the last backup failed: `journalctl -u raftfs-backup` on ' ~ inventory_hostname ~ ' says why']
+      {{ (['The last backup failed. See `journalctl -u raftfs-backup` on ' ~ inventory_hostname ~ '.']
           if raftfs_backup_states_now[0] == 'failed' else [])
-      + (['raftfs-backup.timer on ' ~ inventory_hostname ~ ' is ' ~ raftfs_backup_states_now[1] ~ ': site.yml starts it']
+      + (['raftfs-backup.timer on ' ~ inventory_hostname ~ ' is ' ~ raftfs_backup_states_now[1] ~ '. Run site.yml to start it.']
          if raftfs_backup_states_now[1] != 'active' else [])
-      + (['there is no backup in ' ~ raftfs_backup_dir ~ ' on ' ~ inventory_hostname ~ ' yet: backup.yml takes one']
+      + (['There is no backup in ' ~ raftfs_backup_dir ~ ' on ' ~ inventory_hostname ~ ' yet. Run backup.yml to create one.']
          if not raftfs_backups_listed else [])
-      + (['the newest backup in ' ~ raftfs_backup_dir ~ ' on ' ~ inventory_hostname ~ ' is ' ~ raftfs_backup_age_h ~ ' h old']
+      + (['The newest backup in ' ~ raftfs_backup_dir ~ ' on ' ~ inventory_hostname ~ ' is ' ~ raftfs_backup_age_h ~ ' hours old.']
          if raftfs_backup_age_h | float > raftfs_backup_age_h_max | float else []) }}

@@ -1,5 +1,5 @@
 ---
-- name: Ask systemd when that is
+- name: Parse the backup schedule with systemd
   ansible.builtin.command:
     argv: [/usr/bin/systemd-analyze, calendar, "{{ raftfs_backup_calendar }}"]
   register: raftfs_backup_when
@@ -7,8 +7,8 @@
   failed_when: false
   check_mode: false
 
-- name: Refuse a time that systemd does not understand
+- name: Require a valid backup schedule
   ansible.builtin.assert:
     that: raftfs_backup_when.rc == 0
-    fail_msg: "raftfs_backup_calendar is no time that systemd understands: {{ raftfs_backup_when.stderr }}"
+    fail_msg: "raftfs_backup_calendar is not a valid systemd calendar expression: {{ raftfs_backup_when.stderr }}"
     quiet: true

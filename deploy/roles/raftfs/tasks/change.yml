@@ -1,7 +1,7 @@
 ---
 # Lets the site raftfs_new (here or there) take writes, and the other one follow it, from wherever an earlier run has ended.
 # sites.yml has run. Adds the planned promotion, with its times, to raftfs_promotions.
-- name: Change sites
+- name: Switch over to the other site
   vars:
     raftfs_old: "{{ 'there' if raftfs_new == 'here' else 'here' }}"
     raftfs_forth: "{{ [raftfs_command, 'follow'] + raftfs_sites[raftfs_old] | raftfs_site_words('from', raftfs_tls_on_machine)
@@ -10,38 +10,38 @@
       + raftfs_sites[raftfs_old] | raftfs_site_words('to', raftfs_tls_on_machine) }}"
   when: raftfs_pair.source != raftfs_new
   block:
-    - name: Let the target catch up while the source still takes writes
+    - name: Let the standby catch up while the source still accepts writes
       ansible.builtin.command:
         argv: "{{ ['timeout', raftfs_settle_s_max | string] + raftfs_forth + ['--once'] + raftfs_follow_options + raftfs_follow_paths }}"
       changed_when: false
       when: raftfs_pair.target == raftfs_new
 
-    - name: Stop writes at the source, and promote the target
+    - name: Stop writes on the source and promote the standby
       ansible.builtin.command:
         argv: "{{ ['timeout', raftfs_settle_s_max | string] + raftfs_forth + ['--promote'] }}"
       register: raftfs_promoted
       changed_when: true
       when: raftfs_pair[raftfs_new].state == 'read-only'
 
-    - name: Keep how long that took
+    - name: Record the duration of the switchover
       ansible.builtin.set_fact:
         raftfs_promotions: "{{ raftfs_promotions | default([]) + [{'start': raftfs_promoted.start, 'end': raftfs_promoted.end}] }}"
       when: raftfs_promoted is not skipped
 
-    - name: Let the old source follow
+    - name: Turn the former source into the standby
       ansible.builtin.command:
         argv: "{{ ['timeout', raftfs_settle_s_max | string] + raftfs_back + ['--back', '--once'] + raftfs_follow_options }}"
       register: raftfs_returned
       changed_when: true
 
-    - name: Say what it did
+    - name: Show the result
       ansible.builtin.debug:
         msg: "{{ raftfs_returned.stderr_lines + raftfs_returned.stdout_lines }}"
 
-- name: Look at both sites again
+- name: Get the new replication state of both sites
   ansible.builtin.import_tasks: sites.yml
 
-- name: See whether the sites have changed
+- name: Verify that the switchover succeeded
   ansible.builtin.assert:
     that: raftfs_pair.source == raftfs_new
     fail_msg: "{{ raftfs_pair.says }}"

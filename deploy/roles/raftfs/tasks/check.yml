@@ -1,7 +1,7 @@
 ---
 # Runs a command of the release on the controller, as the machines may not have the release yet. raftfs_asked_words: the
 # arguments of the command; raftfs_asked_text: its standard input.
-- name: Let the release look at its settings
+- name: Validate the configuration with the selected release
   ansible.builtin.command:
     argv: "{{ [ansible_playbook_python, '-P', '-m', 'raftfs_cli'] + raftfs_asked_words }}"
     stdin: "{{ raftfs_asked_text | default('') }}"
@@ -15,8 +15,8 @@
   check_mode: false
 
 # If the controller lacks the libraries of raftfs, this check is skipped; the machines refuse wrong settings later.
-- name: Refuse settings that the release refuses
+- name: Require a valid configuration
   ansible.builtin.assert:
     that: raftfs_settings_read.rc == 0 or 'ModuleNotFoundError' in raftfs_settings_read.stderr
-    fail_msg: "The settings of {{ inventory_hostname }} are refused: {{ raftfs_settings_read.stderr }}"
+    fail_msg: "The configuration of {{ inventory_hostname }} is invalid: {{ raftfs_settings_read.stderr }}"
     quiet: true

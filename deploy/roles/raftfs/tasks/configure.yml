@@ -1,5 +1,5 @@
 ---
-- name: Give the data directory to the program
+- name: Set the owner of the data directory
   ansible.builtin.file:
     path: "{{ raftfs_data_dir }}"
     state: directory
@@ -9,7 +9,7 @@
   vars: # in check mode, the user may not exist yet
     raftfs_owner_now: "{{ omit if ansible_check_mode and raftfs_account is changed else raftfs_user }}"
 
-- name: Write the configuration, after the program itself has checked it
+- name: Validate and write the configuration file
   ansible.builtin.template:
     src: node.toml.j2
     dest: "{{ raftfs_etc }}/node.toml"
@@ -18,7 +18,7 @@
     mode: "0640"
     validate: "{{ raftfs_release_dir }}/bin/raftfs node check --config %s"
 
-- name: Write the unit
+- name: Write the systemd unit
   ansible.builtin.import_tasks: unit.yml
   vars:
     raftfs_unit: raftfs-node

@@ -1,5 +1,5 @@
 ---
-- name: Run the doctor
+- name: Run raftfs doctor
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", doctor]
   environment: "{{ raftfs_environment }}"
@@ -9,12 +9,12 @@
   check_mode: false
   run_once: true
 
-- name: Say what it found
+- name: Show the output of raftfs doctor
   ansible.builtin.debug:
     msg: "{{ raftfs_doctor.stdout_lines + raftfs_doctor.stderr_lines }}"
   run_once: true
 
-- name: Keep whether something is wrong
+- name: Record cluster problems
   ansible.builtin.set_fact:
     raftfs_wrong_in_cluster: "{{ [] if raftfs_doctor.rc == 0 or inventory_hostname != ansible_play_hosts[0] else
-      ['raftfs doctor found something (exit code ' ~ raftfs_doctor.rc ~ '):'] + raftfs_doctor.stdout_lines + raftfs_doctor.stderr_lines }}"
+      ['raftfs doctor found problems (exit code ' ~ raftfs_doctor.rc ~ '):'] + raftfs_doctor.stdout_lines + raftfs_doctor.stderr_lines }}"

@@ -1,6 +1,6 @@
 ---
 # All wheels are copied in one archive, as each single file would take several round trips to the machine.
-- name: Make a place for the archive on the controller
+- name: Create a temporary location for the archive on the controller
   ansible.builtin.tempfile:
     suffix: .tar
   delegate_to: localhost
@@ -9,7 +9,7 @@
   changed_when: false
   register: raftfs_archive
 
-- name: Pack the wheels
+- name: Archive the wheels
   ansible.builtin.command:
     argv: "{{ ['tar', '--create', '--file', raftfs_archive.path, '--directory', raftfs_wheel | dirname, raftfs_wheel | basename]
       + (['--directory', raftfs_wheelhouse, '.'] if raftfs_wheelhouse else []) }}"
@@ -18,7 +18,7 @@
   run_once: true
   changed_when: false
 
-- name: Bring the wheels to the machine
+- name: Copy the wheels to the host
   ansible.builtin.unarchive:
     src: "{{ raftfs_archive.path }}"
     dest: "{{ raftfs_release_dir }}/wheels"
@@ -34,7 +34,7 @@
   run_once: true
   changed_when: false
 
-- name: Make a virtual environment of them, and see that the program runs in it
+- name: Create the virtual environment and check that raftfs runs
   ansible.builtin.shell:
     cmd: |
       set -eu

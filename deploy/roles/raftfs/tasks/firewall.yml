@@ -1,7 +1,7 @@
 ---
 # The rules are in a table of their own, so that other rules on this machine stay as they are. They contain addresses, not
 # names: they are loaded before the network is up, and a name that cannot be resolved would keep the node from starting.
-- name: Look up the addresses of the members
+- name: Resolve the addresses of the members
   ansible.builtin.command:
     argv: [getent, ahosts, "{{ item }}"]
   loop: "{{ raftfs_members | map(attribute='address') }}"
@@ -9,7 +9,7 @@
   changed_when: false
   check_mode: false
 
-- name: Write the rules
+- name: Write the firewall rules
   ansible.builtin.template:
     src: nftables.conf.j2
     dest: "{{ raftfs_etc }}/nftables.conf"
@@ -25,7 +25,7 @@
       + raftfs_named_sources.results | map(attribute='stdout_lines') | flatten | map('split') | map('first') | unique | sort }}
   register: raftfs_rules
 
-- name: Make a place for what nftables.service does besides
+- name: Create the drop-in directory for nftables.service
   ansible.builtin.file:
     path: /etc/systemd/system/nftables.service.d
     state: directory
@@ -33,7 +33,7 @@
     group: root
     mode: "0755"
 
-- name: Write the unit that loads them, and let nftables.service load them again
+- name: Write the firewall unit and the nftables.service drop-in
   ansible.builtin.template:
     src: "{{ item.src }}"
     dest: /etc/systemd/system/{{ item.dest }}
@@ -47,7 +47,7 @@
     label: "{{ item.dest }}"
   register: raftfs_firewall_units
 
-- name: See whether they are loaded
+- name: Check whether the firewall rules are loaded
   ansible.builtin.command:
     argv: [/usr/sbin/nft, list, table, inet, raftfs]
   register: raftfs_table
@@ -55,7 +55,7 @@
   failed_when: false
   check_mode: false
 
-- name: Load the rules
+- name: Load the firewall rules
   ansible.builtin.systemd_service:
     name: raftfs-firewall.service
     enabled: true

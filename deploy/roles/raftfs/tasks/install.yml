@@ -1,6 +1,6 @@
 ---
 # Runs after the preflight, which has set raftfs_seen, with the release that is in use.
-- name: See which packages are missing
+- name: Check for missing packages
   ansible.builtin.command:
     argv: "{{ ['dpkg-query', '--show', '--showformat', '${Package} ${db:Status-Abbrev}\n'] + raftfs_packages_here }}"
   register: raftfs_packages_found
@@ -15,12 +15,12 @@
     install_recommends: false
   when: raftfs_packages_found.rc != 0
 
-- name: Make the group
+- name: Create the system group
   ansible.builtin.group:
     name: "{{ raftfs_user }}"
     system: true
 
-- name: Make the user
+- name: Create the system user
   ansible.builtin.user:
     name: "{{ raftfs_user }}"
     group: "{{ raftfs_user }}"
@@ -30,7 +30,7 @@
     shell: /usr/sbin/nologin
   register: raftfs_account
 
-- name: Make the folder of the configuration
+- name: Create the configuration directory
   ansible.builtin.file:
     path: "{{ raftfs_etc }}"
     state: directory
@@ -42,12 +42,12 @@
   ansible.builtin.import_tasks: release.yml
 
 # A machine that already uses a release gets another one only by restart.yml, one member after the other.
-- name: Use the first release
+- name: Activate the first release
   ansible.builtin.import_tasks: switch.yml
   when: raftfs_seen.release | length == 0
 
 # `umount` runs the command under its second name, and the command then prints the files that could not be saved.
-- name: Put the command into the path of all users, and where umount looks for it
+- name: Link the raftfs command and the umount helper
   ansible.builtin.file:
     src: "{{ raftfs_command }}"
     dest: "{{ item }}"

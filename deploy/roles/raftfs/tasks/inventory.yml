@@ -1,10 +1,10 @@
 ---
 # Checks that need only the inventory and no machine.
-- name: Look at the types of the variables
+- name: Validate the variable types
   ansible.builtin.validate_argument_spec:
     argument_spec: "{{ (lookup('ansible.builtin.file', role_path ~ '/meta/argument_specs.yml') | from_yaml).argument_specs.main.options }}"
 
-- name: Look through the inventory
+- name: Validate the inventory
   ansible.builtin.assert:
     that: raftfs_problems | length == 0
     fail_msg: "{{ raftfs_problems | join('\n') }}"
@@ -13,22 +13,24 @@
     raftfs_problems: "{{ raftfs_members | raftfs_inventory_problems(raftfs_even_members | bool) }}"
   run_once: true
 
-- name: Look at the name of the cluster
+- name: Validate the cluster ID
   ansible.builtin.assert:
     that: raftfs_cluster_id is match('^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$')
-    fail_msg: "raftfs_cluster_id is {{ raftfs_cluster_id | to_json }}: set it to a name of letters, digits, '.', '_', '-'"
+    fail_msg: >-
+      raftfs_cluster_id is {{ raftfs_cluster_id | to_json }}. Set it to a name that consists of letters, digits, '.',
+      '_' and '-'.
     quiet: true
   run_once: true
 
-- name: Look at the first token
+- name: Validate the root token
   ansible.builtin.assert:
     that: raftfs_root_token is match('^(raftfs_[A-Za-z0-9_-]{43})?$')
-    fail_msg: "raftfs_root_token is no token of raftfs: `raftfs token new FILE` makes one"
+    fail_msg: "raftfs_root_token is not a valid raftfs token. Generate one with `raftfs token new FILE`."
     quiet: true
   run_once: true
   no_log: true
 
-- name: Look for the wheel
+- name: Find the wheel
   ansible.builtin.stat:
     path: "{{ raftfs_wheel }}"
     checksum_algorithm: sha256
@@ -38,18 +40,20 @@
   register: raftfs_wheel_file
   check_mode: false
 
-- name: Refuse to go on without a wheel
+- name: Require the wheel
   ansible.builtin.assert:
     that:
       - raftfs_wheel_file.stat.exists | bool
       - (raftfs_wheel | basename) is match('^raftfs-[^-]+-.*[.]whl$')
-    fail_msg: "raftfs_wheel is {{ raftfs_wheel | to_json }}: it has to be the path of raftfs-VERSION-py3-none-any.whl here"
+    fail_msg: >-
+      raftfs_wheel is {{ raftfs_wheel | to_json }}. It must be the path of raftfs-VERSION-py3-none-any.whl on the
+      controller.
     quiet: true
   run_once: true
 
-- name: Refuse a folder of wheels that is not there
+- name: Check that the wheelhouse exists
   ansible.builtin.assert:
     that: raftfs_wheelhouse == '' or raftfs_wheelhouse is directory
-    fail_msg: "raftfs_wheelhouse is {{ raftfs_wheelhouse | to_json }}: it has to be a folder here"
+    fail_msg: "raftfs_wheelhouse is {{ raftfs_wheelhouse | to_json }}. It must be a directory on the controller."
     quiet: true
   run_once: true

@@ -1,14 +1,14 @@
 ---
 # raftfs_command_word: add or replace. Both can be repeated after an interruption.
-- name: On a member, as this node does not serve yet
+- name: Register the new node through an existing member
   delegate_to: "{{ groups['raftfs_now_member'] | first }}"
   block:
-    - name: Wait until the others have everything
+    - name: Wait for the other members to catch up
       ansible.builtin.import_tasks: settled.yml
       vars:
         raftfs_away: ["{{ raftfs_me.id }}"]
 
-    - name: Tell the cluster
+    - name: Update the cluster membership
       ansible.builtin.command:
         argv: ["{{ raftfs_command }}", cluster, "{{ raftfs_command_word }}", "{{ raftfs_me.id }}", --peer, "{{ raftfs_me.peer }}",
                --url, "{{ raftfs_me.url }}", --no-wait, --timeout, "60"]
@@ -19,14 +19,14 @@
         raftfs_membership: "{{ (raftfs_settled.stdout | from_json).members | selectattr('id', 'equalto', raftfs_me.id)
           | map(attribute='role') | first | default('') }}"
 
-- name: Switch to the release, if the machine had another one
+- name: Activate the release if the host had a different one
   ansible.builtin.import_tasks: switch.yml
 
-- name: See what the node starts with
+- name: Compute the checksum of the node configuration
   ansible.builtin.import_tasks: wanted.yml
   vars:
     raftfs_service: node
     raftfs_taken_in: "{{ raftfs_node_taken_in }}"
 
-- name: Start it, and wait until it votes and has everything
+- name: Start the node and wait until it is a voter and has caught up
   ansible.builtin.import_tasks: start.yml

@@ -1,6 +1,6 @@
 ---
 # Sets raftfs_leader, the id of the member that leads.
-- name: Ask the cluster
+- name: Get the cluster status
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", cluster, status, --json]
   environment: "{{ raftfs_environment }}"
@@ -10,6 +10,6 @@
   check_mode: false
   run_once: true
 
-- name: Keep the leader's name
+- name: Record the leader
   ansible.builtin.set_fact:
     raftfs_leader: "{{ (raftfs_asked.stdout | from_json).leader.id | default('') if raftfs_asked.rc == 0 else '' }}"

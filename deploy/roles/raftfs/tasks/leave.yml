@@ -9,7 +9,7 @@
   check_mode: false
   run_once: true
 
-- name: See where large files lie
+- name: Get the placement of large files
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", cluster, capacity, --json, --timeout, "10"]
   environment: "{{ raftfs_environment }}"
@@ -18,7 +18,7 @@
   check_mode: false
   run_once: true
 
-- name: Let the others take over what it holds
+- name: Drain the member
   when:
     - (raftfs_placed.stdout | from_json).copies > 0
     - raftfs_leaving_id in (raftfs_before_leaving.stdout | from_json).members | map(attribute='id')
@@ -26,7 +26,7 @@
     raftfs_leaving_id: "{{ hostvars[raftfs_leaving].raftfs_id | default(raftfs_leaving) }}"
   block:
     # All at once: no chunk moves to a member that is removed next, and several of them may be dead.
-    - name: Place the files without the members that leave
+    - name: Exclude the departing members from placement
       ansible.builtin.command:
         argv: "{{ [raftfs_command, 'cluster', 'place', '--timeout', '60']
           + groups['raftfs_now_leaving'] | raftfs_ids(hostvars)
@@ -36,12 +36,12 @@
       changed_when: true
       run_once: true
 
-    - name: Wait until the others have them
+    - name: Wait for rebalancing to finish
       ansible.builtin.include_tasks: settled.yml
       vars:
         raftfs_away: "{{ groups['raftfs_now_leaving'] | raftfs_ids(hostvars) }}"
 
-- name: End the membership
+- name: Remove the member from the cluster
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", cluster, remove, "{{ raftfs_leaving_id }}", --timeout, "{{ raftfs_settle_s_max | string }}"]
   environment: "{{ raftfs_environment }}"
@@ -51,7 +51,7 @@
   vars:
     raftfs_leaving_id: "{{ hostvars[raftfs_leaving].raftfs_id | default(raftfs_leaving) }}"
 
-- name: Wait until the others are at rest
+- name: Wait for the remaining members to catch up
   ansible.builtin.import_tasks: settled.yml
   vars:
     raftfs_away: "{{ groups['raftfs_now_leaving'] | raftfs_ids(hostvars) }}"

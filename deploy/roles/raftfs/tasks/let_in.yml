@@ -12,7 +12,7 @@
   check_mode: false
   run_once: true
 
-- name: Let the certificates of backups and replicators in
+- name: Authorize the certificates of backup hosts and replicators
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", token, create, "{{ item[0] }}", "{{ item[1] }}", --certificate]
   environment: "{{ raftfs_environment }}"
@@ -23,7 +23,7 @@
     + groups['raftfs_replicators'] | default([]) | map('regex_replace', '^', 'replicator-') | difference(raftfs_names_known)
     | product(['admin:/']) }}"
 
-- name: Let the token of Prometheus in
+- name: Register the Prometheus token
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", token, create, prometheus, --file, /dev/stdin]
     stdin: "{{ lookup('ansible.builtin.file', raftfs_tokens_dir ~ '/prometheus.token') }}"
@@ -36,7 +36,7 @@
     - "'prometheus' not in raftfs_names_known"
     - not ansible_check_mode
 
-- name: Let the tokens of endpoints for other protocols in
+- name: Register the tokens of the S3 and WebDAV gateways
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", token, create, "{{ item[0] }}", "{{ item[1] }}", --file, /dev/stdin]
     stdin: "{{ lookup('ansible.builtin.file', raftfs_tokens_dir ~ '/' ~ item[0] ~ '.token') }}"

@@ -1,31 +1,31 @@
 ---
 # Finds out which data each survivor has, and which writes could be lost. This stops the nodes; without a confirmation of the
 # recovery, they are started again.
-- name: Name the hosts that are lost
+- name: Determine the lost hosts
   ansible.builtin.set_fact:
     raftfs_lost_hosts: "{{ groups['raftfs_nodes'] | difference(groups['raftfs_now_survivor']) | sort }}"
 
-- name: Refuse a confirmation of something else
+- name: Check that the confirmation matches the cluster and the lost hosts
   ansible.builtin.assert:
     that:
       - raftfs_recover == raftfs_cluster_id
       - raftfs_recover_lost.split(',') | select | sort == raftfs_lost_hosts
     fail_msg: >-
-      To recover, name the cluster and the hosts that are lost, as they are: raftfs_recover={{ raftfs_cluster_id }}
-      raftfs_recover_lost={{ raftfs_lost_hosts | join(',') }}. Nothing was touched
+      No changes were made. To confirm the recovery, name the cluster and exactly the lost hosts:
+      raftfs_recover={{ raftfs_cluster_id }} raftfs_recover_lost={{ raftfs_lost_hosts | join(',') }}
     quiet: true
   run_once: true
   when: raftfs_recover | length > 0
 
-- name: Refuse to go on with a recovery that was interrupted
+- name: Check for an interrupted recovery
   ansible.builtin.assert:
     that: "'recovery.json' not in raftfs_left.stdout_lines"
     fail_msg: >-
-      A recovery of {{ raftfs_me.id }} was decided and interrupted: `systemctl start raftfs-node` on {{ inventory_hostname }}
-      finishes it
+      A recovery of {{ raftfs_me.id }} was started but interrupted. To finish it, run `systemctl start raftfs-node` on
+      {{ inventory_hostname }}.
     quiet: true
 
-- name: Ask whether the cluster serves
+- name: Check whether the cluster has a quorum
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", cluster, status, --json, --timeout, "10"]
   environment: "{{ raftfs_environment }}"
@@ -34,13 +34,13 @@
   failed_when: false
   check_mode: false
 
-- name: Refuse to recover what serves
+- name: Prevent recovery of a cluster that has a quorum
   ansible.builtin.assert:
     that: raftfs_asked.rc != 0 or not (raftfs_asked.stdout | from_json).quorum
-    fail_msg: "The cluster serves with a quorum. There is nothing to recover: replace_node.yml replaces what is lost"
+    fail_msg: "The cluster has a quorum, so it does not need recovery. To replace a lost member, run replace_node.yml."
     quiet: true
 
-- name: Look at the survivors
+- name: Inspect the survivors
   when: not ansible_check_mode
   vars:
     raftfs_is_left_alone: "{{ raftfs_recover | length == 0 or raftfs_chosen.rc | default(1) != 0 }}"
@@ -51,13 +51,13 @@
         state: stopped
       changed_when: raftfs_recover | length > 0
 
-    - name: Survey it
+    - name: Inspect the data directory
       ansible.builtin.command:
         argv: "{{ raftfs_as_user + ['recover', '--config', raftfs_etc ~ '/node.toml', '--dry-run', '--json'] }}"
       register: raftfs_surveyed
       changed_when: false
 
-    - name: Bring the surveys of all to each
+    - name: Copy the inspection reports to all survivors
       ansible.builtin.copy:
         content: "{{ hostvars[item].raftfs_surveyed.stdout }}\n"
         dest: "{{ raftfs_etc }}/survivor-{{ item }}.json"
@@ -68,28 +68,28 @@
       diff: false
       loop: "{{ groups['raftfs_now_survivor'] | difference([inventory_hostname]) }}"
 
-    - name: Compare it with the others
+    - name: Compare this survivor with the others
       ansible.builtin.command:
         argv: "{{ raftfs_as_user + ['recover', '--config', raftfs_etc ~ '/node.toml', '--dry-run'] + raftfs_compared }}"
       register: raftfs_compared_text
       changed_when: false
 
     # Only one machine is asked: if two survivors are equally good, each would name itself.
-    - name: Ask which one is the best
+    - name: Select the best survivor
       ansible.builtin.command:
         argv: "{{ raftfs_as_user + ['recover', '--config', raftfs_etc ~ '/node.toml', '--dry-run', '--json'] + raftfs_compared }}"
       register: raftfs_chosen
       changed_when: false
       run_once: true
 
-    - name: Say what was found
+    - name: Show the inspection results
       ansible.builtin.debug:
         msg: "{{ raftfs_compared_text.stdout_lines | reject('match', raftfs_not_shown) | list }}"
       vars: # the comparison is the same on all machines, so only the first one shows it
-        raftfs_not_shown: "{{ '^compared by' if inventory_hostname != ansible_play_hosts[0] else '^$' }}"
+        raftfs_not_shown: "{{ '(?i)^survivors' if inventory_hostname != ansible_play_hosts[0] else '^$' }}"
 
   always:
-    - name: Start the node again, as it was
+    - name: Restart the node unchanged
       ansible.builtin.systemd_service:
         name: raftfs-node.service
         state: started
@@ -97,7 +97,7 @@
       changed_when: false
       when: raftfs_is_left_alone | bool
 
-    - name: Remove the surveys
+    - name: Remove the inspection reports
       ansible.builtin.file:
         path: "{{ raftfs_etc }}/survivor-{{ item }}.json"
         state: absent
@@ -105,11 +105,12 @@
       loop: "{{ groups['raftfs_now_survivor'] }}"
       when: raftfs_is_left_alone | bool
 
-- name: Say how to recover
+- name: Show the recovery command
   ansible.builtin.debug:
     msg:
-      - "The best survivor is {{ (raftfs_chosen.stdout | from_json).choose }}. Lost, and never to be started again: {{ raftfs_lost_hosts | join(', ') }}"
-      - "If they are gone for good, and what stands above may be lost, run again with:
+      - "The best survivor is {{ (raftfs_chosen.stdout | from_json).choose }}. These hosts are considered lost and must never be
+        started again: {{ raftfs_lost_hosts | join(', ') }}"
+      - "If they are permanently lost and you accept the possible data loss shown above, run this playbook again with:
         -e raftfs_recover={{ raftfs_cluster_id }} -e raftfs_recover_lost={{ raftfs_lost_hosts | join(',') }}"
   run_once: true
   when: raftfs_recover | length == 0 and not ansible_check_mode

@@ -2,6 +2,6 @@
 - name: Configure the node
   ansible.builtin.import_tasks: configure.yml
 
-- name: Let members alone to the peer port
+- name: Restrict the peer port to members
   ansible.builtin.import_tasks: firewall.yml
   when: raftfs_firewall | bool

@@ -1,5 +1,5 @@
 ---
-- name: Look for the disk of the data
+- name: Find the mount point of the data directory
   ansible.builtin.command:
     argv: [/usr/bin/mountpoint, --quiet, "{{ raftfs_data_mount }}"]
   register: raftfs_mountpoint
@@ -8,12 +8,13 @@
   check_mode: false
   when: raftfs_data_mount | length > 0
 
-- name: Refuse to write to another disk than the one that is meant
+- name: Check that the expected disk is mounted
   ansible.builtin.assert:
     that:
       - raftfs_mountpoint.rc == 0
       - (raftfs_data_dir ~ '/').startswith(raftfs_data_mount.rstrip('/') ~ '/')
     fail_msg: >-
-      On {{ inventory_hostname }}, nothing is mounted at {{ raftfs_data_mount }}, or {{ raftfs_data_dir }} is not in it
+      On {{ inventory_hostname }}, nothing is mounted at {{ raftfs_data_mount }}, or {{ raftfs_data_dir }} is not under
+      that mount point.
     quiet: true
   when: raftfs_data_mount | length > 0

@@ -1,6 +1,6 @@
 ---
 # survey.yml has set raftfs_has_moved. All steps can be repeated after an interruption.
-- name: See what the node starts with
+- name: Compute the checksum of the node configuration
   ansible.builtin.import_tasks: wanted.yml
   vars:
     raftfs_service: node
@@ -12,17 +12,17 @@
     state: restarted
     daemon_reload: true
 
-- name: Tell the cluster
+- name: Update the cluster membership
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", cluster, move, "{{ raftfs_me.id }}", --peer, "{{ raftfs_me.peer }}", --url, "{{ raftfs_me.url }}",
            --timeout, "60"]
   environment: "{{ raftfs_environment }}"
   changed_when: true
 
-- name: Wait until it has everything
+- name: Wait for the node to catch up
   ansible.builtin.import_tasks: settled.yml
   vars:
     raftfs_asked_url: "{{ raftfs_me.url }}"
 
-- name: Keep what this start took in
+- name: Record the configuration that the service started with
   ansible.builtin.import_tasks: applied.yml

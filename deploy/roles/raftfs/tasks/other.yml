@@ -1,7 +1,7 @@
 ---
 # Asks the other site from the controller, as the machines may not have a release yet. Sets raftfs_other_said: the results of
 # raftfs_other_questions.
-- name: Ask the other site
+- name: Query the other site
   ansible.builtin.command:
     argv: "{{ [ansible_playbook_python, '-P', '-m', 'raftfs_cli'] + item + ['--json', '--timeout=5']
       + {'urls': raftfs_other_urls, 'files': raftfs_other_files} | raftfs_site_words('endpoint') }}"

@@ -1,6 +1,6 @@
 ---
 # Files for a Prometheus that is installed and configured in another way.
-- name: Write what to scrape
+- name: Write the scrape configuration
   ansible.builtin.template:
     src: raftfs-scrape.yml.j2
     dest: "{{ raftfs_prometheus_dir }}/raftfs-scrape.yml"
@@ -8,7 +8,7 @@
     group: root
     mode: "0644"
 
-- name: Write when to alert
+- name: Write the alert rules
   ansible.builtin.copy:
     src: "{{ role_path | realpath }}/../../prometheus/alerts.yml"
     dest: "{{ raftfs_prometheus_dir }}/raftfs-alerts.yml"
@@ -16,7 +16,7 @@
     group: root
     mode: "0644"
 
-- name: Write whom to trust
+- name: Install the CA certificate
   ansible.builtin.copy:
     content: "{{ lookup('ansible.builtin.file', *raftfs_prometheus_trusted, wantlist=true, rstrip=true) | join('\n') }}\n"
     dest: "{{ raftfs_prometheus_dir }}/raftfs-ca.crt"
@@ -28,7 +28,7 @@
     raftfs_prometheus_trusted: "{{ ['ca.crt', 'next/ca.crt', 'previous/ca.crt']
       | map('regex_replace', '^', (raftfs_tls_dir | default(inventory_dir ~ '/pki')) ~ '/') | select('file') }}"
 
-- name: Write with what to ask the nodes
+- name: Install the access token for scraping
   ansible.builtin.copy:
     src: "{{ raftfs_tokens_dir }}/prometheus.token"
     dest: "{{ raftfs_prometheus_dir }}/raftfs.token"

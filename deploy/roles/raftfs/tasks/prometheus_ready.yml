@@ -1,15 +1,18 @@
 ---
-- name: Look for the folder and the group of Prometheus
+- name: Check the Prometheus directory and group
   ansible.builtin.shell:
     cmd: >-
-      [ -d {{ raftfs_prometheus_dir | quote }} ] || echo 'there is no folder {{ raftfs_prometheus_dir }} (raftfs_prometheus_dir)';
-      getent group {{ raftfs_prometheus_group | quote }} > /dev/null || echo 'there is no group {{ raftfs_prometheus_group }} (raftfs_prometheus_group)'
+      [ -d {{ raftfs_prometheus_dir | quote }} ] || echo 'the directory {{ raftfs_prometheus_dir }} (raftfs_prometheus_dir) does not exist';
+      getent group {{ raftfs_prometheus_group | quote }} > /dev/null
+      || echo 'the group {{ raftfs_prometheus_group }} (raftfs_prometheus_group) does not exist'
   register: raftfs_prometheus_lacks
   changed_when: false
   check_mode: false
 
-- name: Refuse to write for a Prometheus that is not there
+- name: Require an installed Prometheus
   ansible.builtin.assert:
     that: raftfs_prometheus_lacks.stdout == ''
-    fail_msg: "On {{ inventory_hostname }} {{ raftfs_prometheus_lacks.stdout_lines | join(', and ') }}: install Prometheus first, or correct that"
+    fail_msg: >-
+      On {{ inventory_hostname }}, {{ raftfs_prometheus_lacks.stdout_lines | join(', and ') }}. Install Prometheus
+      first, or correct the variable.
     quiet: true

@@ -1,7 +1,7 @@
 ---
 # Restores the backup into a temporary cluster with one node on this machine. It runs in an empty network namespace, so no
 # other process reaches it and all ports are free. It ends with its transient service, and its directory is removed.
-- name: Make a folder for the scratch cluster
+- name: Create a directory for the temporary cluster
   ansible.builtin.tempfile:
     path: "{{ raftfs_restore_scratch }}"
     prefix: raftfs-rehearsal-
@@ -9,9 +9,9 @@
   changed_when: false
   register: raftfs_rehearsal
 
-- name: Rehearse
+- name: Rehearse the restore
   block:
-    - name: Restore into a scratch cluster, and compare
+    - name: Restore into a temporary cluster and verify the result
       ansible.builtin.command:
         argv: "{{ ['systemd-run', '--quiet', '--wait', '--collect', '--pipe', '--property=PrivateNetwork=yes',
           '--property=ProtectSystem=strict', '--property=PrivateTmp=no',
@@ -27,17 +27,17 @@
           "$raftfs" "$@" --endpoint http://127.0.0.1:7400;
           "$raftfs" dev down --dir scratch >&2
 
-    - name: See whether all of it came back
+    - name: Check that everything was restored
       ansible.builtin.assert:
         that: raftfs_done.written + raftfs_done.same == raftfs_done.backup.files + raftfs_done.backup.directories
-        fail_msg: "Not all came back: {{ raftfs_restored.stdout }}"
+        fail_msg: "The restore is incomplete: {{ raftfs_restored.stdout }}"
         quiet: true
       vars:
         raftfs_done: "{{ raftfs_restored.stdout | from_json }}"
       when: raftfs_restore_paths | length == 0
 
   always:
-    - name: Remove the scratch cluster
+    - name: Remove the temporary cluster
       ansible.builtin.file:
         path: "{{ raftfs_rehearsal.path }}"
         state: absent

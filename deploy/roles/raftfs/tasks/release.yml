@@ -1,15 +1,15 @@
 ---
 # Creates a release at its final place, as a virtual environment contains its own path. The file wheel.sha256 is written
 # last: a release without it is incomplete, and is created again.
-- name: Make the release
+- name: Install the release
   when: not raftfs_seen.is_made
   block:
-    - name: Remove what an interrupted installation left behind
+    - name: Clean up after an interrupted installation
       ansible.builtin.file:
         path: "{{ raftfs_release_dir }}"
         state: absent
 
-    - name: Make the folder of the release
+    - name: Create the release directory
       ansible.builtin.file:
         path: "{{ raftfs_release_dir }}/wheels"
         state: directory
@@ -17,7 +17,7 @@
         group: root
         mode: "0755"
 
-    - name: Fill the release
+    - name: Install the wheels into the release directory
       ansible.builtin.include_tasks: fill.yml
       when: not ansible_check_mode
 

@@ -1,7 +1,7 @@
 ---
 # Mounts the store. An existing mount stays unless its release, options or rights have to change: it reads new certificates
 # by itself, and gets the addresses of new members when it is mounted the next time.
-- name: Look at the process that has it mounted
+- name: Inspect the mount process
   ansible.builtin.shell:
     cmd: tr '\0' '\n' < /proc/$(systemctl show --property=MainPID --value raftfs-mount.service)/cmdline
   register: raftfs_mounted
@@ -23,7 +23,7 @@
   vars:
     raftfs_tls_mine: node
 
-- name: Mount it again
+- name: Remount the filesystem
   when: not ansible_check_mode and (not raftfs_mounted.stdout_lines | raftfs_mount_serves(raftfs_mount_words, raftfs_release_dir)
     or not raftfs_insecure | bool and raftfs_mount_grants != [raftfs_mount_grant])
   vars:
@@ -31,7 +31,7 @@
       | first | default([]) }}"
     raftfs_mounted_at: "{{ raftfs_mounted.stdout_lines | last | quote }}"
   block:
-    - name: Unmount it, if no program uses it
+    - name: Unmount the filesystem unless it is busy
       ansible.builtin.shell:
         cmd: "umount {{ raftfs_mounted_at }}; ! mountpoint --quiet {{ raftfs_mounted_at }}"
       register: raftfs_unmounted
@@ -39,21 +39,22 @@
       failed_when: false
       when: raftfs_mounted.stdout_lines | length > 0
 
-    - name: Refuse to take it away from programs
+    - name: Fail if the mount is busy
       ansible.builtin.assert:
         that: raftfs_unmounted.rc == 0
         fail_msg: >-
-          On {{ inventory_hostname }}, programs use {{ raftfs_mounted_at }}, which has to be mounted again: it stays as it is.
-          `fuser --mount --verbose {{ raftfs_mounted_at }}` names them. End them, and run this playbook again
+          On {{ inventory_hostname }}, {{ raftfs_mounted_at }} must be remounted but is in use, so it was left
+          unchanged. List the processes with `fuser --mount --verbose {{ raftfs_mounted_at }}`, stop them, and run this
+          playbook again.
         quiet: true
       when: raftfs_unmounted is not skipped
 
-    - name: Name the files that it could not save
+    - name: Report files that could not be saved
       ansible.builtin.debug:
         msg: "{{ raftfs_unmounted.stderr_lines }}"
       when: raftfs_unmounted.stderr | default('') != ''
 
-    - name: Let it in, and make what it shows
+    - name: Authorize the mount and create its directory in the cluster
       ansible.builtin.shell:
         cmd: |
           set -eu
@@ -70,14 +71,14 @@
       vars:
         raftfs_tls_mine: node
 
-    - name: Look for a mount whose process has died
+    - name: Check for a stale mount
       ansible.builtin.command:
         argv: [findmnt, --mountpoint, "{{ raftfs_mount_dir }}"]
       register: raftfs_left
       changed_when: false
       failed_when: false
 
-    - name: Make the directory
+    - name: Create the mount point
       ansible.builtin.file:
         path: "{{ raftfs_mount_dir }}"
         state: directory
@@ -87,17 +88,17 @@
       when: raftfs_left.rc != 0
 
     # Not all file systems support this attribute, so errors are ignored.
-    - name: Let no program write to this machine's disk while it is not mounted
+    - name: Protect the mount point against writes while it is unmounted
       ansible.builtin.command:
         argv: [chattr, +i, "{{ raftfs_mount_dir }}"]
       changed_when: false
       failed_when: false
       when: raftfs_left.rc != 0
 
-    - name: Switch to the release
+    - name: Activate the release
       ansible.builtin.import_tasks: switch.yml
 
-    - name: Mount it
+    - name: Mount the filesystem
       ansible.builtin.systemd_service:
         name: raftfs-mount.service
         state: restarted

@@ -1,5 +1,5 @@
 ---
-- name: Make the folder, which a cluster without TLS lacks
+- name: Create the credentials directory
   ansible.builtin.file:
     path: "{{ raftfs_tls_on_machine }}"
     state: directory
@@ -8,7 +8,7 @@
     mode: "0755"
   when: raftfs_insecure | bool
 
-- name: Install the files for the other site
+- name: Install the credentials for the other site
   ansible.builtin.copy:
     src: "{{ raftfs_other_files[item] }}"
     dest: "{{ raftfs_tls_on_machine }}/{{ raftfs_sites.there.files[item] }}"
@@ -19,7 +19,7 @@
   no_log: true
   diff: false
 
-- name: Write the unit
+- name: Write the systemd unit
   ansible.builtin.import_tasks: unit.yml
   vars:
     raftfs_unit: raftfs-replicator

@@ -1,12 +1,12 @@
 ---
 # Restarts a replicator if necessary. The play has `serial: 1`, so that another one goes on.
-- name: See whether it has to start again
+- name: Check whether the service needs a restart
   ansible.builtin.import_tasks: wanted.yml
 
-- name: Start it again
+- name: Restart the service if needed
   when: raftfs_has_to_start | bool and not ansible_check_mode
   block:
-    - name: Switch to the release
+    - name: Activate the release
       ansible.builtin.import_tasks: switch.yml
 
     - name: Restart the replicator
@@ -15,7 +15,7 @@
         state: restarted
         daemon_reload: true
 
-    - name: Wait until this site has begun to follow, now or earlier
+    - name: Wait until replication has been initialized
       ansible.builtin.command:
         argv: "{{ [raftfs_command, 'follow', '--status'] + raftfs_sites.here | raftfs_site_words('to', raftfs_tls_on_machine) }}"
       register: raftfs_begun
@@ -25,10 +25,10 @@
       changed_when: false
       ignore_errors: true
 
-    - name: Look at both sites
+    - name: Check replication
       ansible.builtin.import_tasks: sites.yml
 
-    - name: See whether it has ended since, and what it said
+    - name: Get the state and log of the replicator
       ansible.builtin.shell:  # noqa: command-instead-of-module
         cmd: >-
           systemctl show --property=NRestarts --property=SubState raftfs-replicator;
@@ -37,17 +37,17 @@
       changed_when: false
 
     # While neither site follows the other, a replicator has nothing to do, and ends again and again.
-    - name: Stop at a replicator that does not work
+    - name: Check that the replicator is running
       ansible.builtin.assert:
         that:
           - raftfs_begun.rc == 0
           - raftfs_pair.target == '' or raftfs_replicator_said.stdout_lines[:2] | sort == ['NRestarts=0', 'SubState=running']
-        fail_msg: "The replicator on {{ inventory_hostname }} does not work: {{ raftfs_replicator_said.stdout_lines[2:] | join('\n') }}"
+        fail_msg: "The replicator on {{ inventory_hostname }} is failing: {{ raftfs_replicator_said.stdout_lines[2:] | join('\n') }}"
         quiet: true
 
-    - name: Say how the sites stand
+    - name: Show the replication state
       ansible.builtin.debug:
         msg: "{{ raftfs_pair.says }}"
 
-    - name: Keep what this start took in
+    - name: Record the configuration that the service started with
       ansible.builtin.import_tasks: applied.yml

@@ -1,12 +1,12 @@
 ---
 # Restarts one member of a running cluster. Before and after it, the playbook waits until the members have all data. An error
 # stops the play, and the members that were not restarted yet go on running unchanged.
-- name: Wait until the others have everything
+- name: Wait for the other members to catch up
   ansible.builtin.import_tasks: settled.yml
   vars:
     raftfs_away: ["{{ raftfs_me.id }}"]
 
-- name: Let another member lead
+- name: Transfer leadership to another member
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", cluster, transfer]
   environment: "{{ raftfs_environment }}"
@@ -19,9 +19,9 @@
     - (raftfs_settled.stdout | from_json).leader.id == raftfs_me.id
     - (raftfs_settled.stdout | from_json).members | length > 1
 
-- name: Restart
+- name: Restart the node, with rollback on failure
   block:
-    - name: Switch to the release
+    - name: Activate the release
       ansible.builtin.import_tasks: switch.yml
 
     - name: Restart the node
@@ -31,28 +31,29 @@
         daemon_reload: true
 
   rescue:
-    - name: Go back to the release that ran before
+    - name: Roll back to the previous release
       ansible.builtin.file:
         src: "{{ raftfs_seen.release }}"
         dest: "{{ raftfs_root }}/current"
         state: link
 
-    - name: Start the release that ran before
+    - name: Start the previous release
       ansible.builtin.systemd_service:
         name: raftfs-node.service
         state: restarted
       when: raftfs_seen.release != raftfs_release_dir
 
-    - name: Say that it did not start
+    - name: Report the failed start
       ansible.builtin.fail:
         msg: >-
-          {{ raftfs_me.id }} did not start with {{ raftfs_release_dir }}: `journalctl -u raftfs-node` on the machine says
-          why. It is back at {{ raftfs_seen.release }}. No other member was touched since.
+          {{ raftfs_me.id }} did not start with {{ raftfs_release_dir }} and was rolled back to
+          {{ raftfs_seen.release }}. No further members were changed. Run `journalctl -u raftfs-node` on the host for
+          the cause.
 
-- name: Wait until this member has everything, too
+- name: Wait for this member to catch up
   ansible.builtin.import_tasks: settled.yml
   vars:
     raftfs_asked_url: "{{ raftfs_me.url }}"
 
-- name: Keep what this start took in
+- name: Record the configuration that the service started with
   ansible.builtin.import_tasks: applied.yml

@@ -1,5 +1,5 @@
 ---
-- name: Read every backup there, and see whether it is whole
+- name: Verify all backups
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", backup, verify, "{{ raftfs_restore_from }}"]
   register: raftfs_verified
@@ -8,19 +8,19 @@
   check_mode: false
   when: raftfs_restore_verify | bool
 
-- name: Refuse damaged backups
+- name: Fail if a backup is corrupt
   ansible.builtin.assert:
     that: raftfs_verified.rc == 0
     fail_msg: >-
-      {{ (raftfs_verified.stdout_lines + raftfs_verified.stderr_lines) | join(' | ') }}. If the backup that you want is not concerned:
-      raftfs_restore_verify=false; what is restored is compared with its digests in any case.
+      {{ (raftfs_verified.stdout_lines + raftfs_verified.stderr_lines) | join(' | ') }}. If the backup that you want is
+      not affected, set raftfs_restore_verify=false. Restored files are always verified against their checksums.
     quiet: true
   when: raftfs_restore_verify | bool
 
-- name: Put it back into the cluster
+- name: Restore into the cluster
   when: not raftfs_restore_rehearse | bool
   block:
-    - name: Lend the host the token that may do everything
+    - name: Copy the root token to the host temporarily
       ansible.builtin.copy:
         content: "{{ raftfs_root_token_now }}"
         dest: "{{ raftfs_lent_token }}"
@@ -32,7 +32,7 @@
       diff: false
       when: not raftfs_insecure | bool
 
-    - name: Put it back
+    - name: Restore the backup
       ansible.builtin.command:
         argv: "{{ raftfs_restore_words }}"
       environment: "{{ raftfs_environment | combine({} if raftfs_insecure | bool else {'RAFTFS_TOKEN': '@' ~ raftfs_lent_token}) }}"
@@ -40,23 +40,23 @@
       changed_when: (raftfs_restored.stdout | from_json).written > 0
 
   always:
-    - name: Take it back
+    - name: Remove the root token from the host
       ansible.builtin.file:
         path: "{{ raftfs_lent_token }}"
         state: absent
       changed_when: false
 
-- name: Rehearse
+- name: Rehearse the restore
   ansible.builtin.include_tasks: rehearse.yml
   when: raftfs_restore_rehearse | bool and not ansible_check_mode
 
-- name: Say what was done
+- name: Show the result
   ansible.builtin.debug:
     msg: >-
-      {{ 'Rehearsed: ' if raftfs_restore_rehearse | bool else '' }}backup {{ raftfs_done.backup.name }} of cluster {{ raftfs_done.backup.cluster_id }},
-      {{ raftfs_done.backup.files }} files and {{ raftfs_done.backup.directories }} directories, {{ raftfs_done.backup.size }} bytes:
-      {{ raftfs_done.written }} written, {{ raftfs_done.same }} there already, {{ raftfs_done.skipped }} skipped; all compared with the
-      backup
+      {{ 'Rehearsed: ' if raftfs_restore_rehearse | bool else '' }}backup {{ raftfs_done.backup.name }} of cluster
+      {{ raftfs_done.backup.cluster_id }} ({{ raftfs_done.backup.files }} files, {{ raftfs_done.backup.directories }}
+      directories, {{ raftfs_done.backup.size }} bytes): {{ raftfs_done.written }} written, {{ raftfs_done.same }}
+      already present, {{ raftfs_done.skipped }} skipped. The result was verified against the backup.
   vars:
     raftfs_done: "{{ raftfs_restored.stdout | from_json }}"
   when: not ansible_check_mode

@@ -2,22 +2,22 @@
 # Restarts a server without data (a frontend, or an endpoint for another protocol) if necessary. The play has `serial: 1`, so
 # that the other servers go on answering. raftfs_service and raftfs_taken_in_files: as in wanted.yml; raftfs_service_url: the
 # URL of the server; raftfs_service_ready: the path of its readiness check.
-- name: See whether it has to start again
+- name: Check whether the service needs a restart
   ansible.builtin.import_tasks: wanted.yml
 
-- name: Start it again
+- name: Restart the service if needed
   when: raftfs_has_to_start | bool and not ansible_check_mode
   block:
-    - name: Switch to the release
+    - name: Activate the release
       ansible.builtin.import_tasks: switch.yml
 
-    - name: Restart it
+    - name: Restart the service
       ansible.builtin.systemd_service:
         name: raftfs-{{ raftfs_service }}.service
         state: restarted
         daemon_reload: true
 
-    - name: Wait until it finds the leader
+    - name: Wait until the service can reach the leader
       ansible.builtin.uri:
         url: "{{ raftfs_service_url }}{{ raftfs_service_ready | default('/readyz?verbose') }}"
         ca_path: "{{ omit if raftfs_insecure | bool else raftfs_tls_on_machine ~ '/ca.crt' }}"
@@ -31,5 +31,5 @@
       retries: "{{ raftfs_settle_s_max }}"
       delay: 1
 
-    - name: Keep what this start took in
+    - name: Record the configuration that the service started with
       ansible.builtin.import_tasks: applied.yml

@@ -1,7 +1,7 @@
 ---
 # Checks the services of each machine. Sets raftfs_wrong_here, a list of problems in words, and the groups raftfs_now_silent
 # (no connection by ssh) and raftfs_now_answering (nodes on which the command can ask the cluster).
-- name: Ask systemd, for the packet filter and for the command
+- name: Check the services, the firewall and the raftfs command
   ansible.builtin.shell:  # noqa: command-instead-of-module
     cmd: >-
       systemctl is-active {{ raftfs_services | join(' ') }};
@@ -12,19 +12,19 @@
   failed_when: false
   check_mode: false
 
-- name: Keep what is wrong
+- name: Record service problems
   ansible.builtin.set_fact:
     raftfs_wrong_here: "{{ [raftfs_silent] if raftfs_found.unreachable | default(false) else raftfs_stopped + raftfs_open }}"
   vars:
-    raftfs_silent: "{{ inventory_hostname }} does not answer by ssh: {{ raftfs_found.msg | default('') }}"
+    raftfs_silent: "{{ inventory_hostname }} is unreachable over SSH: {{ raftfs_found.msg | default('') }}"
     raftfs_stopped: "{{ raftfs_services | zip(raftfs_found.stdout_lines | default([])) | rejectattr(1, 'equalto', 'active')
       | map('raftfs_stopped', inventory_hostname) }}"
     # raftfs-firewall.service stays active if another program deletes all rules, so the table itself is checked.
-    raftfs_open: "{{ ['The table `inet raftfs` is gone on ' ~ inventory_hostname ~ ', so everybody reaches the peer port: `systemctl reload
-      raftfs-firewall` there brings it back, and so does site.yml']
+    raftfs_open: "{{ ['The nftables table `inet raftfs` is missing on ' ~ inventory_hostname ~ ', so the peer port is open to any host.
+      To restore it, run `systemctl reload raftfs-firewall` on the host, or run site.yml.']
       if 'raftfs-firewall' in raftfs_services and 'open' in raftfs_found.stdout_lines | default([]) else [] }}"
 
-- name: Sort
+- name: Group the hosts by reachability
   ansible.builtin.group_by:
     key: "raftfs_now_{{ 'silent' if raftfs_found.unreachable | default(false) else 'answering'
       if inventory_hostname in groups['raftfs_nodes'] and 'installed' in raftfs_found.stdout_lines else 'other' }}"

@@ -2,7 +2,7 @@
 # Waits until all members can be reached and have all data that the cluster had when the wait began. raftfs_away: ids of
 # members that are not waited for. raftfs_asked_url: the server that is asked, which has to be ready, too; by default any
 # member that answers.
-- name: Wait until all members are there and have everything
+- name: Wait until all members are available and have caught up
   ansible.builtin.command:
     argv: "{{ [raftfs_command, 'cluster', 'wait', '--json', '--timeout', raftfs_settle_s_max | string]
       + raftfs_away | default([]) | map('regex_replace', '^', '--away=') | list

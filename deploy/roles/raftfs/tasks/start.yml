@@ -7,10 +7,10 @@
     state: started
     daemon_reload: true
 
-- name: Wait until it serves, and all others do
+- name: Wait until all members are available
   ansible.builtin.import_tasks: settled.yml
   vars:
     raftfs_asked_url: "{{ raftfs_me.url }}"
 
-- name: Keep what this start took in
+- name: Record the configuration that the service started with
   ansible.builtin.import_tasks: applied.yml

@@ -1,7 +1,7 @@
 ---
 # Finds the survivors: the hosts that can be reached and have data. Sets raftfs_left, the list of files in the data
 # directory, and the group raftfs_now_survivor.
-- name: See whether there are data
+- name: Check for existing data
   ansible.builtin.command:
     argv: [ls, "{{ raftfs_data_dir }}"]
   register: raftfs_left
@@ -9,7 +9,7 @@
   failed_when: false
   check_mode: false
 
-- name: Sort
+- name: Group the survivors
   ansible.builtin.group_by:
     key: raftfs_now_survivor
   changed_when: false

@@ -1,6 +1,6 @@
 ---
 # Makes the release the one in use. The preflight has set raftfs_seen.
-- name: Switch to the release
+- name: Activate the release
   ansible.builtin.file:
     src: "{{ raftfs_release_dir }}"
     dest: "{{ raftfs_root }}/current"

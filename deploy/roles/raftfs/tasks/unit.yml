@@ -1,6 +1,6 @@
 ---
 # Installs and enables a systemd service. raftfs_unit: its name, which is also that of its template.
-- name: Write the unit {{ raftfs_unit }}
+- name: Write the systemd unit {{ raftfs_unit }}
   ansible.builtin.template:
     src: "{{ raftfs_unit }}.service.j2"
     dest: /etc/systemd/system/{{ raftfs_unit }}.service
@@ -9,7 +9,7 @@
     mode: "0644"
   register: raftfs_unit_file
 
-- name: Let the machine start {{ raftfs_unit }}
+- name: Enable {{ raftfs_unit }}
   ansible.builtin.systemd_service:
     name: "{{ raftfs_unit }}.service"
     enabled: true

@@ -1,4 +1,4 @@
 ---
 # Does nothing. Other roles import this file to get the variables of this role.
-- name: Take the variables of raftfs
+- name: Load the raftfs role variables
   ansible.builtin.meta: noop

@@ -3,7 +3,7 @@
 # inputs are its release, unit and certificates, and also the values raftfs_taken_in and the files raftfs_taken_in_files.
 # Sets raftfs_wanted, a digest of all inputs; raftfs_is_running; and raftfs_has_to_start, true if the server does not run or
 # was started with other inputs.
-- name: Look at the process, and at what a start takes in
+- name: Get the service state and the checksums of its configuration
   ansible.builtin.shell:
     cmd: "sha256sum {{ raftfs_inputs | join(' ') }} {{ raftfs_applied_file }}; systemctl is-active raftfs-{{ raftfs_service }}"
   register: raftfs_looked
@@ -15,7 +15,7 @@
       + ([] if raftfs_insecure | bool else
          ['ca.crt', raftfs_service ~ '.crt', raftfs_service ~ '.key'] | map('regex_replace', '^', raftfs_tls_on_machine ~ '/')) }}"
 
-- name: Compare
+- name: Determine whether a restart is needed
   ansible.builtin.set_fact:
     raftfs_wanted: "{{ raftfs_wanted_now }}"
     raftfs_is_running: "{{ raftfs_runs_now }}"

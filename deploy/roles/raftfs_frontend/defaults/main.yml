@@ -1,5 +1,5 @@
 ---
-# What each one means stands in meta/argument_specs.yml.
+# These variables are documented in meta/argument_specs.yml.
 raftfs_frontend_port: 7400
 raftfs_frontend_listen: "{{ raftfs_address }}"
 raftfs_frontend_public_url: ""

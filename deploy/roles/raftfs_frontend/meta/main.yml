@@ -1,7 +1,7 @@
 ---
 galaxy_info:
   author: raftfs
-  description: A frontend of a raftfs cluster
+  description: Configures a raftfs frontend
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

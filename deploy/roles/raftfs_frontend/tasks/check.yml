@@ -1,5 +1,5 @@
 ---
-- name: Let the release look at the settings of the frontend
+- name: Validate the frontend configuration
   ansible.builtin.include_role:
     name: raftfs
     tasks_from: check

@@ -1,10 +1,10 @@
 ---
-- name: Take the variables that the roles share
+- name: Load the shared role variables
   ansible.builtin.import_role:
     name: raftfs
     tasks_from: variables
 
-- name: Write the configuration, after the program itself has checked it
+- name: Validate and write the configuration file
   ansible.builtin.template:
     src: frontend.toml.j2
     dest: "{{ raftfs_etc }}/frontend.toml"
@@ -13,7 +13,7 @@
     mode: "0640"
     validate: "{{ raftfs_release_dir }}/bin/raftfs frontend check --config %s"
 
-- name: Write the unit
+- name: Write the systemd unit
   ansible.builtin.include_role:
     name: raftfs
     tasks_from: unit

@@ -1,5 +1,5 @@
 ---
-- name: Start it again if need be
+- name: Restart the frontend if needed
   ansible.builtin.include_role:
     name: raftfs
     tasks_from: roll

@@ -1,5 +1,5 @@
 ---
-# What each one means stands in meta/argument_specs.yml.
+# These variables are documented in meta/argument_specs.yml.
 raftfs_tls_dir: "{{ inventory_dir }}/pki"
 raftfs_tls_make: true
 raftfs_tls_command: raftfs

@@ -1,23 +1,23 @@
 ---
 argument_specs:
   main:
-    short_description: Certificates of a raftfs cluster
+    short_description: TLS certificates for a raftfs cluster
     description:
-      - Makes a CA and certificates on the controller with `raftfs certs`, and installs them on the machines.
-      - The key of the CA stays on the controller.
+      - Creates a CA and certificates on the controller with `raftfs certs`, and installs them on the hosts.
+      - The private key of the CA never leaves the controller.
     options:
       raftfs_tls_dir:
         type: path
         default: "{{ inventory_dir }}/pki"
         description: >-
-          Folder on the controller with ca.crt and, for each member, ID.crt and ID.key, for each frontend
-          frontend-HOST.crt and frontend-HOST.key; in the same way s3-HOST, webdav-HOST, backup-HOST, replicator-HOST and
-          mount-HOST for the hosts of raftfs_s3, raftfs_webdav, raftfs_backups, raftfs_replicators and raftfs_clients.
-          Keep it safe, and out of version control.
+          Directory on the controller that contains ca.crt, and a NAME.crt and NAME.key for each service. NAME is the
+          node ID for a member, and otherwise frontend-HOST, s3-HOST, webdav-HOST, backup-HOST, replicator-HOST or
+          mount-HOST (for hosts in raftfs_clients). Protect this directory, and keep it out of version control.
       raftfs_tls_make:
         type: bool
         default: true
-        description: Make what is missing there. If false, the files come from a CA of your own, with the same names.
+        description: >-
+          Create missing certificates in raftfs_tls_dir. If false, provide files with the same names from your own CA.
       raftfs_tls_command:
         type: str
         default: raftfs
@@ -25,25 +25,26 @@ argument_specs:
       raftfs_tls_ca_name:
         type: str
         default: "{{ raftfs_cluster_id }} CA TIME"
-        description: Name of a CA that is made. No two CAs of a cluster may have the same one.
+        description: Name for a newly created CA. Each CA of a cluster must have a different name.
       raftfs_tls_days:
         type: int
         default: 365
-        description: For how many days a new certificate is valid.
+        description: Validity period of new certificates, in days.
       raftfs_tls_days_left_min:
         type: int
         default: 30
-        description: A certificate that is valid for less than so many days is issued again by any run.
+        description: Certificates that expire within this many days are renewed on the next playbook run.
       raftfs_tls_hosts:
         type: list
         elements: str
         default: []
-        description: More names and IP addresses for this machine's certificates, besides its own name and address.
+        description: >-
+          Host names and IP addresses to include in this host's certificates, in addition to its own name and address.
       raftfs_tls_renew:
         type: bool
         default: false
-        description: Issue all certificates again; rotate_certs.yml sets it.
+        description: Reissue all certificates. rotate_certs.yml sets this.
       raftfs_tls_new_ca:
         type: bool
         default: false
-        description: For rotate_certs.yml. Make a new CA, too, and take everything from the old one to it without an outage.
+        description: For rotate_certs.yml. Also create a new CA, and migrate all hosts to it without downtime.

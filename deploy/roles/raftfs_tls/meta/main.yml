@@ -1,7 +1,7 @@
 ---
 galaxy_info:
   author: raftfs
-  description: Certificates of a raftfs cluster, made on the controller by raftfs certs
+  description: Issues TLS certificates for a raftfs cluster on the controller and installs them on the hosts
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

@@ -1,10 +1,10 @@
 ---
-- name: Take the variables that the roles share
+- name: Load the shared role variables
   ansible.builtin.import_role:
     name: raftfs
     tasks_from: variables
 
-- name: Trust the old CA no more
+- name: Stop trusting the old CA
   ansible.builtin.file:
     path: "{{ raftfs_tls_dir }}/{{ item }}"
     state: absent

@@ -1,6 +1,6 @@
 ---
 # Only files that differ are copied, as each copy takes two round trips to the machine.
-- name: See which files are there, and whose
+- name: Check the installed certificate files
   ansible.builtin.shell:
     cmd: "sha256sum {{ raftfs_tls_on_machine }}/*; stat --format '%a %U %n' {{ raftfs_tls_on_machine }}/*"
   register: raftfs_tls_there
@@ -8,7 +8,7 @@
   failed_when: false
   check_mode: false
 
-- name: Make the folder
+- name: Create the certificate directory
   ansible.builtin.file:
     path: "{{ raftfs_tls_on_machine }}"
     state: directory
@@ -17,7 +17,7 @@
     mode: "0755"
   when: raftfs_tls_there.rc != 0
 
-- name: Install whom to trust
+- name: Install the trusted CA certificates
   ansible.builtin.copy:
     content: "{{ raftfs_tls_content }}"
     dest: "{{ raftfs_tls_file }}"
@@ -32,7 +32,7 @@
     raftfs_tls_file: "{{ raftfs_tls_on_machine }}/ca.crt"
     raftfs_tls_content: "{{ lookup('ansible.builtin.file', *raftfs_tls_trusted, wantlist=true, rstrip=true) | join('\n') }}\n"
 
-- name: Install certificates and keys, and the tokens of endpoints for other protocols
+- name: Install certificates, keys and gateway tokens
   ansible.builtin.copy:
     src: "{{ raftfs_tls_source }}"
     dest: "{{ raftfs_tls_file }}"

@@ -1,14 +1,14 @@
 ---
-- name: Take the variables that the roles share
+- name: Load the shared role variables
   ansible.builtin.import_role:
     name: raftfs
     tasks_from: variables
 
-- name: Make what is missing on the controller
+- name: Create missing certificates on the controller
   ansible.builtin.import_tasks: make.yml
   when: raftfs_tls_make | bool
 
-- name: Make the first token, and those of Prometheus and of endpoints for other protocols, on the controller
+- name: Generate the root, Prometheus and gateway tokens on the controller
   ansible.builtin.command:
     argv: ["{{ raftfs_tls_command }}", token, new, "{{ raftfs_tls_dir }}/{{ item }}.token"]
     creates: "{{ raftfs_tls_dir }}/{{ item }}.token"
@@ -20,5 +20,5 @@
     + groups['raftfs_webdav'] | default([]) | map('regex_replace', '^', 'webdav-') | list }}"
   when: not (raftfs_tls_dir ~ '/' ~ item ~ '.token') is file
 
-- name: Put certificates on the machine
+- name: Install the certificates on the host
   ansible.builtin.import_tasks: install.yml

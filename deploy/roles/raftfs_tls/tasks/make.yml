@@ -1,6 +1,6 @@
 ---
 # Makes the CA and the certificates on the controller, which the key of the CA never leaves.
-- name: Make the CA
+- name: Create the CA
   ansible.builtin.command:
     argv: ["{{ raftfs_tls_command }}", certs, ca, "{{ raftfs_tls_dir }}", --name, "{{ raftfs_tls_ca_name }}"]
     creates: "{{ raftfs_tls_dir }}/ca.crt"
@@ -9,7 +9,7 @@
   run_once: true
   when: not (raftfs_tls_dir ~ '/ca.crt') is file
 
-- name: Look at the certificates
+- name: Inspect the existing certificates
   ansible.builtin.command:
     argv: "{{ [raftfs_tls_command, 'certs', 'show', '--json'] + query('ansible.builtin.fileglob', raftfs_tls_dir ~ '/*.crt') }}"
   delegate_to: localhost
@@ -20,7 +20,7 @@
   check_mode: false
   when: (raftfs_tls_dir ~ '/ca.crt') is file
 
-- name: Issue what is missing, or will not do any more
+- name: Issue missing, outdated or expiring certificates
   ansible.builtin.command:
     argv: "{{ [raftfs_tls_command, 'certs', 'issue', raftfs_tls_dir, item.name, '--replace', '--days', raftfs_tls_days | string]
       + (item.hosts | default(raftfs_tls_names) + item.names | default([])) | map('regex_replace', '^', '--host=') }}"

@@ -1,10 +1,10 @@
 ---
-- name: Take the variables that the roles share
+- name: Load the shared role variables
   ansible.builtin.import_role:
     name: raftfs
     tasks_from: variables
 
-- name: Make the CA to come
+- name: Create the new CA
   ansible.builtin.command:
     argv: ["{{ raftfs_tls_command }}", certs, ca, "{{ raftfs_tls_dir }}/next", --name, "{{ raftfs_tls_ca_name }}"]
     creates: "{{ raftfs_tls_dir }}/next/ca.crt"
