@@ -61,7 +61,7 @@ def test_an_inventory_without_a_mistake_passes() -> None:
     ("hosts", "word"),
     [
         ({}, "empty"),
-        (_three(n3={"ansible_host": "192.0.2.2"}), "twice"),
+        (_three(n3={"ansible_host": "192.0.2.2"}), "must be unique"),
         (_three(n3={"ansible_host": "192.0.2.3", "raftfs_id": "n1"}), "same id"),
         (_three(n4={"ansible_host": "192.0.2.4"}), "odd number"),
         (_three(n3={"ansible_host": "127.0.0.1"}), "cannot reach"),
@@ -212,8 +212,8 @@ REPLICATOR = {
         ({"paths": ["team"]}, "starting with /"),
         ({"paths": ["/a/$HOME"]}, "which Ansible expands"),
         ({"options": ["--jobs", "4"]}, "in one item"),
-        ({"options": ["--back"]}, "has --back"),
-        ({"options": ["--to-token=raftfs_secret"]}, "has --to-token"),
+        ({"options": ["--back"]}, "contains --back"),
+        ({"options": ["--to-token=raftfs_secret"]}, "contains --to-token"),
     ],
 )
 def test_a_mistake_of_a_replicator_is_named_and_no_secret(changed: dict[str, Any], reason: str) -> None:
