@@ -195,7 +195,7 @@ async def test_garbage_closes_the_connection_without_an_answer(garbage: bytes) -
         ({"sender": "stranger"}, "'stranger' is not a member"),
         ({"sender": "a"}, "'a' is not a member"),
         ({"receiver": "n7"}, "this is member 'a', not 'n7'"),
-        ({"versions": {**SAID, "protocol_min": 98, "protocol_max": 99}}, "b 98 to 99: upgrade a"),
+        ({"versions": {**SAID, "protocol_min": 98, "protocol_max": 99}}, "b supports 98 to 99: upgrade a"),
         ({"versions": {**SAID, "format_min": 97, "format_max": 98, "format": 98}}, "install a release there that"),
     ],
 )

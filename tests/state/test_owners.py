@@ -283,10 +283,10 @@ def test_messages_name_quotas_and_snapshots_only_within_the_scope(driver: Driver
     driver.do(SnapshotCreate("merger"))
     (revision,) = _versions(driver, "/team/f")
     driver.put("/team/f", b"new")
-    assert driver.do(Forget("/team/f", [revision]), token=inside).detail.startswith("a snapshot shows")
+    assert driver.do(Forget("/team/f", [revision]), token=inside).detail.count("readable in a snapshot until") == 1
     driver.do(SetQuota("/", bytes=4))
     restore = Undelete("/team/f", driver.machine.revision, "/team/g")
-    assert "above /team/g" in driver.do(restore, token=inside).detail
+    assert "a parent directory of /team/g" in driver.do(restore, token=inside).detail
     assert "4 bytes; it holds 3" in driver.do(restore, token=above).detail
 
 
