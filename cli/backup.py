@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
+from raftfs.wording import plural
 
 from raftfs import limits
 from raftfs.errors import InvalidRequest
@@ -23,14 +24,14 @@ if TYPE_CHECKING:
 STDIO: Final = "-"
 TAR: Final = ".tar"
 
-app = typer.Typer(help="Back up the whole tree, and restore it.")
+app = typer.Typer(help="Back up and restore the whole file tree.")
 
 Name = Annotated[str | None, typer.Option("--backup", metavar="NAME", help="Name of the backup. Default: the newest.")]
-Where = Annotated[Path, typer.Argument(metavar="SRC", help="A directory of backups, or a .tar file.")]
-Folder = Annotated[Path, typer.Argument(metavar="DIR", help="A directory of backups.")]
+Where = Annotated[Path, typer.Argument(metavar="SRC", help="A backup directory or a .tar file.")]
+Folder = Annotated[Path, typer.Argument(metavar="DIR", help="A backup directory.")]
 Jobs = Annotated[
     int,
-    typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of requests at a time."),
+    typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel requests."),
 ]
 
 
@@ -38,15 +39,16 @@ Jobs = Annotated[
 @connection.asking
 def create(
     target: Annotated[
-        str, typer.Argument(metavar="DEST", help="A directory of backups, a new .tar file, or - (a tar stream).")
+        str, typer.Argument(metavar="DEST", help="A backup directory, a new .tar file, or - for a tar stream.")
     ],
     jobs: Jobs = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
 ) -> None:
-    """Back up the whole tree of a running cluster, as it is at one revision.
+    """Create a point-in-time backup of the whole file tree of a running cluster.
 
-    A directory can hold any number of backups, and each new one only fetches data that the others lack. A .tar file
-    holds one complete backup. After a failure, run the command again: in a directory, it continues where it stopped.
+    Backups to a directory are incremental and deduplicated: each one downloads only the data that the directory does
+    not have yet. A .tar file holds one full backup. To resume an interrupted backup to a directory, run the command
+    again.
     """
     from raftfs import backup
 
@@ -85,9 +87,9 @@ def _show_created(done: Created, *, to_stdout: bool) -> None:
 
 @app.command()
 def verify(source: Where, json: output.Json = False) -> None:
-    """Check backups for missing, damaged or surplus data. Needs no cluster.
+    """Check backups for missing, corrupt or unexpected data. Does not need a cluster.
 
-    Reads all data of the backups. Exits with 1 if something is wrong.
+    Reads all backup data. Exits with status 1 if it finds a problem.
     """
     from raftfs import backup
     from raftfs.errors import CorruptData
@@ -110,7 +112,7 @@ def _report_lines(source: Path, report: Report) -> list[str]:
     looked = f"{len(report.backups)} backups, {report.objects} objects, {output.human_bytes(report.size)}"
     if report.findings:
         return [*lines, f"{source} is not whole: {len(report.findings)} findings ({looked} read)"]
-    return [*lines, f"{source} is whole: {looked} read"]
+    return [*lines, f"{source} failed verification: {plural(len(report.findings), 'problem')} ({looked} read)"]
 
 
 @app.command()
@@ -133,15 +135,15 @@ def restore(
         ),
     ] = None,
     replace: Annotated[bool, typer.Option("--replace", help="Replace files that differ.")] = False,
-    skip: Annotated[bool, typer.Option("--skip", help="Keep files that differ.")] = False,
+    skip: Annotated[bool, typer.Option("--skip", help="Overwrite existing files that differ from the backup.")] = False,
     backup: Name = None,
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
 ) -> None:
-    """Restore a backup to an empty cluster, or with --path, restore some of its files to a cluster in use.
+    """Restore a backup to an empty cluster, or use --path to restore selected files to a cluster in use.
 
-    Existing files are only overwritten with --replace, and nothing is ever removed. At the end, every file is compared
-    with the backup. After a failure, run the command again: files that are already restored are not sent again.
+    Existing files are overwritten only with --replace, and nothing is ever deleted. Every restored file is then
+    verified against the backup. To resume an interrupted restore, run the command again.
     """
     from raftfs import backup as backups
 
@@ -187,7 +189,7 @@ def prune(
     directory: Folder,
     keep: Annotated[int, typer.Option(metavar="N", min=0, help="Keep the N newest backups.")] = 0,
     keep_daily: Annotated[int, typer.Option(metavar="N", min=0, help="Also keep the newest of each of N days.")] = 0,
-    keep_weekly: Annotated[int, typer.Option(metavar="N", min=0, help="Also keep the newest of each of N weeks.")] = 0,
+    keep_weekly: Annotated[int, typer.Option(metavar="N", min=0, help="Also keep one backup per day, for N days.")] = 0,
     keep_monthly: Annotated[
         int, typer.Option(metavar="N", min=0, help="Also keep the newest of each of N months.")
     ] = 0,
@@ -197,10 +199,10 @@ def prune(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be removed.")] = False,
     json: output.Json = False,
 ) -> None:
-    """Remove old backups, and the data that only they need.
+    """Delete old backups, and the data that only they reference.
 
-    The newest backup always stays. Days, weeks and months are in UTC. If the store was rolled back or replaced, the
-    rules apply separately to the backups from before and after that.
+    The newest backup is always kept. Days, weeks and months are in UTC. If the store was rolled back or replaced, the
+    retention rules apply separately to the backups from before and after that event.
     """
     from raftfs import backup
 
@@ -212,7 +214,11 @@ def prune(
         {**dataclasses.asdict(done), "dry_run": dry_run},
         *(f"{verb} {info.name}" for info in done.removed),
         f"{verb} {len(done.removed)} backups and {done.objects} objects, {output.human_bytes(done.size)}; "
-        f"{len(done.kept)} backups stay" + (f", of {histories} histories (see --across-histories)" * (histories > 1)),
+        f"{len(done.kept)} backups stay"
+        + (
+            f"{verb} {plural(len(done.removed), 'backup')} and {plural(done.objects, 'object')}, "
+            f"{output.human_bytes(done.size)}; {plural(len(done.kept), 'backup')} kept" * (histories > 1)
+        ),
     )
 
 

@@ -1,11 +1,10 @@
-"""raftfs: a consistent file store on three or five servers, replicated with Raft.
+"""raftfs: a strongly consistent distributed file store, replicated with Raft.
 
-``connect`` (or ``Client``) and ``AsyncClient`` talk to a cluster. ``Node`` with a ``NodeConfig`` runs a server inside
-your own asyncio program. ``LocalCluster`` starts a whole cluster of real processes on this machine, for tests and
-demos. Errors are in ``raftfs.errors``. The other names are types of arguments and results, such as ``Entry``.
+``connect`` (or ``Client``) and ``AsyncClient`` are the clients of a cluster. ``Node`` with a ``NodeConfig`` embeds a
+server in your own asyncio program. ``LocalCluster`` starts a cluster of real processes on this machine, for tests and
+demos. Exceptions are in ``raftfs.errors``. The other names are types of arguments and results, such as ``Entry``.
 
-Each of these names is imported when it is first used: ``import raftfs`` stays fast, and a client never loads the code
-of a server.
+Each name is imported on first use, so ``import raftfs`` is fast and a client never loads server code.
 """
 
 from __future__ import annotations
@@ -116,7 +115,9 @@ def __getattr__(name: str) -> Any:
     except ImportError as error:
         if sys.platform != "win32":
             raise
-        raise errors.ConfigError(f"raftfs.{name} needs Linux or macOS: on Windows, raftfs is only a client") from error
+        raise errors.ConfigError(
+            f"raftfs.{name} requires Linux or macOS: only the client is available on Windows"
+        ) from error
 
 
 def __dir__() -> list[str]:

@@ -32,8 +32,8 @@ def raftfs_cluster(raftfs_cluster_options: dict[str, Any]) -> Iterator[LocalClus
 
 @pytest.fixture
 def raftfs_client(raftfs_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
-    """A ``raftfs.Client`` of that cluster. The store is empty and all servers run, whatever earlier tests did. During
-    the test, ``raftfs.connect()`` and ``raftfs:///`` use the same store."""
+    """A ``raftfs.Client`` for ``raftfs_cluster``. Each test starts with an empty store and all servers running. During
+    the test, ``raftfs.connect()`` and ``raftfs:///`` use the same cluster."""
     raftfs_cluster.up()
     with raftfs_cluster.client() as client:
         for entry in client.list("/"):

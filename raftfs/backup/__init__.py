@@ -41,10 +41,10 @@ __all__ = [
 
 
 def open_source(path: Path | str) -> Source:
-    """Open a directory of backups, or a tar file with one, for reading; close it afterwards. As long as it is open, no
-    process can change the directory.
+    """Open a backup directory or tar file for reading; close it when you are done. While it is open, no other process
+    can modify the directory.
 
-    Raises NotFound, InvalidRequest if the directory has no backups, Conflict if another process changes it,
+    Raises NotFound, InvalidRequest if it is not a backup directory, Conflict if another process is modifying it,
     CorruptData, OSError.
     """
     path = Path(path)

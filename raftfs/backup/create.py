@@ -38,11 +38,11 @@ class Created:
     backup: Info
     """The new backup."""
     new_objects: int
-    """How many objects (data files) were added to the directory."""
+    """The number of objects (data files) added to the directory."""
     new_bytes: int
     """The size of the added objects in bytes."""
     diverged: bool = False
-    """True if the store no longer has the history of the earlier backups: it was rolled back, or is another one."""
+    """True if the store was rolled back or replaced since the earlier backups."""
 
 
 async def create(
@@ -52,19 +52,18 @@ async def create(
     report: Report | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
 ) -> Created:
-    """Add a backup of the whole tree, as it is at one revision, to a directory of backups, which is created if it is
-    missing.
+    """Add a point-in-time backup of the whole file tree to a backup directory, which is created if necessary.
 
-    Data that an earlier or interrupted backup has brought there is not fetched again. After a failure, call it again to
-    continue. Nothing looks like a finished backup before the end. All files are synced; if an fsync fails, the process
-    ends, as everywhere in raftfs.
+    Backups are incremental and deduplicated: data stored by an earlier or interrupted backup is not downloaded again.
+    After a failure, call it again to resume. A backup is listed only once it is complete. All files are flushed with
+    fsync; if an fsync fails, the process exits, as everywhere in raftfs.
 
-    - ``report``: is called with ``raftfs.client.Progress``.
-    - ``concurrency``: how many chunks are fetched at the same time.
+    - ``report``: a progress callback, called with ``raftfs.client.Progress``.
+    - ``concurrency``: the number of chunks downloaded in parallel.
 
-    Raises Conflict if the directory has backups of another cluster or is in use, InvalidRequest if it has other files,
-    StorageFull, CorruptData if bytes arrive that do not have their digest, Diverged if the store is rolled back or
-    replaced meanwhile, OSError, and the errors of reading from the cluster.
+    Raises Conflict if the directory is in use or holds backups of another cluster, InvalidRequest if it contains
+    unrelated files, StorageFull, CorruptData if downloaded data does not match its digest, Diverged if the store is
+    rolled back or replaced during the backup, OSError, and any error from reading the cluster.
     """
     cluster_id = (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(BackupDirectory.prepare, directory, cluster_id)
@@ -86,11 +85,10 @@ async def create_tar(
     report: Report | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
 ) -> Created:
-    """Write a backup of the whole tree, as it is at one revision, to a binary stream, as a tar file. It has all data,
-    as no earlier backup is there to build on.
+    """Write a full point-in-time backup of the whole file tree to a binary stream, in tar format.
 
-    ``where`` names the stream in errors. If it is interrupted, the tar file has no manifest and is no backup. The other
-    arguments and errors are those of ``create``.
+    ``where`` is the name of the stream in error messages. An interrupted tar stream has no manifest and cannot be
+    restored. The other arguments and errors are the same as for ``create``.
     """
     cluster_id = (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(TarWriter, stream, cluster_id, Path(where))
@@ -107,10 +105,10 @@ async def create_tar_file(
     report: Report | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
 ) -> Created:
-    """As ``create_tar``, into a file that only its owner can read. It gets its name ``path`` when it is complete and
-    durable. Also raises AlreadyExists if that file exists."""
+    """Like ``create_tar``, but write to a file that only its owner can read. The file appears at ``path`` only when it
+    is complete and durable. Also raises AlreadyExists if ``path`` exists."""
     if path.exists():
-        raise AlreadyExists(f"{path} is there already, and a tar file holds one backup", outcome="not_applied")
+        raise AlreadyExists(f"{path} already exists, and a tar file can hold only one backup", outcome="not_applied")
     temporary = path.with_name(path.name + ".part")
     try:
         with writing(path), open_private(temporary, "wb") as stream:
@@ -198,7 +196,7 @@ class _BackupRun:
     async def _add_page(self, page: TreePage, writer: Writer) -> None:
         """Add one page of the tree to the backup: first its data, then its lines in the manifest."""
         if page.revision != self._revision:
-            raise BadAnswer(f"the pages of one export show revisions {self._revision} and {page.revision}")
+            raise BadAnswer(f"the pages of one export have different revisions: {self._revision} and {page.revision}")
         large, small = await asyncio.to_thread(self._find_missing, page)
         await each(large, self._store_chunk, self._concurrency)
         while small:
@@ -276,8 +274,8 @@ class _BackupRun:
             hashed = await asyncio.to_thread(blake3, data)
         if hashed.hexdigest() != part.digest:
             raise CorruptData(
-                f"bytes {part.offset} to {part.offset + part.length} of {part.path} arrived with another digest than "
-                f"{part.digest}"
+                f"checksum mismatch in bytes {part.offset} to {part.offset + part.length} of {part.path}: "
+                f"expected the digest {part.digest}"
             )
         return data
 
@@ -305,6 +303,6 @@ class _BackupRun:
             small = length <= limits.BACKUP_BUNDLED_BYTES_MAX
             chunk = self._catalog.find(digest, length) if small else Chunk(digest, length)
             if chunk is None:
-                raise RuntimeError(f"chunk {digest} was neither found nor fetched")
+                raise RuntimeError(f"chunk {digest} is not in the backup and was not downloaded")
             chunks.append(chunk)
         return chunks

@@ -16,7 +16,7 @@ from raftfs.errors import CorruptData, DataTooNew, InvalidPath
 
 FORMAT: Final = 1
 _HEX: Final = frozenset("0123456789abcdef")
-_MISMATCH: Final = "does not fit the lines above: some of them are damaged or missing"
+_MISMATCH: Final = "does not match the preceding lines: some of them are corrupt or missing"
 
 
 class Chunk(NamedTuple):
@@ -121,22 +121,22 @@ def path_key(path: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Info:
-    """A finished backup, as the first and the last line of its manifest describe it."""
+    """A completed backup, as described by the header and trailer of its manifest."""
 
     name: str
-    """Its name, such as ``20261231T235959Z-r42``. Names are unique in a directory, and sort by time."""
+    """The name, such as ``20261231T235959Z-r42``. Names are unique within a directory and sort chronologically."""
     cluster_id: str
     revision: int
     """The revision of the tree that it contains."""
     created_ms: int
-    """When it was made, in milliseconds since 1970, by the clock of the machine that made it."""
+    """The creation time in milliseconds since the Unix epoch, by the clock of the machine that ran the backup."""
     files: int
     directories: int
     size: int
     """The size of all files in bytes."""
     history: str = ""
-    """Backups with the same value continue each other. It is empty until the store is rolled back or replaced; from
-    then on it is the name of the first backup after that."""
+    """Identifies the history of the store that the backup belongs to. It is empty until the store is rolled back or
+    replaced; after that, it is the name of the first backup of the new history."""
 
 
 def describe(name: str, head: Head, files: int, directories: int, size: int) -> Info:
@@ -202,12 +202,13 @@ class Reader:
         self._missing = 0  # bytes of the present file whose chunks are still to come
         first = self._next()
         if not isinstance(first, Head):
-            raise self._damage("does not begin with a backup's head")
+            raise self._damage("is not a backup header")
         if first.format < 1:
-            raise self._damage("has a format that cannot be")
+            raise self._damage("has an invalid format number")
         if first.format > FORMAT:
             raise DataTooNew(
-                f"backup {name} has format {first.format}, this raftfs understands up to {FORMAT}: install a newer one"
+                f"backup {name} has format {first.format}, but this release supports formats up to {FORMAT}: "
+                "upgrade raftfs"
             )
         self.head = first
 
@@ -221,14 +222,14 @@ class Reader:
         more = False
         while not isinstance(line := self._next(), Tail):
             if isinstance(line, Head) or isinstance(line, More) != more:
-                raise self._damage("is out of place")
+                raise self._damage("is not expected at this position")
             more = self._check(line)
             yield line
         counted = Tail(self._files, self._directories, self._size, self._hash.hexdigest())
         if more or not self._directories or self._raw != encode_line(counted):
             raise self._damage(_MISMATCH)
         if self._file.read(1):
-            raise self._damage("should be the last one, and is not")
+            raise self._damage("should be the last line, but is not")
 
     def contents(self) -> Iterator[tuple[str, list[Chunk]]]:
         """Iterate over the path and the chunks of each file; a file with many chunks comes several times.
@@ -266,11 +267,11 @@ class Reader:
         self._line += 1
         self._raw = self._file.readline(limits.MANIFEST_LINE_BYTES_MAX)
         if not self._raw.endswith(b"\n"):
-            raise self._damage("is cut off: the backup has no end")
+            raise self._damage("is truncated: the manifest is incomplete")
         try:
             line: Line = _decode(self._raw)
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-            raise self._damage(f"is damaged: {error}") from None
+            raise self._damage(f"is corrupt: {error}") from None
         if not isinstance(line, Tail):
             self._hash.update(self._raw)
         return line
@@ -288,12 +289,12 @@ class Reader:
             self._missing = line.size
         for chunk in line.chunks:
             if not (is_digest(chunk.digest) and chunk.length > 0 and chunk.at >= 0):
-                raise self._damage("names a chunk that cannot be")
+                raise self._damage("refers to an invalid chunk")
             if chunk.bundle and not is_digest(chunk.bundle):
-                raise self._damage("names an object that cannot be")
+                raise self._damage("refers to an invalid object")
             self._missing -= chunk.length
         if (line.more and self._missing <= 0) or (not line.more and self._missing != 0):
-            raise self._damage("has other chunks than its size says")
+            raise self._damage("has chunks that do not add up to its size")
         return line.more
 
     def _check_path(self, line: Item) -> None:
@@ -303,12 +304,12 @@ class Reader:
         except InvalidPath:
             fits = False
         if not fits:
-            raise self._damage("has a path that cannot be")
+            raise self._damage("has an invalid path")
         names, key = paths.components(line.path), path_key(line.path)
         if (self._last_key is None) != (not names) or (self._last_key is not None and key <= self._last_key):
-            raise self._damage("is not in the order of paths")
+            raise self._damage("is not sorted by path")
         if names[:-1] != self._above[: max(len(names) - 1, 0)]:
-            raise self._damage("is in a directory that is not there")
+            raise self._damage("is in a directory that the manifest does not list")
         self._last_key = key
         self._above = names if isinstance(line, Directory) else names[:-1]
 
@@ -350,7 +351,7 @@ def quick_info(file: BinaryIO, name: str) -> Info:
     try:
         tail = msgspec.json.decode(file.read().rstrip(b"\n").rpartition(b"\n")[2], type=Tail)
     except (msgspec.MsgspecError, UnicodeDecodeError):
-        raise CorruptData(f"manifest of backup {name} has no end: it is damaged") from None
+        raise CorruptData(f"the manifest of backup {name} is truncated or corrupt") from None
     return describe(name, head, tail.files, tail.directories, tail.size)
 
 

@@ -34,7 +34,7 @@ async def pinned_revision(client: AsyncClient, revision: int | None = None) -> A
         try:
             await client.snapshot_delete(name)
         except RaftfsError as error:
-            log.info("snapshot %s goes by itself: %s", name, error.detail)
+            log.info("could not delete snapshot %s, which will expire automatically: %s", name, error.detail)
 
 
 async def _renew(client: AsyncClient, name: str, revision: int) -> None:
@@ -45,4 +45,4 @@ async def _renew(client: AsyncClient, name: str, revision: int) -> None:
             await client.snapshot_create(name, revision=revision, expires_s=limits.HOLD_S)
         except RaftfsError as error:
             # Two more attempts follow. If they fail, too, reading a pruned revision raises an error of its own.
-            log.warning("cannot keep revision %d from being pruned yet: %s", revision, error.detail)
+            log.warning("cannot protect revision %d from pruning yet: %s", revision, error.detail)

@@ -40,13 +40,13 @@ class Restored:
     backup: Info
     """The backup that was restored."""
     revision: int
-    """The revision of the cluster at which everything was compared with the backup afterwards."""
+    """The cluster revision at which the restored files were verified against the backup."""
     written: int
-    """How many files and directories were written."""
+    """The number of files and directories written."""
     same: int
-    """How many were already as in the backup."""
+    """The number that already matched the backup."""
     skipped: int
-    """How many differ from the backup and were left as they are."""
+    """The number that differ from the backup and were left unchanged."""
     size: int
     """The size of the files in bytes."""
 
@@ -56,7 +56,7 @@ def check(source: Source, name: str | None) -> Info:
     CorruptData."""
     names = source.names()
     if not names:
-        raise NotFound("no finished backup is here")
+        raise NotFound("no completed backup was found")
     chosen = names[-1] if name is None else name
     with source.open_manifest(chosen) as file:
         reader = manifest.Reader(file, chosen)
@@ -73,15 +73,15 @@ async def restore(
     report: Report | None = None,
     concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
 ) -> Restored:
-    """Restore a whole backup into an empty cluster, and compare every file with it afterwards.
+    """Restore a whole backup into an empty cluster, then verify every file against the backup.
 
-    - ``name``: the backup; None: the newest one.
-    - ``report``: is called with ``raftfs.client.Progress``.
-    - ``concurrency``: how many files are written at the same time.
+    - ``name``: the backup to restore. The default is the newest.
+    - ``report``: a progress callback, called with ``raftfs.client.Progress``.
+    - ``concurrency``: the number of files written in parallel.
 
-    A cluster that only has a part of the backup counts as empty, so an interrupted restore can be repeated. Raises
-    Conflict if the cluster has other files or another client writes to it meanwhile, NotFound, CorruptData if the
-    backup is damaged (the file in question is not written), and the errors of writing to the cluster.
+    A cluster that contains only part of the backup counts as empty, so an interrupted restore can be resumed. Raises
+    Conflict if the cluster has other files or another client writes to it during the restore, NotFound, CorruptData if
+    the backup is corrupt (the affected file is not written), and any error from writing to the cluster.
     """
     info = await asyncio.to_thread(check, source, name)
     return await _Restore(client, source, info, "refuse", whole=True).run([("/", "/")], report, concurrency)
@@ -98,23 +98,22 @@ async def restore_paths(
     report: Report | None = None,
     concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
 ) -> Restored:
-    """Restore files and directories of a backup into a cluster, each to its old path, or a single one to the path
-    ``to``.
+    """Restore selected files and directories to their original paths, or a single one to the path ``to``.
 
-    - ``existing``: what to do with a file that exists and differs: "refuse" raises AlreadyExists before anything is
-      written, "skip" leaves it, "replace" replaces it.
+    - ``existing``: how to handle an existing file that differs from the backup. "refuse" raises AlreadyExists before
+      anything is written, "skip" keeps the file, and "replace" overwrites it.
 
-    The other arguments are those of ``restore``. Nothing is removed: files that the backup does not have stay. A file
-    where the backup has a directory, or the other way round, always raises AlreadyExists. A file that changes during
-    the restore is not overwritten, and raises Conflict. Also raises NotFound if the backup has no such path,
-    InvalidRequest, and the errors of ``restore``.
+    The other arguments are the same as for ``restore``. Files that are not in the backup are never deleted. A file
+    where the backup has a directory, or vice versa, always raises AlreadyExists. A file that changes during the restore
+    is not overwritten, and raises Conflict. Also raises NotFound if the backup does not contain a path, InvalidRequest,
+    and the errors of ``restore``.
     """
     tops = [paths.normalize(top) for top in tops]
     if not tops or (to is not None and len(tops) != 1):
-        raise InvalidRequest("name the paths to restore; another target can be given for one path alone")
+        raise InvalidRequest("specify the paths to restore; a different target can be given only for a single path")
     for number, top in enumerate(tops):
         if any(paths.is_inside(top, other) for other in tops[:number] + tops[number + 1 :]):
-            raise InvalidRequest(f"{top} is named twice, by itself or by a directory above it")
+            raise InvalidRequest(f"{top} is specified twice, either directly or through a parent directory")
     info = await asyncio.to_thread(check, source, name)
     places = [(top, top if to is None else paths.normalize(to)) for top in tops]
     return await _Restore(client, source, info, existing, whole=False).run(places, report, concurrency)
@@ -165,7 +164,7 @@ class _Restore:
                     if len(wrong) < limits.BACKUP_LINES_MAX:
                         wrong.append(f"{pair.path} {fault}")
         if not any_item:
-            raise NotFound(f"backup {self._info.name} has nothing at {top}")
+            raise NotFound(f"backup {self._info.name} does not contain {top}")
         if wrong:
             more = f", and {count - len(wrong)} more" if count > len(wrong) else ""
             listed = "; ".join(wrong) + more
@@ -184,13 +183,13 @@ class _Restore:
             return "is not in the backup" if self._whole else None
         kind = "directory" if isinstance(item, Directory) else "file"
         if kind != there.type:
-            return f"is a {there.type}, and no {kind} as in the backup"
+            return f"is a {there.type}, but a {kind} in the backup"
         if isinstance(item, Directory):
             differs = bool(there.metadata) and item.metadata != there.metadata
-            return "has other metadata than in the backup" if self._whole and differs else None
+            return "has different metadata than in the backup" if self._whole and differs else None
         if self._existing != "refuse" or await is_same(self._client, pair, present.revision):
             return None
-        return "is there, with other content or metadata than in the backup"
+        return "already exists with different content or metadata than in the backup"
 
     # Writing
 
@@ -271,7 +270,8 @@ class _Restore:
                     wrong.append(pair.path)
         if wrong:
             raise Conflict(
-                f"after the restore these are not as in the backup, so another client writes to the cluster: {wrong}"
+                "these paths differ from the backup after the restore, so another client is writing to the "
+                f"cluster: {wrong}"
             )
         assert present.revision is not None
         return present.revision
@@ -411,7 +411,9 @@ class Contents:
             with self._lock:
                 data = self._read_bundle(chunk.bundle)[chunk.at : chunk.at + chunk.length]
         if len(data) != chunk.length or blake3(data).hexdigest() != chunk.digest:
-            raise CorruptData(f"object {chunk.object} of the backup is damaged: `raftfs backup verify` shows what is")
+            raise CorruptData(
+                f"object {chunk.object} of the backup is corrupt: run `raftfs backup verify` to see what is affected"
+            )
         return data
 
 

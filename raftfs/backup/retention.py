@@ -17,19 +17,19 @@ from raftfs.errors import InvalidRequest
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """How many backups to keep. A backup that one of the rules keeps is kept; the newest one always is."""
+    """A retention policy. A backup is kept if any rule selects it. The newest backup is always kept."""
 
     last: int = 0
     """Keep this many of the newest backups."""
     daily: int = 0
-    """Keep the newest backup of a day, for this many days (UTC) that have any."""
+    """Keep one backup (the newest) per day, for this many days (UTC). Days without a backup are not counted."""
     weekly: int = 0
-    """Keep the newest backup of a week, for this many weeks that have any."""
+    """Keep one backup (the newest) per week, for this many weeks. Weeks without a backup are not counted."""
     monthly: int = 0
-    """Keep the newest backup of a month, for this many months that have any."""
+    """Keep one backup (the newest) per month, for this many months. Months without a backup are not counted."""
 
     def keep(self, backups: Sequence[Info]) -> set[str]:
-        """Return the names of the backups to keep. ``backups``: all of them, the oldest first."""
+        """Return the names of the backups to keep. ``backups`` lists all backups, oldest first."""
         newest_first = list(reversed(backups))
         kept = {info.name for info in newest_first[: max(self.last, 1)]}
         for count, period in ((self.daily, "%Y-%m-%d"), (self.weekly, "%G-%V"), (self.monthly, "%Y-%m")):
@@ -42,39 +42,39 @@ class Policy:
 
 @dataclass(frozen=True, slots=True)
 class Pruned:
-    """The result of ``prune``. After a dry run, it tells what would be removed."""
+    """The result of ``prune``. After a dry run, it describes what would be removed."""
 
     removed: list[Info]
     """The removed backups."""
     kept: list[Info]
     """The remaining backups."""
     objects: int
-    """How many data files (objects) were removed."""
+    """The number of objects (data files) removed."""
     size: int
     """The size of the removed objects in bytes."""
 
 
 def list_backups(directory: Path) -> list[Info]:
-    """Return the finished backups in a directory, the oldest first. Raises NotFound, InvalidRequest, Conflict,
+    """Return the completed backups in a directory, oldest first. Raises NotFound, InvalidRequest, Conflict,
     CorruptData."""
     with closing(BackupDirectory(directory, exclusive=False)) as target:
         return target.infos()
 
 
 def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_histories: bool = False) -> Pruned:
-    """Remove the backups that ``policy`` does not keep, and all data that only they need. Blocks until that is done.
+    """Delete the backups that ``policy`` does not keep, and the data that only they reference. Blocks until done.
 
-    The policy applies to each history (``Info.history``) separately, so that backups of a store that was rolled back
-    or replaced never displace those from before. ``across_histories``: apply it to all backups together.
+    The policy applies to each history (``Info.history``) separately, so that backups taken after a rollback or
+    replacement of the store never displace earlier ones. ``across_histories`` applies it to all backups together.
 
-    If the manifest of a kept backup is damaged, it is not known what data it needs, and nothing is removed. After an
-    interruption, call it again. ``dry_run``: remove nothing, and return what would be removed.
+    If the manifest of a retained backup is corrupt, nothing is deleted, because the data that it references is unknown.
+    After an interruption, call it again. ``dry_run``: delete nothing, and return what would be deleted.
 
-    Raises InvalidRequest if all numbers of the policy are 0, Conflict if another process uses the directory,
+    Raises InvalidRequest if all numbers in the policy are 0, Conflict if another process is using the directory,
     CorruptData, OSError.
     """
     if max(policy.last, policy.daily, policy.weekly, policy.monthly) < 1:
-        raise InvalidRequest("say how many backups to keep")
+        raise InvalidRequest("specify how many backups to keep")
     with closing(BackupDirectory(directory, exclusive=True)) as target, closing(References()) as references:
         infos = target.infos()
         groups: dict[str, list[Info]] = {}

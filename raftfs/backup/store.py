@@ -40,29 +40,29 @@ class DirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Source(Protocol):
-    """Where backups are read from: a directory or a tar file."""
+    """A backup directory or tar file, opened for reading."""
 
     mark: DirectoryMarker
-    """The format of the backups, and the id of their cluster."""
+    """The format version of the backups, and the ID of their cluster."""
 
     def names(self) -> list[str]:
-        """Return the names of the finished backups, the oldest first."""
+        """Return the names of the completed backups, oldest first."""
 
     def open_manifest(self, name: str) -> BinaryIO:
         """Open the manifest of a backup. Raises NotFound, OSError."""
 
     def objects(self) -> Iterator[str]:
-        """Iterate over the digests of all objects, in the order in which they are read fastest."""
+        """Iterate over the digests of all objects, in the order that is fastest to read."""
 
     def read_object(self, digest: str) -> bytes:
-        """Return the bytes of an object, without comparing them with its digest. Raises NotFound, CorruptData if it is
-        longer than an object can be, OSError."""
+        """Return the bytes of an object without verifying its digest. Raises NotFound, CorruptData if it exceeds the
+        maximum object size, OSError."""
 
     def strange(self) -> Iterator[str]:
         """Iterate over files that do not belong to the backups."""
 
     def notes(self) -> Iterator[str]:
-        """Iterate over remarks that are no damage, such as an unfinished backup."""
+        """Iterate over informational notes, such as one about an interrupted backup."""
 
     def close(self) -> None: ...
 
@@ -76,7 +76,7 @@ def writing(path: Path) -> Iterator[None]:
         if isinstance(error, StorageFull) or not no_room(error):  # StorageFull says already which disk is full
             raise
         raise StorageFull(
-            f"no space left on this machine's disk: {path}; make room and run it again: it goes on from there"
+            f"no space left on the local disk: {path}; free some space and run the backup again to resume it"
         ) from error
 
 
@@ -90,11 +90,11 @@ def parse_mark(data: bytes, where: str) -> DirectoryMarker:
     try:
         mark = msgspec.json.decode(data, type=DirectoryMarker)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise CorruptData(f"{where} is damaged: {error}") from None
+        raise CorruptData(f"{where} is corrupt: {error}") from None
     if mark.raftfs_backups > FORMAT:
-        raise DataTooNew(f"{where} has format {mark.raftfs_backups}, this raftfs understands up to {FORMAT}")
+        raise DataTooNew(f"{where} has format {mark.raftfs_backups}, but this release supports formats up to {FORMAT}")
     if mark.raftfs_backups < 1 or mark.encode() != data:
-        raise CorruptData(f"{where} is damaged")
+        raise CorruptData(f"{where} is corrupt")
     return mark
 
 
@@ -107,9 +107,9 @@ class BackupDirectory:
         self.path = path
         marker = path / MARKER
         if not path.exists():
-            raise NotFound(f"there is no {path}")
+            raise NotFound(f"{path} does not exist")
         if not marker.exists():
-            raise InvalidRequest(f"{path} has no backups of raftfs in it: there is no {MARKER}")
+            raise InvalidRequest(f"{path} is not a raftfs backup directory: {MARKER} is missing")
         self._lock = os.open(marker, os.O_RDWR if exclusive else os.O_RDONLY)  # NFS needs O_RDWR for an exclusive lock
         try:
             fcntl.flock(self._lock, (fcntl.LOCK_EX if exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
@@ -117,7 +117,7 @@ class BackupDirectory:
         except BaseException as error:
             os.close(self._lock)
             if isinstance(error, BlockingIOError | PermissionError):
-                raise Conflict(f"{path} is in use by another backup, restore, check or removal") from None
+                raise Conflict(f"{path} is in use by another backup, restore, verify or prune") from None
             raise
 
     @classmethod
@@ -131,14 +131,15 @@ class BackupDirectory:
                 # An interrupted first attempt leaves the marker under its temporary name.
                 if any(name != f"{MARKER}.new" for name in os.listdir(path)):
                     raise InvalidRequest(
-                        f"{path} is not empty and has no backups of raftfs in it: choose another place"
+                        f"{path} is not empty and is not a raftfs backup directory: choose another directory"
                     )
                 fsync.write_durably(marker, DirectoryMarker(FORMAT, cluster_id).encode())
             found = cls(path, exclusive=True)
             if found.mark.cluster_id != cluster_id:
                 found.close()
                 raise Conflict(
-                    f"{path} has backups of cluster {found.mark.cluster_id}, not of {cluster_id}: choose another place"
+                    f"{path} holds backups of cluster {found.mark.cluster_id}, not of {cluster_id}: choose "
+                    "another directory"
                 )
             for folder in (OBJECTS, BACKUPS, UNFINISHED):
                 fsync.make_directory(path / folder)
@@ -183,7 +184,7 @@ class BackupDirectory:
         try:
             with path.open("rb") as file:
                 if os.fstat(file.fileno()).st_size > limits.BACKUP_OBJECT_BYTES_MAX:
-                    raise CorruptData(f"{path} is longer than an object can be")
+                    raise CorruptData(f"{path} exceeds the maximum object size")
                 return file.read()
         except FileNotFoundError:
             raise NotFound(f"{path} is missing") from None
@@ -211,7 +212,7 @@ class BackupDirectory:
     def notes(self) -> Iterator[str]:
         with suppress(FileNotFoundError):
             if os.listdir(self.path / UNFINISHED):
-                yield "a backup was begun and not finished: the next one goes on with what it has"
+                yield "a backup was interrupted: the next backup will reuse its data"
 
     def _folders(self) -> list[Path]:
         """Return the directories that contain objects."""

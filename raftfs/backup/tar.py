@@ -92,7 +92,7 @@ class TarSource:
     def __init__(self, path: Path) -> None:
         self.path = path
         if not path.exists():
-            raise NotFound(f"there is no {path}")
+            raise NotFound(f"{path} does not exist")
         self._file = path.open("rb")
         self._index = sqlite3.connect("", check_same_thread=False)
         self._index.execute("CREATE TABLE member (name TEXT PRIMARY KEY, start INTEGER, size INTEGER)")
@@ -129,7 +129,7 @@ class TarSource:
     def read_object(self, digest: str) -> bytes:
         start, size = self._find(object_name(digest))
         if size > limits.BACKUP_OBJECT_BYTES_MAX:
-            raise CorruptData(f"{self.path}: {object_name(digest)} is longer than an object can be")
+            raise CorruptData(f"{self.path}: {object_name(digest)} exceeds the maximum object size")
         with self._lock:
             self._file.seek(start)
             return self._file.read(size)
@@ -159,24 +159,24 @@ class TarSource:
             self._file.seek(at)
             head = self._file.read(_BLOCK)
             if len(head) < _BLOCK:
-                raise CorruptData(f"{self.path} ends at byte {at + len(head)}, before the end of the backup")
+                raise CorruptData(f"{self.path} is truncated at byte {at + len(head)}, before the end of the backup")
             if head == bytes(_BLOCK):
                 break
             name, size = self._parse(head, at)
             start = at + _BLOCK
             at = start + size + _padding(size)
             if at > length:
-                raise CorruptData(f"{self.path} ends inside {name}")
+                raise CorruptData(f"{self.path} is truncated inside {name}")
             self._file.seek(start + size)
             if any(self._file.read(_padding(size))):
-                raise CorruptData(f"{self.path} is damaged behind {name}, at byte {start + size}")
+                raise CorruptData(f"{self.path} is corrupt after {name}, at byte {start + size}")
             try:
                 self._index.execute("INSERT INTO member VALUES (?, ?, ?)", (name, start, size))
             except sqlite3.IntegrityError:
-                raise CorruptData(f"{self.path} has {name} twice") from None
+                raise CorruptData(f"{self.path} contains {name} twice") from None
         self._file.seek(at)
         if length - at != 2 * _BLOCK or any(self._file.read(2 * _BLOCK)):
-            raise CorruptData(f"{self.path} is damaged at its end, from byte {at} on")
+            raise CorruptData(f"{self.path} is corrupt from byte {at} to its end")
         start, size = self._find(MARKER)
         self._file.seek(start)
         self.mark = parse_mark(self._file.read(min(size, _COPY_BYTES)), f"{self.path}: {MARKER}")
@@ -190,7 +190,7 @@ class TarSource:
             same = False
         if not same:
             raise CorruptData(
-                f"{self.path} is damaged at byte {at}, or was not written by `raftfs backup create` (unpack another "
-                "tar file of a backup into a directory)"
+                f"{self.path} is corrupt at byte {at}, or was not written by `raftfs backup create` (if another "
+                "program packed the backup, extract it into a directory first)"
             )
         return info.name, info.size

@@ -14,19 +14,20 @@ from raftfs.backup import manifest
 from raftfs.backup.manifest import Chunk, Info
 from raftfs.backup.store import MARKER, Source, object_name
 from raftfs.errors import CorruptData, NotFound
+from raftfs.wording import plural
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem that ``verify`` has found."""
+    """A problem found by ``verify``."""
 
     kind: Literal["missing", "damaged", "extra"]
-    """"missing": a backup needs it, and it is not there. "damaged": its bytes do not have their digest, or a manifest
-    is not complete. "extra": it does not belong to the backups."""
+    """"missing": a file that a backup requires does not exist. "damaged": data does not match its digest, or a manifest
+    is incomplete. "extra": a file does not belong to any backup."""
     what: str
-    """The file of the backup, or the backup."""
+    """The affected file or backup."""
     detail: str
-    """A description of the damage, for users."""
+    """A human-readable description of the problem."""
 
 
 @dataclass(slots=True)
@@ -34,13 +35,13 @@ class Report:
     """The result of ``verify``."""
 
     findings: list[Finding] = field(default_factory=list)
-    """The problems; empty if all backups are complete and undamaged."""
+    """The problems found. Empty if all backups are complete and intact."""
     notes: list[str] = field(default_factory=list)
-    """Remarks that are no damage, such as an unfinished backup."""
+    """Informational notes, such as one about an interrupted backup."""
     backups: list[Info] = field(default_factory=list)
     """The backups whose manifests are complete."""
     objects: int = 0
-    """How many objects (data files) were read."""
+    """The number of objects (data files) read."""
     size: int = 0
     """The size of these objects in bytes."""
 
@@ -103,23 +104,23 @@ class References:
 
 
 def verify(source: Source, moved: Callable[[int], object] | None = None) -> Report:
-    """Read all backups of a source and return what is wrong. Blocks until that is done.
+    """Read all backups in a source, check their integrity, and return a report. Blocks until done.
 
-    ``moved`` is called with the number of bytes that were read so far. An object to which no backup refers is no
-    damage, as an interrupted backup leaves such objects. Raises DataTooNew, OSError.
+    ``moved`` is a progress callback, called with the number of bytes read so far. Unreferenced objects are not errors,
+    because an interrupted backup leaves them behind. Raises DataTooNew, OSError.
     """
     report = Report(notes=list(source.notes()))
     with closing(References()) as references:
         names = source.names()
         if not names:
-            report.findings.append(Finding("missing", "backups", "no finished backup is here"))
+            report.findings.append(Finding("missing", "backups", "no completed backup was found"))
         for name in names:
             _check_manifest(source, name, references, report)
         _check_objects(source, references, report, moved)
         for digest, path in references.unseen():
-            report.findings.append(Finding("missing", object_name(digest), f"{path} needs it"))
+            report.findings.append(Finding("missing", object_name(digest), f"required by {path}"))
         for what in source.strange():
-            report.findings.append(Finding("extra", what, "it does not belong here"))
+            report.findings.append(Finding("extra", what, "not part of any backup"))
     return report
 
 
@@ -130,7 +131,8 @@ def _check_manifest(source: Source, name: str, references: References, report: R
             reader = manifest.Reader(file, name)
             if reader.head.cluster_id != source.mark.cluster_id:
                 raise CorruptData(
-                    f"it is of cluster {reader.head.cluster_id}, and {MARKER} says {source.mark.cluster_id}"
+                    f"it belongs to cluster {reader.head.cluster_id}, but {MARKER} names cluster "
+                    f"{source.mark.cluster_id}"
                 )
             references.add_manifest(reader)
             report.backups.append(reader.info())
@@ -148,12 +150,14 @@ def _check_objects(
         unused += needed is None
         fault = _find_damage(source, digest, needed[0] if needed else 0, references, report)
         if fault:
-            use = f"{needed[1]} needs it" if needed else "no backup needs it"
+            use = f"required by {needed[1]}" if needed else "not required by any backup"
             report.findings.append(Finding("damaged", object_name(digest), f"{fault}; {use}"))
         if moved is not None:
             moved(report.size)
     if unused:
-        report.notes.append(f"{unused} objects belong to no backup: an interrupted one left them, `prune` removes them")
+        report.notes.append(
+            f"an interrupted backup left {plural(unused, 'unreferenced object')}, which `prune` will remove"
+        )
 
 
 def _find_damage(source: Source, digest: str, end: int, references: References, report: Report) -> str | None:
@@ -165,10 +169,10 @@ def _find_damage(source: Source, digest: str, end: int, references: References, 
     report.objects += 1
     report.size += len(data)
     if blake3(data).hexdigest() != digest:
-        return "its bytes do not have the digest that it is named by"
+        return "its content does not match the digest in its name"
     if len(data) < end:
-        return f"it has {len(data)} bytes, and {end} are needed"
+        return f"it has {len(data)} bytes, but {end} are required"
     for at, length, content in references.parts(digest):
         if blake3(memoryview(data)[at : at + length]).hexdigest() != content:
-            return f"bytes {at} to {at + length} are not the content that a backup has them for"
+            return f"bytes {at} to {at + length} do not match the checksum recorded in the backup"
     return None

@@ -46,7 +46,8 @@ class _OpenFile:
 
 
 class AsyncReader(_OpenFile):
-    """A file opened for reading bytes: ``read``, ``seek``, ``tell``, and ``async for`` for its lines."""
+    """A file opened for reading bytes. It supports ``read``, ``seek`` and ``tell``; ``async for`` iterates over its
+    lines."""
 
     def __init__(self, transport: Transport, pinned: Pinned) -> None:
         self._transport = transport
@@ -66,8 +67,8 @@ class AsyncReader(_OpenFile):
         return f"<AsyncReader of {self._pinned.target}, revision {self.revision}, {state}>"
 
     async def read(self, size: int = -1) -> bytes:
-        """Return up to ``size`` bytes, or all remaining ones if it is negative. There are fewer only at the end of the
-        file."""
+        """Return up to ``size`` bytes, or the rest of the file if ``size`` is negative. Fewer bytes are returned only
+        at the end of the file."""
         wanted = self.size if size < 0 else size
         parts: list[memoryview] = []
         while part := await self.read_some(wanted):
@@ -76,7 +77,7 @@ class AsyncReader(_OpenFile):
         return b"".join(parts)
 
     async def read_some(self, size: int) -> memoryview:
-        """Return between 1 and ``size`` bytes, as soon as any have arrived; none at the end of the file."""
+        """Return between 1 and ``size`` bytes as soon as any are available, or ``b""`` at the end of the file."""
         self._check_open()
         wanted = min(size, self.size - self._position)
         if wanted <= 0:
@@ -96,8 +97,8 @@ class AsyncReader(_OpenFile):
         return part
 
     async def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        """Set the position, relative to the start of the file, the present position (``os.SEEK_CUR``) or the end
-        (``os.SEEK_END``), and return it."""
+        """Set the position relative to the start of the file, the current position (``os.SEEK_CUR``) or the end
+        (``os.SEEK_END``), and return the new position."""
         self._check_open()
         base = {os.SEEK_SET: 0, os.SEEK_CUR: self._position, os.SEEK_END: self.size}.get(whence)
         if base is None:
@@ -143,10 +144,10 @@ class AsyncReader(_OpenFile):
 
 
 class AsyncWriter(_OpenFile):
-    """A file opened for writing bytes, which appears in the store when it is closed.
+    """A file opened for writing bytes. The data becomes visible in the store when the file is closed.
 
-    Up to 1 MiB is kept in memory and sent by ``close``, which can repeat a failed request. Longer contents are sent
-    while the program writes; when more than 1 MiB is on its way, a failure is final.
+    Up to 1 MiB is buffered in memory and sent by ``close``, which retries a failed request. Larger contents are
+    streamed as the program writes them; once more than 1 MiB has been sent, a failure cannot be retried.
     """
 
     def __init__(self, upload: Callable[[Body], Coroutine[Any, Any, Entry]], position: int = 0) -> None:
@@ -163,7 +164,7 @@ class AsyncWriter(_OpenFile):
         return f"<AsyncWriter, {'closed ' if self.closed else ''}at byte {self._position}>"
 
     async def write(self, data: Bytes) -> int:
-        """Write all of ``data``, and return its length. Raises the error of the upload as soon as that has failed."""
+        """Write all of ``data`` and return its length. If the upload has already failed, raises its error."""
         if self.closed:
             raise ValueError("I/O operation on closed file")
         view = memoryview(data).cast("B")
@@ -199,15 +200,15 @@ class AsyncWriter(_OpenFile):
         if task.done() and piece:
             self.closed = True
             await task
-            raise RuntimeError("the server answered before the file was complete")
+            raise RuntimeError("the server responded before the upload was complete")
 
     def tell(self) -> int:
-        """Return the position in bytes: how many were written, plus the size that the file had if this one appends."""
+        """Return the position: the number of bytes written, plus the original file size in append mode."""
         return self._position
 
     async def close(self) -> None:
-        """Close the file, after which its new content is visible. Raises what the client's ``write`` raises. Closing it
-        again does nothing."""
+        """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``.
+        Closing it again has no effect."""
         if self.closed:
             return
         self.closed = True
@@ -222,7 +223,7 @@ class AsyncWriter(_OpenFile):
             raise
 
     async def abort(self) -> None:
-        """Discard everything that was written. The file in the store stays as it was."""
+        """Discard everything that was written. The file in the store is left unchanged."""
         self.closed = True
         self._head.clear()
         if self._task is not None:
@@ -233,8 +234,8 @@ class AsyncWriter(_OpenFile):
 
 
 class AsyncTextReader(_OpenFile):
-    """A file opened for reading text: ``read``, and ``async for`` for its lines. Every line end is returned as a line
-    feed."""
+    """A file opened for reading text. It supports ``read``; ``async for`` iterates over its lines. All line endings are
+    translated to line feeds."""
 
     def __init__(self, reader: AsyncReader, encoding: str, errors: str) -> None:
         self._reader = reader
@@ -263,8 +264,8 @@ class AsyncTextReader(_OpenFile):
 
 
 class AsyncTextWriter(_OpenFile):
-    """A file opened for writing text, which appears in the store when it is closed. Line ends are written as they
-    are."""
+    """A file opened for writing text. The text becomes visible in the store when the file is closed. Line endings are
+    not translated."""
 
     def __init__(self, writer: AsyncWriter, encoding: str, errors: str) -> None:
         self._writer = writer
@@ -281,13 +282,13 @@ class AsyncTextWriter(_OpenFile):
         return self._writer.entry
 
     async def close(self) -> None:
-        """Close the file, after which its new content is visible. Raises what the client's ``write`` raises."""
+        """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``."""
         if not self._writer.closed:
             await self._writer.write(self._encoder.encode("", final=True))
         await self._writer.close()
 
     async def abort(self) -> None:
-        """Discard everything that was written. The file in the store stays as it was."""
+        """Discard everything that was written. The file in the store is left unchanged."""
         await self._writer.abort()
 
     _close_after_error = abort
@@ -321,7 +322,8 @@ def check_mode(mode: str) -> Kind:
     kind, rest = mode[:1], mode[1:]
     if kind not in ("r", "w", "x", "a") or rest not in ("", "b", "t"):
         raise ValueError(
-            f"mode must be one of rb wb xb ab r w x a, not {mode!r}: files are read, appended to, or written as a whole"
+            f"mode must be one of rb wb xb ab r w x a, not {mode!r}: a file can be read, appended to or replaced, "
+            "but not modified in place"
         )
     return cast("Kind", kind)
 

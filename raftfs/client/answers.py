@@ -56,7 +56,7 @@ def parse(model: type[Model], body: bytes, url: str) -> Model:
     except ValidationError as error:
         first = error.errors()[0]
         where = ".".join(map(str, first["loc"])) or "body"
-        raise BadAnswer(f"{url} answered with what is not a {model.__name__} ({where}: {first['msg']})") from None
+        raise BadAnswer(f"the response from {url} is not a valid {model.__name__} ({where}: {first['msg']})") from None
 
 
 def error_of(status: int, headers: Mapping[str, str], body: bytes, url: str) -> RaftfsError:
@@ -68,14 +68,14 @@ def error_of(status: int, headers: Mapping[str, str], body: bytes, url: str) -> 
         problem = Problem.model_validate_json(body)
     except ValidationError:
         if status < 400:
-            return BadAnswer(f"{url} answered with the unexpected status {status}: is this the URL of a raftfs server?")
+            return BadAnswer(f"{url} returned the unexpected status {status}: is this the URL of a raftfs server?")
         if (ours := errors.BY_CODE.get(headers.get("Raftfs-Error", ""))) is not None:
             # The answer to a HEAD has no body; its code is in a header.
             path = unquote(urlsplit(url).path.partition("/v1/files")[2])
-            what = f"{ours.title}: {path}" if path and status < 500 else f"{ours.title} ({url} answered {status})"
+            what = f"{ours.title}: {path}" if path and status < 500 else f"{ours.title} ({url} returned HTTP {status})"
             return ours(unquote(headers.get("Raftfs-Detail", "")) or what, retry_after_s=retry_after_s)
         known = _BY_STATUS.get(status, RaftfsError)
-        return known(f"{url} answered {status}{_hint(headers, body)}", retry_after_s=retry_after_s)
+        return known(f"{url} returned HTTP {status}{_hint(headers, body)}", retry_after_s=retry_after_s)
     known = errors.BY_CODE.get(problem.code) or _BY_STATUS.get(problem.status, RaftfsError)
     error = known(problem.detail or problem.title, outcome=problem.outcome, retry_after_s=retry_after_s)
     if isinstance(error, RangeNotSatisfiable) and (match := _SIZE.fullmatch(headers.get("Content-Range", ""))):
@@ -132,7 +132,7 @@ def number_of(headers: Mapping[str, str], name: str, url: str) -> int:
     """Return a header that must be a number. Raises BadAnswer if it is missing or something else."""
     value = headers.get(name, "")
     if not value.isascii() or not value.isdecimal():
-        raise BadAnswer(f"{url} answered without a valid {name} ({value!r})")
+        raise BadAnswer(f"the response from {url} has no valid {name} ({value!r})")
     return int(value)
 
 
@@ -140,7 +140,7 @@ def etag_of(headers: Mapping[str, str], url: str) -> str:
     """Return the strong ``ETag`` of an answer. Raises BadAnswer if there is none."""
     value = headers.get("ETag", "")
     if len(value) < 3 or not (value.startswith('"') and value.endswith('"')):
-        raise BadAnswer(f"{url} answered without a strong ETag header ({value!r})")
+        raise BadAnswer(f"the response from {url} has no strong ETag header ({value!r})")
     return value
 
 
@@ -164,7 +164,7 @@ def entry_of(path: str, headers: Mapping[str, str], url: str, size: int | None =
         )
     except (KeyError, ValueError) as error:
         wrong = wrong_fields(error, Entry) if isinstance(error, ValidationError) else error
-        raise BadAnswer(f"{url} answered without the headers of a raftfs file ({wrong})") from None
+        raise BadAnswer(f"the response from {url} lacks the headers of a raftfs file ({wrong})") from None
 
 
 kept_entry_of: Final = lru_cache(1024)(entry_of)

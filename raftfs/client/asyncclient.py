@@ -42,45 +42,45 @@ if TYPE_CHECKING:
 class AsyncClient(
     FileCalls, ComposeCalls, TransactionCalls, WatchCalls, LeaseCalls, HistoryCalls, ShareCalls, ClusterCalls
 ):  # fmt: skip
-    """A client of a raftfs cluster, which it reaches through any of its nodes or frontends.
+    """A client for a raftfs cluster. It can connect through any node or frontend.
 
-    - ``endpoints``: one URL, several, or None for those in the variable RAFTFS_ENDPOINTS (separated by commas), else
-      ``http://127.0.0.1:7400``.
-    - ``deadline_s``: the seconds after which a call fails, all its retries included, unless the call has its own
-      ``timeout``. The transfer of a large or streamed file fails when no byte has moved for so long. Chunks that
-      move between the members count, too, while the call waits for them.
-    - ``attempt_s``: the seconds after which the client gives up an attempt in which no byte moves, and tries again.
-      A read waits for up to two thirds of its remaining time while its server responds to health probes.
-    - ``connect_s``: the seconds that opening a connection may take.
-    - ``ca``, ``cert``, ``key``: PEM files for ``https`` endpoints. ``ca`` has the certificate authority that must have
-      issued the server's certificate; None accepts those that this machine trusts. ``cert`` is a client certificate,
-      for servers that demand one, and ``key`` its private key, if ``cert`` does not contain it. Defaults are in
-      RAFTFS_CA, RAFTFS_CERT and RAFTFS_KEY.
-    - ``token``: the token that identifies the client, or ``"@file"`` for a file that contains it and is read for each
-      request. The default is in RAFTFS_TOKEN.
-    - ``direct``: False sends all requests to the endpoints. Otherwise the client finds out which nodes the cluster has
-      after 16 requests, or when it sends a large file. From then on it sends writes to the leader and, if the endpoint
-      is a frontend, reads to one of the members, as long as it can reach them.
+    - ``endpoints``: one or more URLs. The default is the comma-separated list in the environment variable
+      RAFTFS_ENDPOINTS, or ``http://127.0.0.1:7400`` if that is not set.
+    - ``deadline_s``: the default timeout of a call in seconds, including all retries. A call's ``timeout`` argument
+      overrides it. For large or streamed files it is an inactivity timeout: the transfer fails when it has made no
+      progress for this long. Replication between members counts as progress while the call waits for it.
+    - ``attempt_s``: the inactivity timeout of a single attempt in seconds, after which the client retries. A read waits
+      for up to two thirds of its remaining time as long as its server responds to health probes.
+    - ``connect_s``: the timeout for opening a connection, in seconds.
+    - ``ca``, ``cert``, ``key``: PEM files for ``https`` endpoints. ``ca`` is the certificate authority used to verify
+      the server; None uses the system's trust store. ``cert`` is a client certificate, for servers that require one,
+      and ``key`` is its private key if ``cert`` does not include it. The defaults come from RAFTFS_CA, RAFTFS_CERT and
+      RAFTFS_KEY.
+    - ``token``: the access token, or ``"@file"`` to read it from a file on each request. The default comes from
+      RAFTFS_TOKEN.
+    - ``direct``: if False, all requests go to the endpoints. Otherwise the client discovers the cluster's nodes after
+      16 requests, or when it uploads a large file. It then sends writes directly to the leader and, if the endpoint is
+      a frontend, reads directly to a member, as long as those nodes are reachable.
 
     Calls may run concurrently. Up to 100 small calls, 100 large uploads and 100 large downloads run at the same time;
-    others wait in order.
+    further calls are queued.
 
-    The client repeats a failed request until the time of the call is over. A write is repeated under its idempotency
-    key, so it happens once. After UnknownOutcome and BadAnswer, a write may have happened or not; after other errors it
-    has not. NotTrusted means that client and server do not accept each other's certificates. All errors are in
-    ``raftfs.errors``.
+    The client retries a failed request until the call times out. A retried write carries the same idempotency key, so
+    it is applied at most once. After UnknownOutcome or BadAnswer, a write may or may not have been applied; after any
+    other error it has not. NotTrusted means that the client or the server rejected the other's certificate. All
+    exceptions are in ``raftfs.errors``.
 
-    A client can be pickled, which saves its configuration with the token, and used after a fork, where the child
-    process opens its own connections.
+    A client can be pickled; the pickle contains its configuration, including the token. It can also be used after a
+    fork: the child process opens its own connections.
     """
 
     async def close(self) -> None:
-        """Close the connections. Calls on a closed client raise RuntimeError; closing it again does nothing."""
+        """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
         await self._transport.aclose()
 
     def let_go(self) -> None:
-        """Close the connections from a finalizer, which may run on any thread. Does nothing if the event loop that has
-        the connections does not run any more."""
+        """Close all connections from a finalizer, which may run on any thread. Has no effect if the event loop that
+        owns the connections has stopped."""
         self._transport.abandon()
 
     async def __aenter__(self) -> Self:
@@ -106,20 +106,21 @@ class AsyncClient(
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
-        """Send a local file, given as a path or opened in binary mode, to the path ``remote``. Returns the new entry.
+        """Upload a local file (a path or a binary file object) to the path ``remote``, and return the new entry.
 
-        A pipe or device is read to its end. Of a file that grows during the upload, the store gets the length that it
-        had at first. The store keeps as metadata whether the file is executable, and ``get`` restores that.
+        A pipe or device is read until end of file. If a file grows during the upload, only its original length is
+        uploaded. The executable bit is stored as metadata, and ``get`` restores it.
 
-        An upload over 1 MiB continues after a broken connection from the last byte that is durable. If ``local`` is a
-        path and this process is killed, the next ``put`` of the unchanged file to the same ``remote`` continues the
-        upload, too.
+        An upload larger than 1 MiB resumes from the last durable byte after a connection failure. If ``local`` is a
+        path and the process is killed, the next ``put`` of the unchanged file to the same ``remote`` also resumes.
 
-        - ``progress``: True shows a bar if standard error is a terminal; a function is called with ``Progress``.
-        - ``content_type``: None guesses it from the name in ``remote``, so that browsers show pages and pictures.
+        - ``progress``: True shows a progress bar if standard error is a terminal. A function is called with
+          ``Progress``.
+        - ``content_type``: by default it is guessed from the name in ``remote``, so that browsers display pages and
+          images.
 
-        The other arguments and errors are those of ``write``. Also raises OSError if the local file cannot be read, and
-        InvalidRequest if its bytes change during the upload.
+        The other arguments and errors are the same as for ``write``. Also raises OSError if the local file cannot be
+        read, and InvalidRequest if it is modified during the upload.
         """
         name = paths.normalize(remote)
         body = await asyncio.to_thread(local_body, local) if isinstance(local, (str, PathLike)) else make_body(local)
@@ -173,22 +174,22 @@ class AsyncClient(
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> int:
-        """Fetch a file into ``local``: a path, a directory in which the file keeps its name, or an open binary file.
-        Returns the size in bytes.
+        """Download a file and return its size in bytes. ``local`` is a file path, a directory (the file keeps its
+        name), or a binary file object.
 
-        All bytes are of one version, also if the connection breaks during the download. An existing local file is
-        replaced when the download is complete, and keeps its mode; if the download fails, it stays as it was. A
-        symbolic link is followed. A pipe or device gets the bytes as they arrive.
+        All bytes come from the same version, even if the download resumes after a connection failure. An existing local
+        file is replaced only when the download is complete, and keeps its mode; a failed download leaves it unchanged.
+        Symbolic links are followed. A pipe or device receives the data as it arrives.
 
-        ``progress`` is as in ``put``. Raises what ``read`` raises, OSError for the local file, and Conflict or Pruned
-        if the rest of the version is not available any more.
+        ``progress`` is the same as for ``put``. Raises the same errors as ``read``, OSError for the local file, and
+        Conflict or Pruned if the version becomes unavailable during the download.
         """
         name, revision = paths.normalize(remote), await self._find_revision(revision, at, timeout)
         query = encoding.read_query(consistency, max_staleness, revision)
         target = _local_target(local, name) if isinstance(local, (str, PathLike)) else local
         with reporting(progress, name) as report:
             tally = Tally(report, None, 1)
-            with helping(is_a_directory="get_tree fetches it"):
+            with helping(is_a_directory="use get_tree to download a directory"):
                 async with deadline(timeout):
                     return await self._download(name, target, query, tally, timeout)
 
@@ -220,18 +221,18 @@ class AsyncClient(
         ack: Ack = "quorum",
         on_error: OnError | None = None,
     ) -> TreeSummary:
-        """Send a local directory with everything in it to the directory ``remote``, which is created if it is missing.
+        """Upload a local directory recursively to the directory ``remote``, which is created if necessary.
 
-        Existing files of the same names are replaced, others stay. Symbolic links are followed. The first error stops
-        the transfer and is raised; files that were already sent stay in the store.
+        Existing files with the same names are replaced; other files are kept. Symbolic links are followed. The first
+        error stops the transfer and is raised; files that were already uploaded remain in the store.
 
-        - ``concurrency``: how many files are sent at the same time.
-        - ``on_error``: a function that is called with the path and the error of each local file or directory that
-          cannot be read, or that the store cannot hold. The others are still sent. It may raise the error. An error of
-          the store is always raised.
+        - ``concurrency``: the number of files uploaded in parallel.
+        - ``on_error``: a function called with the path and the error for each local file or directory that cannot be
+          read or cannot be stored in raftfs. The upload continues unless the function raises. Errors from the cluster
+          are always raised.
 
-        Raises what ``put`` raises; NotADirectoryError; InvalidPath for a local name that the store does not allow; and
-        InvalidRequest, before anything is sent, for devices, sockets and symbolic links that lead into a circle.
+        Raises the same errors as ``put``; NotADirectoryError; InvalidPath for a local name that is not valid in the
+        store; and InvalidRequest, before anything is uploaded, for devices, sockets and symbolic link loops.
         """
         top = paths.normalize(remote)
         tree = await asyncio.to_thread(transfer.scan, Path(local), top)
@@ -250,11 +251,13 @@ class AsyncClient(
         on_error: OnError | None, keep: transfer.Keep = lambda found: kept_of(found.st_mode), *,
         conditions: Mapping[str, Mapping[str, Any]] | None = None, on_sent: Callable[[str, int], object] | None = None,
     ) -> dict[str, int]:  # fmt: skip
-        """Send files of a local tree, and create its empty directories. Returns the size of each file that was sent, by
-        its path in the store. ``on_error`` is as in ``put_tree``; ``keep`` returns the metadata to store with a file.
+        """Upload files of a local tree and create its empty directories. Returns the size of each uploaded file, keyed
+        by its path in the store.
 
-        ``conditions``: ``if_match`` or ``if_absent`` for each file, by its path in the store; ``on_error`` gets the
-        errors of these, too. ``on_sent`` is called with the path and the new revision of each file.
+        - ``on_error``: the same as for ``put_tree``. It is also called for failed ``conditions``.
+        - ``keep``: returns the metadata to store with a file.
+        - ``conditions``: ``if_match`` or ``if_absent`` for each file, keyed by its path in the store.
+        - ``on_sent``: called with the path and the new revision of each file.
         """
         conditions = conditions or {}
         sent: dict[str, int] = {}
@@ -339,22 +342,22 @@ class AsyncClient(
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
         on_error: OnError | None = None,
     ) -> SyncSummary:
-        """Make the directory ``remote`` equal to the local directory ``local``. Only differences are sent; files are
-        compared by their bytes. After an error, call it again to continue.
+        """Synchronize the directory ``remote`` with the local directory ``local`` (one-way). Files are compared by
+        content, and only differences are uploaded. After an error, call it again to resume.
 
-        - ``delete``: remove what only ``remote`` has. If a part of ``local`` could not be read, nothing is removed; the
-          summary lists in ``kept`` what would have been.
-        - ``update``: do not replace a file that was modified later in ``remote``. The store keeps the modification
-          times of the local files for this comparison.
-        - ``exclude``: patterns of rsync for what stays as it is on both sides, such as ``["*.tmp", "/cache/"]``. One
-          that begins with ``+`` and a space takes in what fits it; the first that fits decides.
-        - ``max_delete``: stop if ``delete`` would remove more than this percentage of the files in ``remote``. 100 also
-          accepts a source that looks like an unmounted disk.
-        - ``dry_run``: change nothing, and return the summary of what would be done.
+        - ``delete``: delete files and directories that exist only in ``remote``. If part of ``local`` could not be
+          read, nothing is deleted, and the summary lists the skipped deletions in ``kept``.
+        - ``update``: skip files that are newer in ``remote``. The modification times of the local files are stored for
+          this comparison.
+        - ``exclude``: rsync-style patterns for paths to ignore on both sides, such as ``["*.tmp", "/cache/"]``. A
+          pattern that starts with ``+`` and a space includes matching paths instead. The first matching pattern wins.
+        - ``max_delete``: abort if ``delete`` would delete more than this percentage of the files in ``remote``. 100
+          also disables the check for a source that looks like an unmounted disk.
+        - ``dry_run``: change nothing, and return a summary of what would be done.
 
-        ``on_error`` and the files that can be sent are as in ``put_tree``, as are the errors. Also raises Conflict,
-        before anything is sent, if a file would replace a directory or a directory a file, which only ``delete``
-        allows; and InvalidRequest if ``delete`` exceeds ``max_delete``, or ``local`` has nothing but stray files.
+        ``on_error``, the supported file types and the errors are the same as for ``put_tree``. Also raises Conflict,
+        before anything is uploaded, if a file would replace a directory or vice versa without ``delete``; and
+        InvalidRequest if ``delete`` would exceed ``max_delete`` or ``local`` looks like an unmounted disk.
         """
         from raftfs.client import treesync  # few programs need to hash files
         from raftfs.client.excluding import Excluded
@@ -379,12 +382,13 @@ class AsyncClient(
         progress: bool | Report | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     ) -> SyncSummary:
-        """Make the local directory ``local`` equal to the directory ``remote``. Only differences are fetched.
+        """Synchronize the local directory ``local`` with the directory ``remote`` (one-way). Only differences are
+        downloaded.
 
-        With ``revision`` or ``at``, it gets what ``remote`` was then, as in ``read``. The other arguments are those of
-        ``sync_put``, and local files are written as by ``get_tree``. ``delete`` does not remove what the store
-        cannot hold: sockets, devices, broken symbolic links and names that are not UTF-8. It removes a symbolic link
-        and not its target, and replaces a link by a real directory if something below it differs.
+        ``revision`` or ``at`` selects a past state of ``remote``, as for ``read``. The other arguments are the same as
+        for ``sync_put``, and local files are written as by ``get_tree``. ``delete`` never deletes what the store cannot
+        represent: sockets, devices, broken symbolic links and names that are not UTF-8. It deletes a symbolic link
+        rather than its target, and replaces a link with a real directory if anything below it differs.
         """
         from raftfs.client import treesync
         from raftfs.client.excluding import Excluded
@@ -411,15 +415,15 @@ class AsyncClient(
         progress: bool | Report | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     ) -> SyncSummary:
-        """Make the directory ``target`` equal to the directory ``source``, with content types and metadata.
+        """Synchronize the directory ``target`` with ``source`` (one-way), including content types and metadata.
 
-        ``to`` is a client of the store that contains ``target``. None means the same store; then no file contents are
-        transferred. With ``revision`` or ``at``, it gets what ``source`` was then, as in ``read``. The other arguments
-        and errors are those of ``sync_put``. Also raises Conflict if both are the same
-        directory, or one contains the other.
+        ``to`` is a client for the cluster that contains ``target``. None means the same cluster, in which case no file
+        contents are transferred. ``revision`` or ``at`` selects a past state of ``source``, as for ``read``. The other
+        arguments and errors are the same as for ``sync_put``. Also raises Conflict if the two directories are the same
+        or one contains the other.
         """
         if not isinstance(to, Configured | None):
-            raise TypeError(f"to is a client, such as raftfs.connect(url), not {to!r}")
+            raise TypeError(f"`to` must be a client, such as raftfs.connect(url), not {to!r}")
         from raftfs.client import storesync, treesync
         from raftfs.client.excluding import Excluded
 
@@ -443,22 +447,22 @@ class AsyncClient(
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
         on_error: OnError | None = None,
     ) -> BothSummary:
-        """Bring the changes of the local directory ``local`` and of the directory ``remote`` together.
+        """Synchronize the local directory ``local`` and the directory ``remote`` in both directions.
 
-        This machine remembers what both had after the last call. So a file that was removed on one side since then is
-        removed on the other one, too, and a changed file replaces the old one. If it has changed on both sides, the one
-        of this machine gets another name, and both are kept; one that was changed here and removed there comes back.
-        The first call deletes and overwrites nothing, and neither does the first after the store was rolled back.
-        Symbolic links are read, but nothing is written or deleted through them.
+        The state after each sync is saved on this machine, so modifications and deletions propagate in both directions.
+        If a file was modified on both sides, both versions are kept and the local one is renamed. A file that was
+        modified on one side and deleted on the other is restored. The first sync never deletes or overwrites anything,
+        nor does the first sync after the store was rolled back. Symbolic links are followed for reading, but nothing is
+        written or deleted through them.
 
-        - ``max_delete``: stop if more than this percentage of the files would be deleted on one side. None means 50,
-          with an allowance of a few files for small folders. 100 also turns off the check for unmounted disks.
-        - ``resync``: forget the last call, and merge both sides as the first call does.
-        - ``trash_days``: how long the local trash keeps replaced and deleted files. 0 empties and bypasses it.
+        - ``max_delete``: abort if more than this percentage of the files on one side would be deleted. None means 50,
+          with an allowance of a few files for small directories. 100 also disables the check for unmounted disks.
+        - ``resync``: discard the saved state, and merge both sides as in a first sync.
+        - ``trash_days``: how long the local trash keeps replaced and deleted files. 0 empties and disables the trash.
 
-        The other arguments are those of ``sync_put``. Raises InvalidRequest, before anything is changed, if too many
-        files would be deleted or a disk seems not to be mounted; Diverged if the store is rolled back during the call;
-        Conflict if another process of this machine runs the same sync; and ConfigError on Windows.
+        The other arguments are the same as for ``sync_put``. Raises InvalidRequest, before anything is changed, if too
+        many files would be deleted or a disk appears to be unmounted; Diverged if the store is rolled back during the
+        call; Conflict if another process on this machine is running the same sync; and ConfigError on Windows.
         """
         from raftfs.client.excluding import Excluded
         from raftfs.client.two_way_sync import both
@@ -481,15 +485,15 @@ class AsyncClient(
         revision: int | None = None,
         at: Moment | None = None,
     ) -> TreeSummary:
-        """Fetch a directory with everything in it, as it is at one revision, into the local directory ``local``.
+        """Download a directory recursively, at a single revision, into the local directory ``local``.
 
-        Local files of the same names are replaced, others stay. The first error stops the transfer and is raised.
-        Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that this
-        machine cannot have, or takes for one, as macOS and Windows do with ``a`` and ``A``.
+        Local files with the same names are replaced; other files are kept. The first error stops the transfer and is
+        raised. Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that are
+        invalid or collide on the local file system, as ``a`` and ``A`` do on macOS and Windows.
         """
         top, revision = paths.normalize(remote), await self._find_revision(revision, at)
         entries: list[Entry] = []
-        with helping(not_a_directory="get fetches it"):
+        with helping(not_a_directory="use get to download a file"):
             async for listed in pages(self, top, recursive=True, consistency=consistency, revision=revision):
                 entries += listed.entries
                 revision = listed.revision
@@ -516,13 +520,13 @@ class AsyncClient(
         *, revision: int | None, consistency: Consistency = "linearizable", together: bool = True,
         changed_ns: Mapping[str, int] | None = None,
     ) -> None:  # fmt: skip
-        """Download files below the directory ``top``, as they are at one revision.
+        """Download selected files below the directory ``top``, at a single revision.
 
-        - ``sizes``: the size of each wanted file, by path.
-        - ``place``: returns the local path of a file.
-        - ``together``: get small files from pages of everything below ``top``. That is faster than a request for each
-          file if most files are wanted.
-        - ``changed_ns``: the modification times that the local files get, by path in the store.
+        - ``sizes``: the size of each file to download, keyed by path.
+        - ``place``: returns the local path for a file.
+        - ``together``: fetch small files in batches, from a paged export of everything below ``top``. If most files are
+          needed, this is faster than one request per file.
+        - ``changed_ns``: the modification times to set on the local files, keyed by path in the store.
         """
         times = changed_ns or {}
         alone, query = set(sizes), encoding.read_query(consistency, None, revision)

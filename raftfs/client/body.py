@@ -176,7 +176,7 @@ class PathBody(SeekableBody):
         yield last
 
     def _changed(self) -> ChangedMeanwhile:
-        return ChangedMeanwhile(f"{self._path} changed while it was being sent", outcome="not_applied")
+        return ChangedMeanwhile(f"{self._path} was modified during the upload", outcome="not_applied")
 
 
 class FileBody(SeekableBody):
@@ -222,7 +222,7 @@ class StreamBody(Body):
 
     async def chunks(self) -> AsyncIterator[bytes]:
         if not self.can_start:
-            raise RuntimeError("a stream that was partly sent cannot be sent again")
+            raise RuntimeError("a partially uploaded stream cannot be retried")
         for chunk in list(self._head):
             yield chunk
         while not self._ended:
@@ -253,7 +253,7 @@ def make_body(data: Source) -> Body:
     if isinstance(source, AsyncIterable):
         return StreamBody(aiter(source))
     if isinstance(source, (str, io.TextIOBase)) or not (isinstance(source, Iterable) or hasattr(source, "read")):
-        raise TypeError(f"files hold bytes, not {type(source).__name__}{_way_to_bytes(source)}")
+        raise TypeError(f"file contents must be bytes, not {type(source).__name__}{_way_to_bytes(source)}")
     if not hasattr(source, "read"):
         return StreamBody(_in_thread(iter(cast("Iterable[bytes]", source))))
     file = cast("IO[bytes]", source)
@@ -269,10 +269,10 @@ def make_body(data: Source) -> Body:
 
 def _way_to_bytes(source: object) -> str:
     if isinstance(source, str):
-        return "; write_text takes text, and text.encode() makes bytes of it"
+        return "; use write_text, or convert the text with text.encode()"
     if isinstance(source, io.TextIOBase):
         return "; open the file with 'rb'"
-    return "; put sends a local file" if isinstance(source, os.PathLike) else ""
+    return "; use put to upload a local file" if isinstance(source, os.PathLike) else ""
 
 
 def local_body(path: str | os.PathLike[str]) -> Body:
@@ -280,7 +280,7 @@ def local_body(path: str | os.PathLike[str]) -> Body:
     path = os.fspath(path)
     stat = os.stat(path)
     if stat_flags.S_ISDIR(stat.st_mode):
-        raise IsADirectoryError(errno.EISDIR, f"{os.strerror(errno.EISDIR)}; put_tree sends it", path)
+        raise IsADirectoryError(errno.EISDIR, f"{os.strerror(errno.EISDIR)}; use put_tree to upload a directory", path)
     if not stat_flags.S_ISREG(stat.st_mode):
         return StreamBody(_opened_as_it_comes(path))
     body = PathBody(path) if stat.st_size > _SIZE_IN_DOUBT_MAX else _read_ahead(_opened_blocks(path))
@@ -393,4 +393,4 @@ def _as_bytes(chunk: object) -> bytes:
         return chunk
     if isinstance(chunk, (bytearray, memoryview)):
         return bytes(chunk)
-    raise TypeError(f"files hold bytes, but the iterable gave {type(chunk).__name__}")
+    raise TypeError(f"file contents must be bytes, but the iterable yielded {type(chunk).__name__}")

@@ -34,9 +34,9 @@ from raftfs.validation import made
 
 Ack = Literal["quorum", "all"]
 
-_PARENTS: Final = "parents=True makes it"
-_LIST: Final = "list shows what is in it"
-_NAME: Final = "name the new file in it"
+_PARENTS: Final = "pass parents=True to create it"
+_LIST: Final = "use list to see its contents"
+_NAME: Final = "include the file name in the target path"
 
 
 class FileCalls(ListingCalls):
@@ -54,15 +54,15 @@ class FileCalls(ListingCalls):
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> bytes:
-        """Return the bytes of a file from ``start`` up to, but not including, ``stop``, all of one version. ``stop``
-        None, or behind the end, means the end of the file.
+        """Return the bytes of a file from offset ``start`` up to, but not including, ``stop``. All bytes come from the
+        same version. If ``stop`` is None or beyond the end, the file is read to its end.
 
-        - ``consistency``: how current the result is: "linearizable" (it shows every write that was acknowledged
-          before), "bounded" (at most ``max_staleness`` seconds old) or "stale" (what any node has).
+        - ``consistency``: "linearizable" (the result reflects every previously acknowledged write), "bounded" (it is at
+          most ``max_staleness`` seconds old) or "stale" (any node responds from its local state).
         - ``revision``: read the file as it was at this revision.
-        - ``at``: read it as it was at this moment, as ``revision_at`` takes it: ``yesterday``, or a ``datetime``.
+        - ``at``: read the file as it was at this time, such as ``"yesterday"`` or a ``datetime``; see ``revision_at``.
 
-        Raises NotFound, IsADirectory, RangeNotSatisfiable if ``start`` is not inside the file, Unavailable,
+        Raises NotFound, IsADirectory, RangeNotSatisfiable if ``start`` is outside the file, Unavailable,
         DeadlineExceeded.
         """
         check_slice(start, stop)
@@ -87,7 +87,8 @@ class FileCalls(ListingCalls):
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> str:
-        """Return the text of a file, with unchanged line ends. Raises what ``read`` raises, and UnicodeDecodeError."""
+        """Return the contents of a file as text, without translating line endings. Raises the same errors as ``read``,
+        and UnicodeDecodeError."""
         data = await self.read(path, consistency=consistency, revision=revision, at=at, timeout=timeout)
         return data.decode(encoding, errors)
 
@@ -108,17 +109,17 @@ class FileCalls(ListingCalls):
     ) -> Entry:
         """Create or replace a file atomically, and return its new entry.
 
-        - ``data``: bytes, an open binary file, or an iterable of bytes, plain or asynchronous. An iterable is streamed;
-          once more than 1 MiB of it was taken, a failure is not retried.
-        - ``if_absent``: write only if nothing is at the path, else raise AlreadyExists.
-        - ``if_match``: write only if the file has this revision, else raise PreconditionFailed.
-        - ``content_type``, ``metadata``: are stored with the file.
-        - ``parents``: create missing directories above the file.
-        - ``ack``: "all" waits until the file is durable on every member, not only on a majority.
-        - ``checksum``: send a SHA-256, which the server compares. The data is read twice for that.
-        - ``lease``: write only while this lease is held, else raise LeaseLost.
+        - ``data``: bytes, a binary file object, or a synchronous or asynchronous iterable of bytes. An iterable is
+          streamed; once more than 1 MiB of it has been consumed, a failure is not retried.
+        - ``if_absent``: write only if the path does not exist; otherwise raise AlreadyExists.
+        - ``if_match``: write only if the file has this revision (compare-and-swap); otherwise raise PreconditionFailed.
+        - ``content_type``, ``metadata``: stored with the file.
+        - ``parents``: create missing parent directories.
+        - ``ack``: "all" waits until the file is durable on every member rather than on a majority.
+        - ``checksum``: send a SHA-256 checksum for the server to verify. This reads the data twice.
+        - ``lease``: write only while this lease is held; otherwise raise LeaseLost.
 
-        Raises NotFound if the directory is missing, IsADirectory, NotADirectory, StorageFull, Unavailable,
+        Raises NotFound if the parent directory does not exist, IsADirectory, NotADirectory, StorageFull, Unavailable,
         UnknownOutcome.
         """
         headers = encoding.content(content_type, metadata) | encoding.precondition(if_match, if_absent, lease)
@@ -140,10 +141,10 @@ class FileCalls(ListingCalls):
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
-        """Create or replace a file with this text; line ends stay as they are. Arguments and errors are those of
-        ``write``, and UnicodeEncodeError."""
+        """Create or replace a text file, without translating line endings. The arguments and errors are the same as for
+        ``write``. Also raises UnicodeEncodeError."""
         if not isinstance(text, str):
-            raise TypeError(f"text is a str, not {type(text).__name__}; write takes bytes")
+            raise TypeError(f"text must be a str, not {type(text).__name__}; use write for bytes")
         return await self.write(
             path, text.encode(encoding, errors), if_absent=if_absent, if_match=if_match, content_type=content_type,
             metadata=metadata, parents=parents, lease=lease, timeout=timeout,
@@ -202,13 +203,13 @@ class FileCalls(ListingCalls):
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
-        """Add bytes at the end of a file, in one piece even if other clients append at the same time. A missing file is
-        created. In the returned entry, ``size`` is the offset at which these bytes end.
+        """Append bytes to a file atomically: concurrent appends are never interleaved. The file is created if it does
+        not exist. The ``size`` of the returned entry is the offset at which the appended bytes end.
 
-        - ``offset``: append only if the file has this size now, else raise PreconditionFailed.
-        - ``content_type``: is used if the file is created.
+        - ``offset``: append only if the file currently has this size; otherwise raise PreconditionFailed.
+        - ``content_type``: used only if the file is created.
 
-        The other arguments and errors are those of ``write``.
+        The other arguments and errors are the same as for ``write``.
         """
         headers = {"Raftfs-Append": "true"} | encoding.content(content_type, None)
         headers |= encoding.precondition(if_match, lease=lease)
@@ -220,32 +221,35 @@ class FileCalls(ListingCalls):
         self, path: StorePath, *, parents: bool = False, exist_ok: bool = False, lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:  # fmt: skip
-        """Create a directory, with ``parents`` also the missing ones above it. Returns its entry.
+        """Create a directory and return its entry. ``parents`` also creates missing parent directories.
 
-        Raises AlreadyExists if something is at the path (with ``exist_ok`` only if that is a file), NotFound if the
-        directory above is missing, NotADirectory.
+        Raises AlreadyExists if the path exists (with ``exist_ok``, only if it is a file), NotFound if the parent
+        directory does not exist, NotADirectory.
         """
         request = Request(
             "PUT", encoding.directory_target(path), query=encoding.flags(parents=parents),
             headers=encoding.precondition(None, not exist_ok, lease), mutation=True, timeout_s=timeout,
         )  # fmt: skip
-        there = "it is a file" if exist_ok else "exist_ok=True accepts a directory"
+        there = "it is a file" if exist_ok else "pass exist_ok=True to accept an existing directory"
         with helping(no_directory=_PARENTS, already_exists=there):
             return await self._json(request, Entry)
 
     async def rmdir(self, path: StorePath, *, lease: HeldLease | None = None, timeout: float | None = None) -> None:
         """Remove an empty directory. Raises NotFound, NotADirectory, DirectoryNotEmpty."""
         headers = encoding.precondition(None, lease=lease)
-        with helping(directory_not_empty="remove with recursive=True removes all", not_a_directory="remove removes it"):
+        with helping(
+            directory_not_empty="use remove with recursive=True to delete it with its contents",
+            not_a_directory="use remove to delete a file",
+        ):
             await self._delete(encoding.directory_target(path), timeout, headers=headers)
 
     async def remove(
         self, path: StorePath, *, recursive: bool = False, if_match: int | None = None, lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> None:  # fmt: skip
-        """Remove a file, or with ``recursive`` also a directory with everything in it, in one step.
+        """Delete a file or, with ``recursive``, a directory and its contents. The deletion is atomic.
 
-        ``if_match``: remove it only if it has this revision. Raises NotFound, IsADirectory (without ``recursive``),
+        ``if_match``: delete only if the entry has this revision. Raises NotFound, IsADirectory (without ``recursive``),
         PreconditionFailed.
         """
         headers = encoding.precondition(if_match, lease=lease)
@@ -253,7 +257,7 @@ class FileCalls(ListingCalls):
             await self._delete(encoding.file_target(path), timeout, headers=headers)
         except IsADirectory:
             if not recursive:
-                with helping(is_a_directory="recursive=True removes it with all that is in it"):
+                with helping(is_a_directory="pass recursive=True to delete it with its contents"):
                     raise
             everything = encoding.flags(recursive=True)
             await self._delete(encoding.directory_target(path), timeout, query=everything, headers=headers)
@@ -269,15 +273,14 @@ class FileCalls(ListingCalls):
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
-        """Rename a file or directory in one step, and return its new entry.
+        """Rename a file or directory atomically, and return its new entry.
 
-        - ``replace``: replace a file at ``target`` by this file, or a directory there, with everything in it, by this
-          directory.
-        - ``parents``: create missing directories above ``target``.
-        - ``if_match``: rename only if ``source`` has this revision, else raise PreconditionFailed.
+        - ``replace``: replace an existing ``target`` of the same type. A directory is replaced with all its contents.
+        - ``parents``: create missing parent directories of ``target``.
+        - ``if_match``: rename only if ``source`` has this revision; otherwise raise PreconditionFailed.
 
-        Raises NotFound, AlreadyExists, IsADirectory or NotADirectory if ``target`` is of the other kind, and Conflict
-        if one path is inside of the other.
+        Raises NotFound, AlreadyExists, IsADirectory or NotADirectory if ``target`` has a different type, and Conflict
+        if one path is inside the other.
         """
         how = {"replace": replace, "parents": parents, "if_match": if_match}
         return await self._move("/v1/rename", source, target, how, lease, timeout)
@@ -293,11 +296,11 @@ class FileCalls(ListingCalls):
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
-        """Copy a file, or a directory with everything in it, in one step, and return the new entry. No file contents
-        are transferred.
+        """Copy a file or a directory tree atomically, and return the new entry. The copy is made on the server, so no
+        file contents are transferred.
 
-        A directory may have up to 100,000 entries; copy the parts of a larger one one by one. Arguments and errors are
-        those of ``rename``.
+        A directory tree can have up to 100,000 entries; copy a larger one in parts. The arguments and errors are the
+        same as for ``rename``.
         """
         how = {"replace": replace, "parents": parents, "if_match": if_match}
         return await self._move("/v1/copy", source, target, how, lease, timeout)
@@ -308,7 +311,7 @@ class FileCalls(ListingCalls):
     ) -> Entry:  # fmt: skip
         move = made(MoveRequest, source=paths.normalize(source), target=paths.normalize(target), **how)
         headers = encoding.precondition(None, lease=lease)
-        with helping(no_directory=_PARENTS, already_exists="replace=True replaces it", is_a_directory=_NAME):
+        with helping(no_directory=_PARENTS, already_exists="pass replace=True to replace it", is_a_directory=_NAME):
             return await self._json(change("POST", route, move, timeout, headers=headers), Entry)
 
     async def set_metadata(
@@ -321,10 +324,11 @@ class FileCalls(ListingCalls):
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
-        """Change the metadata of a file or directory, and return its new entry. A key with the value None is removed;
-        keys that are not in ``metadata`` stay.
+        """Update the metadata of a file or directory, and return its new entry. A key with the value None is removed;
+        keys that are not in ``metadata`` are left unchanged.
 
-        ``content_type`` None does not change the content type. Raises NotFound, PreconditionFailed, InvalidRequest.
+        If ``content_type`` is None, the content type is left unchanged. Raises NotFound, PreconditionFailed,
+        InvalidRequest.
         """
         patch: dict[str, Any] = {}
         if metadata:
@@ -366,18 +370,19 @@ class FileCalls(ListingCalls):
         parents: bool = False,
         lease: HeldLease | None = None,
     ) -> Opening[Any]:
-        """Open a file: ``with fs.open(path, "rb") as file``. ``AsyncClient`` needs ``async with`` or ``await`` here,
-        and ``await`` for the methods of the file.
+        """Open a file: ``with fs.open(path, "rb") as file``. With ``AsyncClient``, use ``async with`` or ``await``, and
+        await the file's methods.
 
-        - ``mode``: "rb" reads bytes, "wb" creates or replaces the file, "xb" only creates it, "ab" appends to it; "r",
-          "w", "x" and "a" do the same with text.
-        - ``parents`` and ``lease``: as in ``write``.
+        - ``mode``: "rb" reads, "wb" creates or replaces the file, "xb" creates it only if it does not exist, and "ab"
+          appends. "r", "w", "x" and "a" are the corresponding text modes.
+        - ``parents``, ``lease``: the same as for ``write``.
 
-        A file that is open for reading can seek, and shows one version whatever is written meanwhile. Written data
-        becomes visible in one step when the file is closed. If an exception leaves the ``with`` block, it is discarded.
+        A file opened for reading is seekable, and keeps reading the same version regardless of concurrent writes.
+        Written data becomes visible atomically when the file is closed, and is discarded if the ``with`` block raises
+        an exception.
 
-        Raises NotFound (when writing: if the directory is missing and ``parents`` is not set), AlreadyExists,
-        IsADirectory, and ValueError for other modes.
+        Raises NotFound (for writing: if the parent directory does not exist and ``parents`` is not set), AlreadyExists,
+        IsADirectory, and ValueError for an unsupported mode.
         """
         kind = check_mode(mode)
 
@@ -393,7 +398,8 @@ class FileCalls(ListingCalls):
         return Opening(opening)
 
     async def open_reader(self, path: StorePath, *, revision: int | None = None) -> AsyncReader:
-        """Open a file for reading bytes, as it is now or was at ``revision``. Raises what ``open`` raises."""
+        """Open the current version of a file, or the version at ``revision``, for reading bytes. Raises the same errors
+        as ``open``."""
         query = {} if revision is None else {"revision": str(revision)}
         with helping(is_a_directory=_LIST):
             return AsyncReader(self._transport, await pin(self._transport, path, query, None))
@@ -406,10 +412,10 @@ class FileCalls(ListingCalls):
         parents: bool = False,
         lease: HeldLease | None = None,
     ) -> AsyncWriter:
-        """Open a file for writing bytes: "w" replaces the file, "x" only creates it, "a" appends to it.
+        """Open a file for writing bytes: "w" creates or replaces it, "x" creates it exclusively, "a" appends to it.
 
-        "x" raises AlreadyExists if something is at the path, now or when the file is closed. Raises IsADirectory, and
-        NotFound if the directory is missing and ``parents`` is not set.
+        "x" raises AlreadyExists if the path exists, either now or when the file is closed. Raises IsADirectory, and
+        NotFound if the parent directory does not exist and ``parents`` is not set.
         """
         normal = paths.normalize(path)
         present = await self._stat_or_none(normal)
@@ -418,7 +424,7 @@ class FileCalls(ListingCalls):
                 with helping(no_directory=_PARENTS):
                     await self._require_directory_above(normal)
         elif kind == "x":
-            raise AlreadyExists(f"{normal} is there already", outcome="not_applied")
+            raise AlreadyExists(f"{normal} already exists", outcome="not_applied")
         elif present.type == "directory":
             with helping(is_a_directory=_NAME):
                 raise IsADirectory(f"{normal} is a directory", outcome="not_applied")

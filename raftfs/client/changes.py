@@ -39,7 +39,7 @@ class _FileSlice(SeekableBody):
         # All chunks were compared before any byte was sent. If the file was touched since, the sent bytes and the equal
         # chunks may not belong to one version of it.
         if self._file.identity() != self._file.first_identity:
-            raise ChangedMeanwhile("the file changed while it was being sent", outcome="not_applied")
+            raise ChangedMeanwhile("the file was modified during the upload", outcome="not_applied")
 
 
 async def put_changes(

@@ -36,6 +36,7 @@ from raftfs.models import (
 )
 from raftfs.net.tokens import digest_of, make_s3_secret, make_token, s3_token
 from raftfs.validation import made
+from raftfs.wording import plural
 
 _ROLES: Final = ("reader", "writer", "admin")
 
@@ -44,24 +45,24 @@ class ClusterCalls(Calls):
     """The part of ``AsyncClient`` that is about servers and access, not files."""
 
     async def cluster_status(self, *, timeout: float | None = None) -> ClusterStatus:
-        """Return the leader, the members and their health, as the answering node sees them. Works without a quorum."""
+        """Return the leader, the members and their health, as seen by the responding node. Works without a quorum."""
         return await self._json(Request("GET", "/v1/cluster", timeout_s=timeout), ClusterStatus)
 
     async def cluster_scrub(self, *, start: bool = False, timeout: float | None = None) -> list[ScrubReport]:
-        """Return for each member the result of scrubbing, the regular reading of all its data in search of damage.
+        """Return each member's scrub report. A scrub is a periodic read of all stored data to detect corruption.
         ``start``: also start a new scrub on every member now."""
         request = Request("POST" if start else "GET", "/v1/cluster/scrub", timeout_s=timeout)
         return (await self._json(request, ScrubReports)).members
 
     async def cluster_add(self, member: str, peer: str, url: str, *, timeout: float | None = None) -> Member:
-        """Add a member, and return it. Its machine must start with an empty data directory. The member is a learner
-        until it has the log and the chunks; then it votes.
+        """Add a member to the cluster and return it. The new node must start with an empty data directory. It is a
+        learner until it has received the Raft log and its chunks, and then becomes a voter.
 
-        - ``member``: its id.
-        - ``peer``: its peer address, ``host:port``.
+        - ``member``: the ID of the new member.
+        - ``peer``: its peer address, as ``host:port``.
         - ``url``: the URL of its client port.
 
-        Raises Conflict if another member has that id or one of the addresses.
+        Raises Conflict if another member already has that ID or one of the addresses.
         """
         joining = made(MemberRequest, id=member, peer=peer, url=url)
         return await self._json(change("POST", "/v1/cluster/members", joining, timeout), Member)
@@ -70,16 +71,16 @@ class ClusterCalls(Calls):
         self, member: str, peer: str | None = None, url: str | None = None, *, force: bool = False,
         on_wait: Callable[[str], None] | None = None, timeout: float | None = None,
     ) -> Member:  # fmt: skip
-        """Put a machine with an empty data directory in the place of a lost member, and return the member. The old data
-        directory can never take part again.
+        """Replace a lost member with a node that has an empty data directory, and return the member. The old data
+        directory can never rejoin the cluster.
 
-        - ``peer`` and ``url``: as in ``cluster_add``; None: the addresses of the lost member.
-        - ``force``: replace it even if the remaining members lack chunks. Those of which it had the only copy are lost.
-          A majority of the others must run in any case.
-        - ``on_wait``: called with the reason whenever the change has to be requested again.
+        - ``peer``, ``url``: the same as for ``cluster_add``. None keeps the address of the lost member.
+        - ``force``: replace the member even if the remaining members are missing chunks. Chunks whose only replica was
+          on this member are lost. A majority of the other members must still be running.
+        - ``on_wait``: called with the reason each time the request has to be retried.
 
-        Raises NotFound, Unavailable if too few of the remaining members run or have every chunk, and Conflict if the
-        member still runs.
+        Raises NotFound, Unavailable if too few of the remaining members are running or have all their chunks, and
+        Conflict if the member is still running.
         """
         lost, left_s = await self._find_directory_uuid(member, timeout)
         target, moved = f"{_member_target(member)}/replace", made(MoveMemberRequest, peer=peer, url=url, uuid=lost)
@@ -89,11 +90,11 @@ class ClusterCalls(Calls):
     async def cluster_move(
         self, member: str, peer: str | None = None, url: str | None = None, *, timeout: float | None = None
     ) -> Member:
-        """Change the addresses of a member, which keeps its data and its vote, and return it. An address that is None
-        stays as it is.
+        """Change the addresses of a member and return it. The member keeps its data and its vote. An address that is
+        None is left unchanged.
 
-        First start the member with its new peer address. Raises NotFound, and Conflict if another member has one of the
-        addresses, or if this one still runs with its old peer address.
+        Restart the member with its new peer address first. Raises NotFound, and Conflict if another member has one of
+        the addresses or this member is still running at its old peer address.
         """
         moving, left_s = await self._find_directory_uuid(member, timeout)
         moved = made(MoveMemberRequest, peer=peer, url=url, uuid=moving)
@@ -105,9 +106,9 @@ class ClusterCalls(Calls):
     ) -> None:  # fmt: skip
         """Remove a member from the cluster.
 
-        ``force``: remove it even if the remaining members lack chunks. Those of which it has the only copy are lost. A
-        majority of the others must run in any case. ``on_wait``: as in ``cluster_replace``. Raises NotFound, Conflict
-        if it is the only voter or has to be drained first, Unavailable.
+        ``force``: remove it even if the remaining members are missing chunks. Chunks whose only replica is on this
+        member are lost. A majority of the other members must still be running. ``on_wait`` is the same as for
+        ``cluster_replace``. Raises NotFound, Conflict if it is the only voter or must be drained first, Unavailable.
         """
         gone, left_s = await self._find_directory_uuid(member, timeout)
         query = encoding.flags(force=force) | ({} if gone is None else {"uuid": gone})
@@ -117,8 +118,8 @@ class ClusterCalls(Calls):
         await self._transport.send(request, read_answer)
 
     async def cluster_transfer(self, to: str | None = None, *, timeout: float | None = None) -> None:
-        """Transfer the leadership to the member ``to``; None: to the one with the newest log. Raises NotFound, Conflict
-        if no other member can lead, Unavailable."""
+        """Transfer leadership to the member ``to``, by default to the one with the most up-to-date Raft log. Raises
+        NotFound, Conflict if no other member can become leader, Unavailable."""
         request = change("POST", "/v1/cluster/leader", made(TransferRequest, to=to), timeout)
         await self._transport.send(request, read_answer)
 
@@ -133,22 +134,22 @@ class ClusterCalls(Calls):
     async def cluster_wait(
         self, away: Collection[str] = (), *, on_wait: Callable[[str], None] | None = None, timeout: float | None = None
     ) -> ClusterStatus:
-        """Wait until every member is reachable, votes, and has all data that the cluster had at the time of this call.
-        Stop or restart a member only then, one at a time. Chunks that every member was asked for in vain are not waited
-        for: see ``lost_chunks`` in the result.
+        """Wait until every member is reachable, is a voter, and has caught up with the data that existed when this call
+        began. In a rolling restart, call it before stopping each member. It does not wait for chunks that no member can
+        provide: see ``lost_chunks`` in the result.
 
-        ``away``: ids of members that are not waited for. ``on_wait``: called with the reasons after each check that
-        fails. Returns the cluster's status. Raises DeadlineExceeded, whose text says what was missing.
+        ``away``: the IDs of members not to wait for. ``on_wait``: called with the reasons after each unsuccessful
+        check. Returns the cluster status. Raises DeadlineExceeded, whose message lists the unmet conditions.
         """
         time_s = asyncio.get_running_loop().time
         end_s = time_s() + (self._transport.options.deadline_s if timeout is None else timeout)
-        goal, missing = None, ["no node answers"]
+        goal, missing = None, ["no node responds"]
         while (left_s := end_s - time_s()) > 0:
             try:
                 status = await self.cluster_status(timeout=left_s)
             except (Unavailable, DeadlineExceeded) as error:
                 if goal is None or left_s > limits.CLIENT_LOOK_S_MAX:  # else the time was too short for a response
-                    missing = [f"no node answers: {error.detail}"]
+                    missing = [f"no node responds: {error.detail}"]
             else:
                 if goal is None:
                     goal = max((member.applied_index or 0 for member in status.members), default=0)
@@ -158,14 +159,14 @@ class ClusterCalls(Calls):
             if on_wait is not None:
                 on_wait("; ".join(missing))
             await asyncio.sleep(limits.SETTLED_POLL_S)
-        raise DeadlineExceeded(f"waited in vain: {'; '.join(missing)}")
+        raise DeadlineExceeded(f"timed out waiting for the cluster: {'; '.join(missing)}")
 
     async def cluster_wait_erased(self, *, timeout: float = 3600.0) -> ClusterStatus:
-        """Wait until the bytes of all versions that were forgotten before this call have left the files of every
-        member. With the default settings, that takes up to 20 minutes.
+        """Wait until all versions deleted with ``forget`` before this call have been erased from the data files of
+        every member. With the default settings, this takes up to 20 minutes.
 
-        Returns the cluster's status; its ``forgotten_in_snapshots`` counts the versions that snapshots still keep.
-        Raises DeadlineExceeded, whose text says what each member waits for, and UpgradeUnfinished.
+        Returns the cluster status, in which ``forgotten_in_snapshots`` counts the versions that snapshots still retain.
+        Raises DeadlineExceeded, whose message says what each member is waiting for, and UpgradeUnfinished.
         """
         time_s = asyncio.get_running_loop().time
         end_s, watch, missing = time_s() + timeout, ErasureWatch(), ["no node responds"]
@@ -175,23 +176,24 @@ class ClusterCalls(Calls):
                 if not (missing := watch.unfinished(status)):
                     return status
             await asyncio.sleep(limits.SETTLED_POLL_S)
-        raise DeadlineExceeded(f"forgotten versions are not erased yet: {'; '.join(missing)}")
+        raise DeadlineExceeded(f"permanently deleted versions have not been erased yet: {'; '.join(missing)}")
 
     async def cluster_placement(
         self, *, plan: bool = False, copies: int | None = None, without: Collection[str] | None = None,
         with_members: Collection[str] = (), timeout: float | None = None,
     ) -> PlacementReport:  # fmt: skip
-        """Return which members hold the large contents, and how much the cluster can hold of them.
+        """Return the placement (which members store the replicas of large files) and the cluster's capacity.
 
-        With ``plan``, ``copies`` or ``without``, the report also says what ``cluster_place`` would change: what would
-        move, and the capacity after it.
+        With ``plan``, ``copies`` or ``without``, the report also includes a dry run of ``cluster_place``: the data that
+        would move, and the resulting capacity.
 
-        - ``copies``: on how many members each content would lie; 0: on all.
-        - ``without``: members to drain before their removal, in addition to those that are draining. An empty list
+        - ``copies``: the replication factor. 0 means a replica on every member.
+        - ``without``: members to drain before their removal, in addition to those already draining. An empty list
           cancels all drains.
         - ``with_members``: members whose drain is cancelled.
 
-        Raises InvalidRequest for unknown members, Conflict if there is no room for so many copies.
+        Raises InvalidRequest for unknown members, and Conflict if there is not enough capacity for the replication
+        factor.
         """
         query = encoding.flags(plan=plan) | ({} if copies is None else {"copies": str(copies)})
         query |= {} if without is None else {"without": ",".join(without)}
@@ -204,14 +206,15 @@ class ClusterCalls(Calls):
         self, *, copies: int | None = None, without: Collection[str] | None = None, with_members: Collection[str] = (),
         number: int | None = None, timeout: float | None = None,
     ) -> PlacementReport:  # fmt: skip
-        """Change on which members the large contents lie, and return the old placement with the new one as its plan. It
-        returns at once; ``cluster_wait`` waits until all members have what they should.
+        """Change the placement of large files. Returns the previous placement, with the new one as its plan.
+        Rebalancing runs in the background; use ``cluster_wait`` to wait until all members have their replicas.
 
-        - ``copies``, ``without`` and ``with_members``: as in ``cluster_placement``; None: as now.
-        - ``number``: only if the placement still has this number.
+        - ``copies``, ``without``, ``with_members``: the same as for ``cluster_placement``. None keeps the current
+          value.
+        - ``number``: apply the change only if the current placement still has this number.
 
-        Raises InvalidRequest for unknown members, PreconditionFailed if the number is another one, Conflict if there is
-        no room for so many copies, and Unavailable if a member does not answer.
+        Raises InvalidRequest for unknown members, PreconditionFailed if ``number`` does not match, Conflict if there is
+        not enough capacity for the replication factor, and Unavailable if a member does not respond.
         """
         members = None if without is None else [*without]
         asked = made(
@@ -220,27 +223,28 @@ class ClusterCalls(Calls):
         return await self._json(change("POST", "/v1/cluster/placement", asked, timeout), PlacementReport)
 
     async def cluster_settings(self, *, timeout: float | None = None) -> Settings:
-        """Return the settings of the cluster: how much history it keeps."""
+        """Return the cluster-wide settings, which control history retention."""
         return await self._json(Request("GET", "/v1/cluster/settings", timeout_s=timeout), Settings)
 
     async def cluster_configure(self, changes: Mapping[str, int | None], *, timeout: float | None = None) -> Settings:
-        """Change settings, such as ``{"history_age_s": 86400}``, and return all of them. None restores the default of a
-        setting. Raises InvalidRequest."""
+        """Change cluster-wide settings, such as ``{"history_age_s": 86400}``, and return all settings. The value None
+        resets a setting to its default. Raises InvalidRequest."""
         return await self._json(change("PATCH", "/v1/cluster/settings", changes, timeout), Settings)
 
     async def token_create(
         self, name: str, grants: Iterable[str] = (), *, token: str | None = None, expires_s: float | None = None,
         requests_per_s: int = 0, s3: bool = False, timeout: float | None = None,
     ) -> str:  # fmt: skip
-        """Create a token and return it. Keep it: it cannot be shown again, as the servers store only its SHA-256.
+        """Create an access token and return it. Save it: the servers store only its SHA-256 hash, so it cannot be shown
+        again.
 
-        - ``grants``: the rights of the token: ``"writer:/builds"`` gives the role ``writer`` at ``/builds`` and
+        - ``grants``: the token's permissions. ``"writer:/builds"`` grants the role ``writer`` on ``/builds`` and
           everything below it. The roles are ``reader``, ``writer`` and ``admin``.
-        - ``token``: register this token, which was made before, instead of a new one.
-        - ``expires_s``: the token expires after so many seconds; None: never.
-        - ``requests_per_s``: how many requests each node accepts; 0: any number.
-        - ``s3``: create an S3 key instead, whose id is ``name``, and return its secret, which ``token_s3_secret`` can
-          show again.
+        - ``token``: register this previously generated token instead of generating a new one.
+        - ``expires_s``: the token's lifetime in seconds. None means that it never expires.
+        - ``requests_per_s``: the token's rate limit on each node. 0 means unlimited.
+        - ``s3``: create an S3 access key with the ID ``name`` instead, and return its secret key. ``token_s3_secret``
+          can retrieve the secret key later.
 
         Raises AlreadyExists, Forbidden.
         """
@@ -250,7 +254,7 @@ class ClusterCalls(Calls):
         token = make_token() if token is None else token
         digest = digest_of(token)
         if digest is None:
-            raise ConfigError("this is no token of raftfs: let one be made")
+            raise ConfigError("this is not a valid raftfs access token: omit it to have one generated")
         shown = {"sha256": digest.hex(), "s3_secret": secret}
         await self._register(name, grants, expires_s, requests_per_s, timeout, **shown)
         return secret or token
@@ -259,8 +263,8 @@ class ClusterCalls(Calls):
         self, name: str, grants: Iterable[str] = (), *, expires_s: float | None = None, requests_per_s: int = 0,
         timeout: float | None = None,
     ) -> None:  # fmt: skip
-        """Admit clients that present a client certificate with the common name ``name``. The other arguments are those
-        of ``token_create``. ``token_list`` and ``token_revoke`` work for certificates, too."""
+        """Authorize clients that present a client certificate with the common name ``name``. The other arguments are
+        the same as for ``token_create``. ``token_list`` and ``token_revoke`` also apply to certificates."""
         await self._register(name, grants, expires_s, requests_per_s, timeout, certificate=True)
 
     async def _register(
@@ -279,28 +283,29 @@ class ClusterCalls(Calls):
         await self._json(change("POST", "/v1/tokens", asked, timeout), TokenEntry)
 
     async def token_s3_secret(self, name: str, *, timeout: float | None = None) -> str:
-        """Return the secret with which S3 clients sign under this name; S3 endpoints need it. Raises NotFound,
-        Forbidden."""
+        """Return the secret key of the S3 access key ``name``. S3 gateways use it to verify signatures. Raises
+        NotFound, Forbidden."""
         request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", timeout_s=timeout)
         return (await self._json(request, S3Secret)).secret
 
     async def token_list(self, *, timeout: float | None = None) -> list[TokenEntry]:
-        """Return the tokens and certificates that you may revoke, by name."""
+        """Return the access tokens and certificates that you have permission to revoke, sorted by name."""
         return (await self._json(Request("GET", "/v1/tokens", timeout_s=timeout), TokenList)).tokens
 
     async def token_revoke(self, name: str, *, shares: bool = False, timeout: float | None = None) -> None:
-        """Revoke a token or certificate. The servers reject all further requests with it.
+        """Revoke an access token or certificate. The servers reject all further requests that use it.
 
-        ``shares``: also revoke the share links and public paths that it created, in the same atomic step. If the token
-        is already gone, revoke those of all tokens that had this name.
+        ``shares``: atomically also revoke the share links and public paths that it created. If the token no longer
+        exists, revoke those created by any earlier token with this name.
 
-        Raises NotFound, Forbidden; UpgradeUnfinished for ``shares`` before format 5, when nothing is revoked.
+        Raises NotFound, Forbidden, and UpgradeUnfinished if ``shares`` is set and the cluster's data format is older
+        than 5; in that case nothing is revoked.
         """
         query = {"shares": "true"} if shares else None
         await self._delete(f"/v1/tokens/{quote(name, safe='')}", timeout, query=query)
 
     async def whoami(self, *, timeout: float | None = None) -> Whoami:
-        """Return the name under which the servers know this client, and its rights. Raises Unauthorized."""
+        """Return the name that this client is authenticated as, and its permissions. Raises Unauthorized."""
         return await self._json(Request("GET", "/v1/whoami", timeout_s=timeout), Whoami)
 
 
@@ -320,7 +325,7 @@ def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) 
     if status.leader is None:
         yield "no leader"
     if not status.format:
-        yield "the cluster is being formed"
+        yield "the cluster is still bootstrapping"
     if status.node is not None:
         yield from (f"{status.node.id}: {check.text}" for check in status.node.checks if not check.ok)
     for member in status.members:
@@ -333,7 +338,7 @@ def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) 
         elif member.rejoining:
             yield f"{member.id} is rejoining: {member.rejoining}"
         elif member.role == "learner":
-            yield f"{member.id} does not vote yet"
+            yield f"{member.id} is not a voter yet"
         elif (member.applied_index or 0) < goal:
             yield f"{member.id} has applied {member.applied_index or 0} of {goal} entries"
         elif (member.complete_index or 0) < goal:
@@ -349,10 +354,13 @@ def describe_outages(status: ClusterStatus, member: Member) -> Iterator[tuple[st
 
 
 def _describe_incomplete(member: Member, goal: int) -> str:
-    text = f"{member.id} has every chunk up to entry {member.complete_index or 0} only, not {goal}"
+    text = f"{member.id} has all chunks only up to log entry {member.complete_index or 0} of {goal}"
     if member.missing_chunks and member.full:
-        return f"{text}: it lacks {member.missing_chunks} chunks, and its disk is full (see raftfs cluster capacity)"
-    return f"{text}: it lacks {member.missing_chunks} chunks" if member.missing_chunks else text
+        return (
+            f"{text}: it is missing {plural(member.missing_chunks, 'chunk')}, and its disk is full (see raftfs "
+            "cluster capacity)"
+        )
+    return f"{text}: it is missing {plural(member.missing_chunks, 'chunk')}" if member.missing_chunks else text
 
 
 def _parse_grants(grants: Iterable[str]) -> list[Grant]:
@@ -363,6 +371,8 @@ def _parse_grants(grants: Iterable[str]) -> list[Grant]:
     for text in grants:
         role, _, prefix = text.partition(":")
         if role not in _ROLES or not prefix.startswith("/"):
-            raise InvalidRequest(f"{text!r} does not say what may be done where: writer:/builds, say, or reader:/")
+            raise InvalidRequest(
+                f"{text!r} is not a valid permission: use ROLE:PATH, such as writer:/builds or reader:/"
+            )
         found.append(made(Grant, role=role, prefix=prefix))
     return found

@@ -23,21 +23,21 @@ from raftfs.validation import made
 
 @dataclass(frozen=True)
 class Slice:
-    """A part of a file in the store, as an argument of ``compose``."""
+    """A byte range of a file in the store, for use as a part in ``compose``."""
 
     path: StorePath
     offset: int = 0
-    """The first byte."""
+    """The offset of the first byte."""
     length: int | None = None
-    """How many bytes; None: all up to the end."""
+    """The number of bytes. None means up to the end of the file."""
     revision: int | None = None
-    """Take the bytes that the file had at this revision; None: those that it has when the new file appears."""
+    """The revision at which the file is read. None means the version that is current when ``compose`` commits."""
 
 
 @dataclass(frozen=True)
 class Held:
-    """All bytes of an upload (``PUT /v1/uploads``), as an argument of ``compose``. The upload ends when its bytes are
-    in a file."""
+    """The data of an upload (``PUT /v1/uploads``), for use as a part in ``compose``. The upload is consumed when the
+    file is created."""
 
     upload: str
     """The name of the upload."""
@@ -73,19 +73,19 @@ class ComposeCalls(Calls):
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
-        """Create or replace a file that consists of ``parts``, one after the other. A part is the path of a file in the
-        store, a ``Slice`` of one, or new bytes.
+        """Create or replace a file by concatenating ``parts``. Each part is the path of a file in the store, a
+        ``Slice`` of such a file, or new bytes.
 
         ``fs.compose("/log", ["/log", "/log.1"])`` joins two files, and ``fs.compose("/disk", [Slice("/disk", 0, at),
-        new, Slice("/disk", at + len(new))])`` replaces some bytes of one. Bytes that the store has are not sent, and
-        few of them are written again. The parts are those that the files have in the instant in which the new version
-        appears.
+        new, Slice("/disk", at + len(new))])`` overwrites a byte range. Data that is already in the store is not
+        transferred, and little of it is rewritten. The source files are read atomically with the creation of the new
+        version.
 
-        The other arguments and errors are those of ``write``. Also raises InvalidRequest if a ``Slice`` goes beyond the
-        end of its file.
+        The other arguments and errors are the same as for ``write``. Also raises InvalidRequest if a ``Slice`` extends
+        beyond the end of its file.
         """
         if isinstance(parts, (str, bytes)):
-            raise TypeError(f"parts are a list, such as [{parts!r}]")
+            raise TypeError(f"parts must be a list, such as [{parts!r}]")
         asked, target = list(parts), paths.normalize(path)
         new_bodies = {
             number: part if isinstance(part, SeekableBody) else BytesBody(part)
@@ -114,7 +114,7 @@ class ComposeCalls(Calls):
             )  # fmt: skip
             query = encoding.ack_query(ack)
             headers = encoding.precondition(None, lease=lease)
-            with absence_required(if_absent), helping(no_directory="parents=True makes it"):
+            with absence_required(if_absent), helping(no_directory="pass parents=True to create it"):
                 return await self._json(
                     change("POST", "/v1/compose", request, timeout, query=query, headers=headers), Entry
                 )

@@ -45,8 +45,8 @@ class ConnectionSlots:
                 await asyncio.wait([turn], timeout=left_s)
             if left_s <= 0:
                 raise NoFreeConnection(
-                    f"this client has {self._places} connections at a time, and other calls had all of them until the "
-                    "time was over"
+                    f"timed out waiting for a free connection: all {self._places} connections of this client were "
+                    "in use by other calls"
                 )
         except BaseException:
             if turn.done():

@@ -34,7 +34,9 @@ def are_hidden(names: Iterable[str]) -> bool:
 def check_percentage(max_delete: float | None) -> None:
     """Raise InvalidRequest for a limit that is not a percentage."""
     if max_delete is not None and (isinstance(max_delete, bool) or not 0 <= max_delete <= UNLIMITED):
-        raise InvalidRequest(f"max_delete is a percentage from 0 to 100, not {max_delete!r}", outcome="not_applied")
+        raise InvalidRequest(
+            f"max_delete must be a percentage from 0 to 100, not {max_delete!r}", outcome="not_applied"
+        )
 
 
 def excess(deleted: int, total: int, max_delete: float | None, place: str) -> str | None:

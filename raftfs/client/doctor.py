@@ -24,6 +24,7 @@ from raftfs.markers import FollowStatus
 from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport
 from raftfs.net.addresses import split_address
 from raftfs.net.resolver import RESOLVER
+from raftfs.wording import plural
 
 if TYPE_CHECKING:
     from raftfs.client.asyncclient import AsyncClient
@@ -63,91 +64,115 @@ class Kind(NamedTuple):
         return Finding(self.severity, self.about, where, what, self.do)
 
 
-_ENDPOINT: Final = Kind("warning", "endpoint", "start the frontend or node there, or do not name it any more")
+_ENDPOINT: Final = Kind(
+    "warning", "endpoint", "start the node or frontend at this URL, or remove the URL from the client's endpoints"
+)
 _SILENT: Final = Kind(
     "warning",
     "member",
-    "look at its machine, its service and its log; if its disk is lost, `raftfs cluster replace` puts an empty one in "
-    "its place",
+    "check its host, its service and its log; if its disk is lost, replace the member with `raftfs cluster replace`",
 )
-_WRONG_NODE: Final = Kind("critical", "member", "correct the addresses: each member's url must lead to its own node")
+_WRONG_NODE: Final = Kind(
+    "critical", "member", "correct the addresses: each member's url must point to that member's own node"
+)
 _QUORUM: Final = Kind(
     "critical",
     "quorum",
-    "bring members back until a majority runs; only if disks are lost for good: `raftfs recover --dry-run`",
+    "start members until a majority is running; only if their disks are permanently lost, run `raftfs recover "
+    "--dry-run`",
 )
 _NO_LEADER: Final = Kind(
-    "critical", "leader", "see to it that a majority runs and that the members reach each other's peer ports"
+    "critical",
+    "leader",
+    "make sure that a majority of the members is running and that they can reach each other's peer ports",
 )
 _TWO_LEADERS: Final = Kind(
-    "critical", "leader", "stop all but one of them and keep all data directories: this must never happen"
+    "critical",
+    "leader",
+    "stop all but one of these leaders and preserve all data directories: this should never happen",
 )
-_HEARS_NO_LEADER: Final = Kind("warning", "leader", "see whether it reaches the others' peer ports, and they its own")
-_ALONE: Final = Kind("warning", "redundancy", "add two: `raftfs cluster add`")
-_EVEN: Final = Kind("warning", "redundancy", "add one, or remove one")
-_LEARNER: Final = Kind("warning", "learner", "wait; `raftfs cluster status` shows how far it is")
-_REFUSED: Final = Kind("warning", "refused", "do what it says")
+_HEARS_NO_LEADER: Final = Kind(
+    "warning",
+    "leader",
+    "check that it can reach the peer ports of the other members, and that they can reach its peer port",
+)
+_ALONE: Final = Kind("warning", "redundancy", "add two members with `raftfs cluster add`")
+_EVEN: Final = Kind("warning", "redundancy", "add or remove a member to get an odd number of voters")
+_LEARNER: Final = Kind("warning", "learner", "wait for it to catch up; `raftfs cluster status` shows its progress")
+_REFUSED: Final = Kind("warning", "refused", "follow the advice in the message above")
 _REJOINING: Final = Kind(
-    "warning", "rejoining", "wait, and keep all other members running; after damage, check its disk"
+    "warning", "rejoining", "wait, and keep all other members running; if the cause was corruption, check its disk"
 )
 _CLONE: Final = Kind(
     "critical",
     "clone",
-    "stop the raftfs node on that host and delete its data directory; a new member needs an empty one and its own id",
+    "stop the raftfs node on that host and delete its data directory; a new member needs an empty data directory "
+    "and its own id",
 )
-_OUTDATED: Final = Kind("warning", "members", "do what it says; do not recover from this node, and ask another one")
-_LAG: Final = Kind(
-    "warning", "lag", "wait until it has caught up; if the number grows, its disk or network is too slow"
+_OUTDATED: Final = Kind(
+    "warning",
+    "members",
+    "follow the advice in the message above; do not run a recovery from this node, and connect to another node instead",
 )
+_LAG: Final = Kind("warning", "lag", "wait until it has caught up; if the lag grows, its disk or network is too slow")
 _DAMAGED: Final = Kind(
     "critical",
     "damaged",
-    "`raftfs fsck` names the files. Start the members that are down; if none has an undamaged copy, restore or delete "
-    "the files, and delete their old versions with `raftfs history PATH --forget N`",
+    "run `raftfs fsck` to list the affected files. Start any members that are down; if no member has an intact "
+    "replica, restore or delete the files, and delete their old versions with `raftfs history PATH --forget N`",
 )
-_LOST: Final = Kind("critical", "lost", "its log names the files; restore them from a backup, or put them again")
-_CHUNKS: Final = Kind("warning", "chunks", "wait until it has fetched them; if the number stays, its log says why")
+_LOST: Final = Kind(
+    "critical", "lost", "its log lists the affected files; restore them from a backup, or upload them again"
+)
+_CHUNKS: Final = Kind(
+    "warning", "chunks", "wait until it has fetched them; if the number does not fall, check its log for the reason"
+)
 _SLOTS: Final = Kind(
     "warning",
     "slots",
-    "start the members that are down, and wait until all have fetched what they lack; for one that will not come back: "
-    "`raftfs cluster place --without` it",
+    "start any members that are down, and wait until all have fetched their missing chunks; if a member is "
+    "permanently lost, drain it with `raftfs cluster place --without`",
 )
 _STATES: Final = Kind(
     "critical",
     "states",
-    "start the members that are down; if it stays, stop writing, keep all data directories and report this",
+    "start any members that are down; if the problem persists, stop writing, preserve all data directories and "
+    "report a bug",
 )
-_FORMING: Final = Kind("critical", "format", "start every member; a new cluster needs all of them once")
+_FORMING: Final = Kind(
+    "critical", "format", "start every member: all members must be running at least once to bootstrap a new cluster"
+)
 _FORMAT: Final = Kind("warning", "format", "finish the upgrade: install the same release on every member")
 _VERSION: Final = Kind("warning", "version", _FORMAT.do)
-_CLOCK: Final = Kind("warning", "clock", "see to its time synchronisation (chrony, systemd-timesyncd)")
+_CLOCK: Final = Kind("warning", "clock", "check its time synchronization (chrony, systemd-timesyncd)")
 _CLUSTER_TIME: Final = Kind(
     "warning",
     "clock",
-    "see to the time synchronisation of all members; if their clocks are right, wait: the leader sets the time back",
+    "check the time synchronization of all members; if their clocks are correct, wait for the leader to set the "
+    "cluster time back",
 )
 _FULL: Final = Kind(
-    "critical", "disk", "remove files and keep less history of them (raftfs cluster settings), or enlarge the disk"
+    "critical", "disk", "delete files and reduce history retention (raftfs cluster settings), or enlarge the disk"
 )
-_NEARLY_FULL: Final = Kind("warning", "disk", "make room, or enlarge the disk, before it is full")
+_NEARLY_FULL: Final = Kind("warning", "disk", "free some space or enlarge the disk before it fills up")
 _FSYNC: Final = Kind(
     "warning",
     "fsync",
-    "see what else uses the disk, and whether it is about to fail (its log, smartctl); else take a quicker one",
+    "check what else is using the disk and whether it is failing (the node's log, smartctl); otherwise use a "
+    "faster disk",
 )
 _DIVERGED: Final = Kind(
     "critical",
     "replication",
     "`raftfs follow --status` with --from and --to shows how to keep or discard the changes that only the standby has",
 )
-_ERASURE: Final = Kind("warning", "erasure", "remove the cause; `raftfs cluster wait --erased` shows the progress")
-_READY: Final = Kind("warning", "ready", "see its log")
+_ERASURE: Final = Kind("warning", "erasure", "fix the cause; `raftfs cluster wait --erased` shows the progress")
+_READY: Final = Kind("warning", "ready", "check its log")
 _CERTIFICATE: Final = Kind(
     "warning",
     "certificate",
-    "put a new one in its place, which the node takes over by itself; where systemd hands it over, as the playbooks "
-    "set it up, run site.yml, or restart the nodes one by one",
+    "replace the certificate file, which the node reloads automatically; if systemd passes it as a credential "
+    "(as the playbooks configure it), run site.yml or restart the nodes one at a time",
 )
 
 
@@ -241,7 +266,7 @@ async def _check_replication(client: AsyncClient) -> list[Finding]:
     except RaftfsError:  # an older release, or a problem that has a finding of its own
         return []
     return [
-        _DIVERGED.at("cluster", f"replication to {one.target} has stopped, as {one.source} has lost changes")
+        _DIVERGED.at("cluster", f"replication to {one.target} has stopped, because {one.source} has lost changes")
         for one in status.lags
         if one.lag.is_diverged
     ]
@@ -261,7 +286,7 @@ async def _test_port(address: str) -> str:
         host, port = split_address(address)
         _, writer = await RESOLVER.connect(host, lambda ip: asyncio.open_connection(ip, port), limits.DOCTOR_ASK_S_MAX)
     except TimeoutError:
-        return f"no answer within {limits.DOCTOR_ASK_S_MAX:g} s"
+        return f"no response within {limits.DOCTOR_ASK_S_MAX:g} s"
     except (OSError, ValueError) as error:
         return getattr(error, "strerror", None) or str(error)
     writer.close()
@@ -287,7 +312,9 @@ async def _ask(client: AsyncClient, name: str, url: str) -> View:
 async def _check_endpoints(client: AsyncClient) -> list[Finding]:
     """Return a finding for each endpoint of the client that does not answer, frontends included."""
     views = await asyncio.gather(*(_ask(client, url, url) for url in client.options.endpoints))
-    return [_ENDPOINT.at(one.url, f"this endpoint does not answer: {one.error}") for one in views if one.status is None]
+    return [
+        _ENDPOINT.at(one.url, f"this endpoint does not respond: {one.error}") for one in views if one.status is None
+    ]
 
 
 def examine(first: ClusterStatus, views: list[View], goal: int | None = None) -> list[Finding]:
@@ -309,11 +336,18 @@ def examine(first: ClusterStatus, views: list[View], goal: int | None = None) ->
         *_check_clocks(views),
     ]
     if best.slots_short:
-        findings.append(_SLOTS.at("cluster", f"of {best.slots_short} of 256 slots too few members have every chunk"))
+        findings.append(
+            _SLOTS.at(
+                "cluster",
+                f"{best.slots_short} of 256 placement slots are under-replicated: too few members have all their chunks",
+            )
+        )
     if best.time_ahead_ms:
         ahead = timedelta(seconds=best.time_ahead_ms // 1000)
         findings.append(
-            _CLUSTER_TIME.at("cluster", f"its time is {ahead} ahead of its members' clocks: nothing ends by age")
+            _CLUSTER_TIME.at(
+                "cluster", f"the cluster time is {ahead} ahead of the members' clocks, so age-based expiry is suspended"
+            )
         )
     for view in views:
         findings += _check_node(view)
@@ -340,25 +374,35 @@ def _check_reachable(first: ClusterStatus, views: list[View]) -> Iterator[Findin
     for view in views:
         if view.status is None:
             spare = len(up) - majority
-            rest = "" if spare < 0 else f"; {spare} more may fail" if spare else "; no other one may fail"
-            yield _SILENT.at(view.id, f"does not answer at {view.url}: {view.error}; {_describe_port(view)}{rest}")
+            rest = (
+                ""
+                if spare < 0
+                else f"; the cluster can tolerate {plural(spare, 'more failure')}"
+                if spare
+                else "; the cluster cannot tolerate another failure"
+            )
+            yield _SILENT.at(view.id, f"does not respond at {view.url}: {view.error}; {_describe_port(view)}{rest}")
         elif view.report is not None and (view.report.id, view.status.cluster_id) != (view.id, first.cluster_id):
             who = f"{view.report.id} of cluster {view.status.cluster_id}"
-            yield _WRONG_NODE.at(view.id, f"at {view.url} answers {who} instead")
+            yield _WRONG_NODE.at(view.id, f"{view.url} is served by a different node: {who}")
         elif len({view.status.identity, first.identity} - {None}) > 1:
-            yield _WRONG_NODE.at(view.id, f"{view.url} belongs to another cluster of the same name")
+            yield _WRONG_NODE.at(view.id, f"{view.url} belongs to a different cluster with the same name")
     if len(up) < majority:
         yield _QUORUM.at(
             "cluster",
-            f"only {len(up)} of {len(voters)} voting members answer: no quorum, so nothing can be written, and only "
-            "stale reads are answered",
+            f"no quorum: only {len(up)} of {len(voters)} voting members respond, so writes fail and only stale "
+            "reads are served",
         )
 
 
 def _describe_port(view: View) -> str:
     """Say whether the machine of a silent member answers at all. A firewall may close the peer port to all but
     members."""
-    return f"nor at its peer port: {view.peer_error}" if view.peer_error else "its peer port takes connections"
+    return (
+        f"its peer port is also unreachable: {view.peer_error}"
+        if view.peer_error
+        else "its peer port accepts connections"
+    )
 
 
 def _check_leader(views: list[View]) -> Iterator[Finding]:
@@ -373,7 +417,7 @@ def _check_leader(views: list[View]) -> Iterator[Finding]:
         if view.status is not None and view.status.leader is not None and view.status.quorum
     }
     if not claims:
-        yield _NO_LEADER.at("cluster", "no member that answers hears a leader")
+        yield _NO_LEADER.at("cluster", "none of the responding members is in contact with a leader")
         return
     newest = max(term for term, _ in claims)
     leaders = sorted(leader for term, leader in claims if term == newest)
@@ -382,7 +426,7 @@ def _check_leader(views: list[View]) -> Iterator[Finding]:
     for view in views:
         status = view.status
         if status is not None and (status.leader is None or not status.quorum or status.term < newest):
-            yield _HEARS_NO_LEADER.at(view.id, "it does not hear the leader that others hear")
+            yield _HEARS_NO_LEADER.at(view.id, "is not in contact with the leader, although other members are")
 
 
 def _check_redundancy(first: ClusterStatus) -> Iterator[Finding]:
@@ -390,9 +434,11 @@ def _check_redundancy(first: ClusterStatus) -> Iterator[Finding]:
     more failures than one member less."""
     count = len(_voters(first))
     if count == 1 and len(first.members) == 1:
-        yield _ALONE.at("cluster", "one member alone keeps all data")
+        yield _ALONE.at("cluster", "the cluster has a single member, so the data is not replicated")
     elif count % 2 == 0:
-        yield _EVEN.at("cluster", f"a cluster of {count} survives no more failures than one of {count - 1}")
+        yield _EVEN.at(
+            "cluster", f"a cluster of {count} voters tolerates no more failures than a cluster of {count - 1}"
+        )
 
 
 def _unreached_by(views: list[View]) -> dict[str, list[str]]:
@@ -416,25 +462,37 @@ def _check_members(best: ClusterStatus, views: list[View], goal: int | None) -> 
     answering, unheard = {view.id for view in views if view.status is not None}, _unreached_by(views)
     for member in best.members:
         if member.id in answering and member.id in unheard and not member.refused:
-            do = f"see whether {member.peer} can be reached from the other members (address, firewall, certificates)"
-            what = f"answers on its client port, but not {', '.join(unheard[member.id])} on its peer port"
+            do = f"check that the other members can reach {member.peer} (address, firewall, certificates)"
+            what = f"responds on its client port, but {', '.join(unheard[member.id])} cannot reach its peer port"
             yield Finding("warning", "peer", member.id, "; ".join([what, *_outages(views, member.id)]), do)
         if member.role == "learner":
-            yield _LEARNER.at(member.id, "does not vote yet: it is still getting log and chunks")
+            yield _LEARNER.at(
+                member.id, "is a learner and does not vote yet: it is still receiving the Raft log and chunks"
+            )
         if member.refused:
-            yield _REFUSED.at(member.id, f"refuses a node: {member.refused}")
+            yield _REFUSED.at(member.id, f"rejects a node: {member.refused}")
         if member.rejoining:
-            yield _REJOINING.at(member.id, f"takes no part while it gets its data back: {member.rejoining}")
+            yield _REJOINING.at(
+                member.id,
+                "is rejoining, and does not vote until it has recovered its data from the other members: "
+                f"{member.rejoining}",
+            )
         elif member.lag is not None and member.lag > limits.DOCTOR_LAG_ENTRIES_MAX:
             yield _LAG.at(member.id, f"is {member.lag} log entries behind")
         if member.erasure_blocked:
-            yield _ERASURE.at(member.id, f"cannot erase forgotten versions: {member.erasing}")
+            yield _ERASURE.at(member.id, f"cannot erase permanently deleted versions: {member.erasing}")
         if member.lost_chunks:
-            yield _LOST.at(member.id, f"lacks {member.lost_chunks} chunks of which no member has an undamaged copy")
+            yield _LOST.at(
+                member.id, f"is missing {plural(member.lost_chunks, 'chunk')} of which no member has an intact replica"
+            )
         if member.damaged_contents:
-            yield _DAMAGED.at(member.id, f"has {member.damaged_contents} damaged small files that it could not repair")
+            yield _DAMAGED.at(
+                member.id, f"has {plural(member.damaged_contents, 'corrupt small file')} that it could not repair"
+            )
         if member.missing_chunks and not _has_chunks(member, goal):
-            yield _CHUNKS.at(member.id, f"lacks {member.missing_chunks} chunks, which have a copy less")
+            yield _CHUNKS.at(
+                member.id, f"is missing {plural(member.missing_chunks, 'chunk')}, so some data is under-replicated"
+            )
 
 
 def _has_chunks(member: Member, goal: int | None) -> bool:
@@ -450,7 +508,9 @@ def _check_clones(views: list[View]) -> Iterator[Finding]:
     """Report each clone that some member rejects."""
     members = [member for view in views if view.status is not None for member in view.status.members]
     for name, host in sorted({(member.id, member.clone_host) for member in members if member.clone_host}):
-        yield _CLONE.at(name, f"a clone runs on {host} with a copy of its data directory; the members reject it")
+        yield _CLONE.at(
+            name, f"a clone with a copy of its data directory is running on {host}; the members reject the clone"
+        )
 
 
 def _check_member_list(report: NodeReport | None) -> Iterator[Finding]:
@@ -477,7 +537,10 @@ def _check_states(views: list[View]) -> Iterator[Finding]:
         if len(set(by_member.values())) > 1:
             differing |= by_member.keys()
     if differing:
-        yield _STATES.at(",".join(sorted(differing)), "their states differ, and no majority says which is right")
+        yield _STATES.at(
+            ",".join(sorted(differing)),
+            "their state databases differ, and there is no majority to decide which is correct",
+        )
 
 
 def _check_formats(best: ClusterStatus) -> Iterator[Finding]:
@@ -486,11 +549,18 @@ def _check_formats(best: ClusterStatus) -> Iterator[Finding]:
     if not understood or best.format is None:
         return
     if best.format == 0:
-        yield _FORMING.at("cluster", "it is being formed: not all of its members have been heard")
+        yield _FORMING.at("cluster", "the cluster is still bootstrapping: not all members have connected yet")
     elif best.format < (newest := max(formats.max for formats in understood)):
         behind = [member.id for member in best.members if member.formats is None or member.formats.max < newest]
-        held_by = f"{', '.join(behind)} run an older release or are down" if behind else "auto_switch may be false"
-        yield _FORMAT.at("cluster", f"the data have format {best.format}, some members know {newest}: {held_by}")
+        held_by = (
+            f"these members run an older release or are down: {', '.join(behind)}"
+            if behind
+            else "auto_switch may be false"
+        )
+        yield _FORMAT.at(
+            "cluster",
+            f"the cluster uses data format {best.format}, although some members support format {newest}; {held_by}",
+        )
 
 
 def _check_versions(views: list[View]) -> Iterator[Finding]:
@@ -507,7 +577,7 @@ def _check_clocks(views: list[View]) -> Iterator[Finding]:
     spans = {view.id: span for view in views if (span := view.ahead_ms) is not None}
     middles, here_ms = [sum(span) / 2 for span in spans.values()], 0.0
     middle_ms = here_ms if len(middles) < 2 else median([*middles, here_ms] if len(middles) == 2 else middles)
-    others = "the others'" if len(middles) > 1 else "that of this machine"
+    others = "the other members' clocks" if len(middles) > 1 else "this machine's clock"
     for name, (least_ms, most_ms) in spans.items():
         apart_ms = max(least_ms - middle_ms, middle_ms - most_ms)
         if apart_ms > limits.CLOCKS_APART_MS_MAX:
@@ -523,11 +593,11 @@ def _check_node(view: View) -> Iterator[Finding]:
         return
     where = f"{report.free_bytes} of {report.total_bytes} bytes are free on the disk of {report.data_dir}"
     if report.full:
-        yield _FULL.at(view.id, f"{where}, and it keeps {report.reserve_bytes} for itself: it takes no new bytes")
+        yield _FULL.at(view.id, f"{where}, of which {report.reserve_bytes} are reserved: the node accepts no new data")
     elif report.free_bytes * 100 < report.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN:
         yield _NEARLY_FULL.at(view.id, where)
     if report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
-        took = f"its disk takes {report.fsync_ms:.0f} ms to make something durable, and writes wait for that"
+        took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
         yield _FSYNC.at(view.id, took)
     for certificate in report.certificates:
         yield from _check_certificate(view.id, certificate)

@@ -99,7 +99,7 @@ class Download:
                 fruitless = 0
                 self._position += len(piece)
                 if self._position > self.stop:
-                    raise BadAnswer(f"{self.pinned.target} brought more bytes than its headers said")
+                    raise BadAnswer(f"the response for {self.pinned.target} is longer than its headers declared")
                 yield piece
         finally:
             await self.aclose()
@@ -156,9 +156,9 @@ class Download:
         try:
             async with asyncio.timeout(self._transport.options.attempt_s):
                 piece = await next_piece(self._response)
-            why = "the body ended early"
+            why = "the response body was truncated"
         except TimeoutError:
-            piece, why = b"", "no bytes came in time"
+            piece, why = b"", "timed out waiting for data"
         except (aiohttp.ClientError, OSError) as error:
             piece, why = b"", str(error)
         if not piece:
@@ -171,7 +171,7 @@ class Download:
     async def _wait_to_resume(fruitless: int, why: str) -> None:
         """Wait before the next attempt, longer after each one without a new byte. Raises Unavailable after too many."""
         if fruitless > limits.CLIENT_RESUMES_WITHOUT_PROGRESS_MAX:
-            raise Unavailable(f"the download broke off {fruitless} times without a new byte: {why}")
+            raise Unavailable(f"the download was interrupted {fruitless} times without making progress: {why}")
         if fruitless > 1:
             delay_s = limits.CLIENT_RETRY_DELAY_S_MIN * 2.0**fruitless
             await asyncio.sleep(min(delay_s, limits.CLIENT_RETRY_DELAY_S_MAX))
@@ -184,9 +184,9 @@ class Download:
             url = url_of(response)
             etag = answers.etag_of(response.headers, url)
             if etag != pinned.etag:
-                raise Conflict(f"the file changed while it was read: {pinned.etag} became {etag}")
+                raise Conflict(f"the file changed during the download: its ETag was {pinned.etag} and is now {etag}")
             if _content_range(response.headers, url) != (position, self.stop, pinned.size):
-                raise BadAnswer(f"{url} answered with another range than the one asked for")
+                raise BadAnswer(f"{url} returned a different byte range than requested")
             return response
 
         request = Request(
@@ -241,7 +241,7 @@ async def open_download(
         begun = _make_download(transport, request, response, url_of(response))
         size = begun.pinned.size
         if (begun.start, begun.stop) != (start, size if stop is None else min(stop, size)):
-            raise BadAnswer(f"{response.url} answered with another range than the one asked for")
+            raise BadAnswer(f"{response.url} returned a different byte range than requested")
         return begun
 
     return await transport.send(request, consume)
@@ -290,7 +290,7 @@ def _content_range(headers: Mapping[str, str], url: str) -> tuple[int, int, int]
     value = headers.get("Content-Range", "")
     match = _CONTENT_RANGE.fullmatch(value)
     if match is None:
-        raise BadAnswer(f"{url} answered 206 without a valid Content-Range ({value!r})")
+        raise BadAnswer(f"{url} returned HTTP 206 without a valid Content-Range ({value!r})")
     first, last, size = (int(number) for number in match.groups())
     return first, last + 1, size
 
@@ -311,7 +311,7 @@ async def deadline(timeout_s: float | None) -> AsyncIterator[None]:
         if not scope.expired():
             raise
         reason = f"; an attempt failed with: {reasons[0]}" if reasons else ""
-        raise DeadlineExceeded(f"the call did not end within {timeout_s:g} s{reason}") from None
+        raise DeadlineExceeded(f"the call timed out after {timeout_s:g} s{reason}") from None
     finally:
         EXPLANATIONS.set(before)
 
@@ -321,6 +321,6 @@ def check_slice(start: int, stop: int | None) -> None:
     try:
         is_wrong = start < 0 or (stop is not None and stop < start)
     except TypeError:
-        raise TypeError(f"start and stop are numbers of bytes, not {start!r} and {stop!r}") from None
+        raise TypeError(f"start and stop must be integer byte offsets, not {start!r} and {stop!r}") from None
     if is_wrong:
-        raise RangeNotSatisfiable(f"start {start} and stop {stop} are not a range of bytes (0 <= start <= stop)")
+        raise RangeNotSatisfiable(f"start {start} and stop {stop} are not a valid byte range (0 <= start <= stop)")

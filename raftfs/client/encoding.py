@@ -54,7 +54,7 @@ def read_query(consistency: Consistency, max_staleness: float | None, revision: 
         query["consistency"] = consistency
     if max_staleness is not None:
         if consistency != "bounded":
-            raise InvalidRequest("max_staleness belongs to consistency='bounded'")
+            raise InvalidRequest("max_staleness requires consistency='bounded'")
         query["max_staleness"] = f"{max_staleness:g}"
     if revision is not None:
         query["revision"] = str(revision)
@@ -77,10 +77,10 @@ def precondition(if_match: int | None, if_absent: bool = False, lease: HeldLease
     """Return the headers of a write's preconditions. Raises LeaseLost if the lease is known to be over."""
     if lease is not None:
         if not hasattr(lease, "claim"):
-            raise TypeError(f"lease must be what `with fs.lease(name) as lease` gives, not {lease!r}")
+            raise TypeError(f"lease must be the object from `with fs.lease(name) as lease`, not {lease!r}")
         return {"Raftfs-Lease": lease.claim} | precondition(if_match, if_absent)
     if if_absent and if_match is not None:
-        raise InvalidRequest("if_absent and if_match exclude each other")
+        raise InvalidRequest("if_absent and if_match are mutually exclusive")
     if if_absent:
         return {"If-None-Match": "*"}
     if if_match is None:
@@ -116,8 +116,8 @@ def strings(metadata: Mapping[str, V] | None, *, or_none: bool = False) -> dict[
         raise TypeError(f"metadata must be a dict such as {{'author': 'ann'}}, not {metadata!r}")
     for key, value in (metadata or {}).items():
         if not isinstance(key, str) or not (isinstance(value, str) or (or_none and value is None)):
-            way_out = "leave it out" if value is None else "convert it to str"
-            raise TypeError(f"metadata are strings, not {{{key!r}: {value!r}}}; {way_out}")
+            way_out = "omit the key" if value is None else "convert it to str"
+            raise TypeError(f"metadata keys and values must be strings, not {{{key!r}: {value!r}}}; {way_out}")
     return dict(metadata or {})
 
 

@@ -18,8 +18,8 @@ class ErasureWatch:
         members = status.members
         if status.format and all(member.erased_index is None for member in members):
             raise UpgradeUnfinished(
-                f"the cluster uses format {status.format}, which does not erase forgotten versions: finish the "
-                "upgrade of all members, and the erasure starts by itself"
+                f"the cluster uses data format {status.format}, which does not erase permanently deleted "
+                "versions: finish upgrading all members, and erasure will start automatically"
             )
         if self._goal is None and all(member.reachable for member in members):
             self._goal = max(member.applied_index or 0 for member in members)

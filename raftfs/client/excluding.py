@@ -21,7 +21,7 @@ class Excluded:
     def __init__(self, patterns: Iterable[str] = ()) -> None:
         """Raises InvalidRequest for a pattern that fits nothing."""
         if isinstance(patterns, str):
-            raise TypeError(f"exclude is a list of patterns, such as [{patterns!r}], not a str")
+            raise TypeError(f"exclude must be a list of patterns, such as [{patterns!r}], not a str")
         self._rules = [_parse(pattern) for pattern in patterns]
 
     def after(self, patterns: Iterable[str]) -> Excluded:
@@ -69,8 +69,9 @@ def read_patterns(data: bytes, source: str) -> list[str]:
         try:
             if pattern[0] == "!":
                 raise InvalidRequest(
-                    f"{pattern!r} is a negation as in .gitignore. Write '+ {pattern[1:]}' above the pattern that it "
-                    f"overrides, or '- {pattern}' for a name that starts with '!'"
+                    f"{pattern!r} is a .gitignore-style negation, which is not supported. Put '+ {pattern[1:]}' "
+                    f"before the pattern that it overrides, or use '- {pattern}' to exclude a name that starts "
+                    "with '!'"
                 )
             _parse(pattern)
         except InvalidRequest as error:
@@ -84,7 +85,7 @@ def _parse(pattern: str) -> tuple[re.Pattern[str], bool]:
     slash, and those of directories end with one."""
     sign, glob = (pattern[0], pattern[2:]) if pattern[:2] in ("+ ", "- ") else ("-", pattern)
     if not glob.strip("/"):
-        raise InvalidRequest(f"the pattern {pattern!r} fits no name", outcome="not_applied")
+        raise InvalidRequest(f"the pattern {pattern!r} cannot match any name", outcome="not_applied")
     if not re.search(r"[*?\[]", glob):
         glob = glob.replace("\\", r"\\")  # without a wildcard, a backslash stands for itself
     if glob.startswith("/"):
@@ -98,7 +99,7 @@ def _parse(pattern: str) -> tuple[re.Pattern[str], bool]:
     try:
         return re.compile(f"{start}{_PARTS.sub(_translate, glob)}(?<!/){end}", re.DOTALL), sign == "-"
     except re.error as error:
-        raise InvalidRequest(f"the pattern {pattern!r} is wrong: {error.msg}", outcome="not_applied") from None
+        raise InvalidRequest(f"the pattern {pattern!r} is invalid: {error.msg}", outcome="not_applied") from None
 
 
 _PARTS: Final = re.compile(r"(\*\*+)|(\*)|(\?)|\[([!^]?)(\](?:\\.|[^\]\\])*|(?:\\.|[^\]\\])+)\]|\\?(.)", re.DOTALL)

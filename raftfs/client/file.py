@@ -110,7 +110,12 @@ def _discard_unclosed(file: io.IOBase, raw: Any) -> None:
     """Discard the data of a written file that was deleted without ``close``, and warn about it."""
     if isinstance(raw, RawWriter) and not raw.closed:
         raw.abort(wait=False)
-        warnings.warn(f"{raw.name} was never closed and is discarded", ResourceWarning, stacklevel=3, source=file)
+        warnings.warn(
+            f"{raw.name} was never closed, so the data written to it is discarded",
+            ResourceWarning,
+            stacklevel=3,
+            source=file,
+        )
 
 
 class _WrittenFile(io.IOBase):
@@ -134,7 +139,7 @@ class _WrittenFile(io.IOBase):
         super().close()
 
     def abort(self) -> None:
-        """Discard everything that was written. The file in the store stays as it was."""
+        """Discard everything that was written. The file in the store is left unchanged."""
         self._below.abort()
 
     def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
@@ -148,8 +153,8 @@ class _WrittenFile(io.IOBase):
 
 
 class WritableFile(_WrittenFile, io.BufferedWriter):
-    """A file opened with "wb", "xb" or "ab". Use ``with``: the file appears in the store when it is closed. After that,
-    ``entry`` is its new entry. ``abort()`` discards everything that was written."""
+    """A file opened with "wb", "xb" or "ab". Use it as a context manager: the data becomes visible when the file is
+    closed, and ``entry`` then holds the new entry. ``abort()`` discards everything that was written."""
 
     def __init__(self, raw: RawWriter) -> None:
         super().__init__(raw, limits.CLIENT_BLOCK_BYTES)
@@ -157,8 +162,8 @@ class WritableFile(_WrittenFile, io.BufferedWriter):
 
 
 class WritableTextFile(_WrittenFile, io.TextIOWrapper):
-    """A file opened with "w", "x" or "a". Use ``with``: the file appears in the store when it is closed. After that,
-    ``entry`` is its new entry. ``abort()`` discards everything that was written."""
+    """A file opened with "w", "x" or "a". Use it as a context manager: the text becomes visible when the file is
+    closed, and ``entry`` then holds the new entry. ``abort()`` discards everything that was written."""
 
     def __init__(self, file: WritableFile, encoding: str, errors: str, newline: str | None) -> None:
         super().__init__(file, encoding=encoding, errors=errors, newline=newline)

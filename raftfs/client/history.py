@@ -41,10 +41,10 @@ class HistoryCalls(ListingCalls):
         before: int | None = None,
         timeout: float | None = None,
     ) -> VersionList:
-        """Return the versions of a path, the newest first, also if nothing is there now. Each of ``versions`` has in
-        ``at`` the revision at which you can read it or bring it back.
+        """Return the versions of a path, newest first, even if the path has been deleted. The ``at`` field of each item
+        in ``versions`` is the revision at which you can read or restore that version.
 
-        ``before``: the ``next`` of a page, to get the following one, of up to ``limit`` versions.
+        Each page has up to ``limit`` versions. To get the following page, pass a page's ``next`` as ``before``.
         """
         query = {"limit": str(limit)} | ({} if before is None else {"before": str(before)})
         target = f"/v1/history{quoted(path)}"
@@ -58,13 +58,12 @@ class HistoryCalls(ListingCalls):
         before: int | None = None,
         timeout: float | None = None,
     ) -> VersionList:
-        """Return the files and directories that were removed from a directory and all below it, the newest first. Each
-        of ``versions`` has in ``ended_ms`` the time of its removal, and in ``at`` the revision at which ``undelete``
-        brings it back.
+        """List the deleted files and directories below a directory (the trash), newest first. For each item in
+        ``versions``, ``ended_ms`` is the time of deletion and ``at`` is the revision to pass to ``undelete``.
 
-        A removed directory is one entry, with all that was in it. A file is left out if another one was at its path
-        later: ``history`` has it. ``before``: the ``next`` of a page, to get the following one, which may have fewer
-        than ``limit`` entries, or none. Raises NotFound, NotADirectory.
+        A deleted directory is listed as a single entry that includes its contents. A file is omitted if another file
+        was later created at its path; use ``history`` to find it. To get the following page, pass a page's ``next`` as
+        ``before``. A page can have fewer than ``limit`` entries, or none. Raises NotFound, NotADirectory.
         """
         query = {"removed": "true", "recursive": "true", "limit": str(limit)}
         query |= {} if before is None else {"before": str(before)}
@@ -82,16 +81,16 @@ class HistoryCalls(ListingCalls):
         parents: bool = False,
         timeout: float | None = None,
     ) -> Entry:
-        """Bring back a removed file, or a directory with everything that was in it, and return its entry. No file
-        contents are transferred.
+        """Restore a deleted file, or a deleted directory with its contents, and return its entry. No file contents are
+        transferred.
 
-        - ``target``: where it goes; None: where it was.
-        - ``revision``: bring back what was at ``path`` at this revision; None: what was there last.
-        - ``at``: what was there at this moment, as in ``read``.
-        - ``replace``: replace what is at ``target``.
-        - ``parents``: create missing directories above ``target``.
+        - ``target``: the path to restore to. The default is the original path.
+        - ``revision``: restore ``path`` as it was at this revision. The default is its most recent version.
+        - ``at``: restore ``path`` as it was at this time, as for ``read``.
+        - ``replace``: replace an existing ``target``.
+        - ``parents``: create missing parent directories of ``target``.
 
-        Raises NotFound, Pruned if it is not kept any more, AlreadyExists, IsADirectory, NotADirectory.
+        Raises NotFound, Pruned if the version is no longer retained, AlreadyExists, IsADirectory, NotADirectory.
         """
         asked = made(
             UndeleteRequest,
@@ -101,7 +100,7 @@ class HistoryCalls(ListingCalls):
             replace=replace,
             parents=parents,
         )
-        with helping(no_directory="parents=True makes it", already_exists="replace=True replaces it"):
+        with helping(no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"):
             return await self._json(change("POST", "/v1/undelete", asked, timeout), Entry)
 
     async def forget(
@@ -114,16 +113,18 @@ class HistoryCalls(ListingCalls):
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Forgotten:
-        """Delete single versions of a file, whatever the settings keep. Their bytes are erased from all members
-        within 20 minutes; ``cluster_wait_erased`` waits for that. This cannot be undone.
+        """Permanently delete individual versions of a file, regardless of the retention settings. Their data is erased
+        from all members within 20 minutes; ``cluster_wait_erased`` waits for that. This cannot be undone.
 
-        - ``revisions``: the ``revision`` of each version, as in ``history``. It is no error if one is already gone.
-        - ``if_match``: do it only if the present file has this revision, else raise PreconditionFailed.
-        - ``as_replicator``: delete old versions at the read-only paths of a standby cluster. Requires ``admin:/``.
+        - ``revisions``: the ``revision`` of each version, as returned by ``history``. Versions that no longer exist are
+          ignored.
+        - ``if_match``: proceed only if the current file has this revision; otherwise raise PreconditionFailed.
+        - ``as_replicator``: permit deleting old versions under the read-only paths of a standby cluster. Requires
+          ``admin:/``.
 
-        If the present version is among them, the newest remaining one becomes the file; if none remains, the file is
-        gone. A snapshot that shows a version keeps it until the snapshot is deleted; ``detail`` of the answer names it.
-        Raises IsADirectory.
+        If the current version is deleted, the newest remaining version becomes current; if none remains, the file is
+        deleted. A version that is part of a snapshot is retained until the snapshot is deleted, and the ``detail`` of
+        the result names that snapshot. Raises IsADirectory.
         """
         wanted = [revisions] if isinstance(revisions, int) else list(revisions)
         asked = made(
@@ -142,32 +143,33 @@ class HistoryCalls(ListingCalls):
         expires_s: float | None = None,
         timeout: float | None = None,
     ) -> SnapshotEntry:
-        """Create a snapshot of the whole tree as it is now, or was at ``revision`` or ``at`` a moment. It can
-        be read at the ``revision`` of the answer until the snapshot is deleted.
+        """Create a named snapshot of the whole file tree, as it is now or as it was at ``revision`` or at the time
+        ``at``. The ``revision`` of the result remains readable until the snapshot is deleted.
 
-        ``expires_s``: delete it after so many seconds. A snapshot of the same name and revision gets this new limit.
-        Raises AlreadyExists if the name belongs to another revision, and Pruned.
+        ``expires_s``: delete the snapshot automatically after this many seconds. If a snapshot with the same name and
+        revision exists, its expiry is updated. Raises AlreadyExists if the name is in use for a different revision, and
+        Pruned.
         """
         shown = await self._find_revision(revision, at, timeout)
         asked = made(SnapshotRequest, name=name, revision=shown, expires_s=expires_s)
         return await self._json(change("POST", "/v1/snapshots", asked, timeout), SnapshotEntry)
 
     async def snapshot_list(self, *, timeout: float | None = None) -> builtins.list[SnapshotEntry]:
-        """Return all snapshots, by name."""
+        """Return all snapshots, sorted by name."""
         return (await self._json(Request("GET", "/v1/snapshots", timeout_s=timeout), SnapshotList)).snapshots
 
     async def snapshot_delete(self, name: str, *, timeout: float | None = None) -> None:
-        """Delete a snapshot, and with it the old versions that only this snapshot keeps. Raises SnapshotNotFound."""
+        """Delete a snapshot, and the old versions that only this snapshot retains. Raises SnapshotNotFound."""
         await self._delete(f"/v1/snapshots/{quote(name, safe='')}", timeout)
 
     async def quota(self, path: StorePath = "/", *, timeout: float | None = None) -> Quota:
-        """Return how many files and bytes are below a directory, and its limits (None: no limit). This takes no longer
-        for a large directory. Raises NotFound, NotADirectory."""
+        """Return the number of files and bytes below a directory, and its quota limits (None means unlimited). The time
+        this takes does not depend on the size of the directory. Raises NotFound, NotADirectory."""
         return await self._json(Request("GET", f"/v1/quotas{quoted(path)}", timeout_s=timeout), Quota)
 
     async def quota_list(self, *, timeout: float | None = None) -> builtins.list[Quota]:
-        """Return the quotas of all directories that have a limit and that you may read, by path. ``timeout`` applies to
-        each page of the answer."""
+        """Return all directory quotas that you have permission to read, sorted by path. ``timeout`` applies to each
+        page of results."""
         found, after = list[Quota](), ""
         while True:
             query = {"after": after, "limit": str(limits.PAGE_ENTRIES_DEFAULT)}
@@ -185,10 +187,10 @@ class HistoryCalls(ListingCalls):
         bytes_max: int | None = None,
         timeout: float | None = None,
     ) -> Quota:
-        """Limit the number of files below a directory, and the sum of their bytes. None removes a limit.
+        """Limit the number of files below a directory and their total size. None removes a limit.
 
-        Every change that would exceed a limit raises QuotaExceeded from then on; existing files stay. Raises NotFound,
-        NotADirectory.
+        Any later change that would exceed a limit raises QuotaExceeded; existing files are not affected. Raises
+        NotFound, NotADirectory.
         """
         asked = made(QuotaRequest, files_max=files_max, bytes_max=bytes_max)
         return await self._json(change("PUT", f"/v1/quotas{quoted(path)}", asked, timeout), Quota)

@@ -25,34 +25,38 @@ _RENEWALS = 3  # attempts to renew a lease before it expires; two of them may fa
 
 
 class HeldLease:
-    """A lease that this program has taken with ``lease``."""
+    """A lease acquired by this program with ``lease``."""
 
     def __init__(self, name: str) -> None:
         self.name = name
-        """The name, in the form of a path."""
+        """The name of the lease, which has the form of a path."""
         self.token = 0
-        """The fencing token, 0 before the lease is taken. Each holder gets a greater one than all before. Send it with
-        your requests to other systems, so that they can refuse a token smaller than the greatest they have seen."""
+        """The fencing token, or 0 before the lease is acquired. It increases with each new holder. Include it in
+        requests to other systems, so that they can reject any token lower than the highest they have seen."""
         self._ends_s = 0.0  # monotonic time at which the lease expires, as far as this client knows; never too late
         self._lost = False
         self._cause = ""  # why the renewals fail
 
     @property
     def lost(self) -> bool:
-        """True if another client may have the lease by now."""
+        """True if the lease may have expired or passed to another client."""
         return self._lost or time.monotonic() >= self._ends_s
 
     @property
     def claim(self) -> str:
-        """The lease and its token as ``NAME=TOKEN``, for the header Raftfs-Lease and the variable RAFTFS_LEASE. Raises
-        LeaseLost."""
+        """The lease and its fencing token as ``NAME=TOKEN``, for the Raftfs-Lease header and the environment variable
+        RAFTFS_LEASE. Raises LeaseLost."""
         self.check()
         return f"{quote(self.name)}={self.token}"
 
     def check(self) -> None:
-        """Raise LeaseLost if another client may have the lease by now."""
+        """Raise LeaseLost if the lease may have expired or passed to another client."""
         if self.lost:
-            detail = f"the lease {self.name} is over" if self.token else f"the lease {self.name} was not taken"
+            detail = (
+                f"the lease {self.name} is no longer held"
+                if self.token
+                else f"the lease {self.name} has not been acquired"
+            )
             raise LeaseLost(detail, outcome="not_applied")
 
     def __repr__(self) -> str:
@@ -66,18 +70,17 @@ class LeaseCalls(Calls):
         self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
         timeout: float | None = None,
     ) -> AsyncLease:  # fmt: skip
-        """Take a lease for the length of a ``with`` block (in ``AsyncClient``: ``async with``), in which it is renewed
-        in the background. The end of the block releases it.
+        """Hold a lease (a distributed lock that expires) for the duration of a ``with`` block, or an ``async with``
+        block for ``AsyncClient``. The lease is renewed in the background and released when the block ends.
 
-        - ``ttl_s``: the seconds after which the lease expires if this process dies or cannot reach the servers.
-        - ``holder``: a text that is shown to other clients; None: the name of this machine and the number of this
-          process.
-        - ``timeout``: how many seconds to wait for another holder, after which LeaseHeld is raised; None: as long as it
-          takes.
+        - ``ttl_s``: the lease expires after this many seconds if the process dies or cannot reach the cluster.
+        - ``holder``: a description shown to other clients. The default is the host name and process ID.
+        - ``timeout``: how many seconds to wait for the current holder before raising LeaseHeld. None waits
+          indefinitely.
 
-        Pass the lease to calls that change something, as in ``fs.write(path, data, lease=lease)``. The change is then
-        made only while this client has the lease; otherwise the call raises LeaseLost. The end of the block raises
-        LeaseLost, too, if the lease was lost before, unless it ends by another exception.
+        Pass the lease to write operations, as in ``fs.write(path, data, lease=lease)``. The write is then applied only
+        if this client still holds the lease; otherwise it raises LeaseLost. If the lease was lost, leaving the block
+        also raises LeaseLost, unless another exception is already propagating.
         """
         return AsyncLease(self, name, ttl_s, holder, timeout)
 
@@ -85,8 +88,8 @@ class LeaseCalls(Calls):
         self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
         timeout: float | None = None,
     ) -> LeaseEntry:  # fmt: skip
-        """Take a free lease for ``ttl_s`` seconds, and return it with its fencing token. ``holder`` is as in ``lease``.
-        Raises LeaseHeld, Forbidden."""
+        """Acquire a free lease for ``ttl_s`` seconds, and return it with its fencing token. ``holder`` is the same as
+        for ``lease``. Raises LeaseHeld, Forbidden."""
         holder = holder or f"{socket.gethostname()}, process {os.getpid()}"
         asked = made(LeaseRequest, name=paths.normalize(name), holder=holder, ttl_s=ttl_s)
         return await self._json(change("POST", "/v1/leases", asked, timeout), LeaseEntry)
@@ -94,19 +97,19 @@ class LeaseCalls(Calls):
     async def lease_renew(
         self, name: str, token: int, *, ttl_s: float = limits.LEASE_S_DEFAULT, timeout: float | None = None
     ) -> LeaseEntry:
-        """Extend a lease to ``ttl_s`` seconds from now. ``token`` is the one that ``lease_acquire`` returned. Raises
-        LeaseLost."""
+        """Renew a lease so that it expires ``ttl_s`` seconds from now. ``token`` is the fencing token returned by
+        ``lease_acquire``. Raises LeaseLost."""
         asked = made(LeaseRenewal, token=token, ttl_s=ttl_s)
         return await self._json(change("PATCH", f"/v1/leases{quoted(name)}", asked, timeout), LeaseEntry)
 
     async def lease_release(self, name: str, token: int | None = None, *, timeout: float | None = None) -> None:
-        """Release a lease. Without ``token``, take it away from its holder, whichever client that is. Raises LeaseLost,
-        and NotFound if no client has the lease."""
+        """Release a lease. Without ``token``, the lease is revoked no matter which client holds it. Raises LeaseLost,
+        and NotFound if the lease is not held."""
         query = {} if token is None else {"token": str(token)}
         await self._delete(f"/v1/leases{quoted(name)}", timeout, query=query)
 
     async def lease_list(self, *, timeout: float | None = None) -> list[LeaseEntry]:
-        """Return all leases that clients have now, by name."""
+        """Return all currently held leases, sorted by name."""
         return (await self._json(Request("GET", "/v1/leases", timeout_s=timeout), LeaseList)).leases
 
 
@@ -132,7 +135,7 @@ class AsyncLease(HeldLease):
                 with suppress(RaftfsError):
                     await self._calls.lease_release(self.name, taken.token)
                 if time.monotonic() >= give_up_s:
-                    raise LeaseHeld(f"no answer about the lease {self.name} came while it lasted")
+                    raise LeaseHeld(f"the lease {self.name} expired before the server responded")
             except LeaseHeld:
                 left_s = give_up_s - time.monotonic()
                 if left_s <= 0:
@@ -182,7 +185,8 @@ class AsyncLease(HeldLease):
             pass  # the lease expires without it
         if lost and kind is None:
             raise LeaseLost(
-                f"the lease {self.name} was lost before its end{self._cause}: others may have worked at the same time"
+                f"the lease {self.name} was lost before it was released{self._cause}: another client may have "
+                "held it in the meantime"
             )
 
 

@@ -34,14 +34,15 @@ class ListingCalls(Calls):
     """The part of ``AsyncClient`` that shows which files and directories there are."""
 
     async def revision(self, *, timeout: float | None = None) -> int:
-        """Return the present revision of the store."""
+        """Return the current revision of the store."""
         return (await self.list_page(paths.ROOT, limit=1, timeout=timeout)).revision
 
     async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> int:
-        """Return the revision that the store had at a moment: a ``datetime`` (without a time zone: of this machine), or
-        a text such as ``2h``, ``yesterday``, ``14:30`` or ``2026-12-01``.
+        """Return the revision of the store at a given time: a ``datetime`` (local time if it is naive), or a string
+        such as ``2h``, ``1h30m``, ``2 hours ago``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01``.
 
-        Raises InvalidRequest for another text and for a time to come, and Pruned if it is not known any more.
+        Raises InvalidRequest if the string is not a time or the time is in the future, and Pruned if the history no
+        longer reaches back that far.
         """
         time_ms = int(to_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
         query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
@@ -52,7 +53,7 @@ class ListingCalls(Calls):
         if at is None:
             return revision
         if revision is not None:
-            raise InvalidRequest("revision and at say the same in two ways: give one of them", outcome="not_applied")
+            raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
         return await self.revision_at(at, timeout=timeout)
 
     async def stat(
@@ -65,7 +66,7 @@ class ListingCalls(Calls):
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> Entry:
-        """Return the entry of a path: type, size in bytes, revision, times and metadata. Raises NotFound."""
+        """Return the entry for a path: its type, size in bytes, revision, timestamps and metadata. Raises NotFound."""
         revision = await self._find_revision(revision, at, timeout)
         query = encoding.read_query(consistency, max_staleness, revision)
         normal = paths.normalize(path)
@@ -143,22 +144,22 @@ class ListingCalls(Calls):
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> EntryList:
-        """Return one page of the entries of a directory, ordered by name. Pass its ``next`` as ``cursor`` to get the
-        following page.
+        """Return one page of a directory's entries, sorted by name. To get the following page, pass the page's ``next``
+        as ``cursor``.
 
-        - ``limit``: how many entries a page has at most.
+        - ``limit``: the maximum number of entries per page.
         - ``recursive``: list everything below the directory.
         - ``glob``: list only the entries that match this pattern.
 
-        ``consistency``, ``max_staleness``, ``revision`` and ``at`` are as in ``read``. Raises NotFound, NotADirectory,
-        InvalidRequest.
+        ``consistency``, ``max_staleness``, ``revision`` and ``at`` are the same as for ``read``. Raises NotFound,
+        NotADirectory, InvalidRequest.
         """
         revision = await self._find_revision(revision, at, timeout)
         query = encoding.read_query(consistency, max_staleness, revision)
         query |= {"limit": str(limit), **encoding.flags(recursive=recursive)}
         query |= {name: value for name, value in (("cursor", cursor), ("glob", glob)) if value is not None}
         request = Request("GET", encoding.directory_target(path), query=query, timeout_s=timeout)
-        with answers.helping(not_a_directory="stat shows it"):
+        with answers.helping(not_a_directory="use stat for a file"):
             return await self._json(request, EntryList)
 
     @one_by_one
@@ -175,10 +176,10 @@ class ListingCalls(Calls):
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> AsyncIterator[builtins.list[Entry]]:
-        """Iterate over the entries of a directory, all of one revision. The client fetches them page by page meanwhile.
+        """Iterate over the entries of a directory at a single revision. Pages are fetched as the iteration proceeds.
 
-        The arguments are those of ``list_page``; ``timeout`` applies to each page. Raises NotFound, NotADirectory,
-        InvalidRequest.
+        The arguments are the same as for ``list_page``; ``timeout`` applies to each page. Raises NotFound,
+        NotADirectory, InvalidRequest.
         """
         async for page in pages(
             self, path, limit=page_size, recursive=recursive, glob=glob, consistency=consistency,
@@ -187,8 +188,7 @@ class ListingCalls(Calls):
             yield page.entries
 
     def iterdir(self, path: StorePath = "/") -> AsyncIterator[Entry]:
-        """Iterate over the entries of a directory: ``list`` without options, under the name that ``pathlib`` has for
-        it."""
+        """Iterate over the entries of a directory. This is ``list`` without options, named as in ``pathlib``."""
         return self.list(path)
 
     @one_by_one
@@ -201,11 +201,11 @@ class ListingCalls(Calls):
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> AsyncIterator[builtins.list[Entry]]:
-        """Iterate over the files and directories that match a pattern such as ``/reports/**/*.csv``, all of one
+        """Iterate over the files and directories that match a pattern such as ``/reports/**/*.csv``, at a single
         revision.
 
-        ``*``, ``?`` and ``[ab]`` match characters of one name, ``**`` matches any number of directories. If nothing
-        matches, the iterator is empty. With a slash at its end, a wildcard pattern matches only directories.
+        ``*``, ``?`` and ``[ab]`` match characters within a name, and ``**`` matches any number of directories. If
+        nothing matches, the iterator is empty. A wildcard pattern with a trailing slash matches only directories.
         ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest.
         """
         # With an empty NAME, /users/$NAME/* and /users/$NAME/ must not cover all users.
@@ -238,11 +238,10 @@ class ListingCalls(Calls):
         revision: int | None = None,
         at: Moment | None = None,
     ) -> AsyncIterator[builtins.list[tuple[str, builtins.list[str], builtins.list[str]]]]:
-        """Iterate over a directory and all directories below it, like ``os.walk`` from the top down. Each step gives
-        the path of a directory, the names of the directories in it and the names of the files in it, all of one
-        revision.
+        """Walk a directory tree top-down at a single revision, like ``os.walk``. Each step yields the path of a
+        directory, the names of its subdirectories and the names of its files.
 
-        Remove names from the list of directories to skip these directories.
+        To skip a subdirectory, remove its name from the list.
         """
         top, revision = paths.normalize(path), await self._find_revision(revision, at)
         if revision is None:
@@ -268,11 +267,11 @@ class ListingCalls(Calls):
         limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
         timeout: float | None = None,
     ) -> ExportPage:
-        """Return one page of a path and everything below it, with the digests of the chunks of which files consist, as
-        ``raftfs.backup`` needs them. ``cursor`` and ``limit`` are as in ``list_page``.
+        """Return one page of a recursive export of a path, including the digests of each file's chunks.
+        ``raftfs.backup`` is built on this call. ``cursor`` and ``limit`` are the same as for ``list_page``.
 
-        ``data_since``: the page also contains the bytes of small files that changed after this revision. Raises
-        NotFound, InvalidRequest.
+        ``data_since``: also include the contents of small files that changed after this revision. Raises NotFound,
+        InvalidRequest.
         """
         request = _export_request(
             path, timeout, "linearizable", revision, cursor=cursor, data_since=data_since, limit=limit
@@ -288,8 +287,8 @@ class ListingCalls(Calls):
         limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
         consistency: Consistency = "linearizable",
     ) -> AsyncGenerator[TreePage, None]:
-        """Iterate over all pages that ``export_page`` returns. The client requests the next page while your program
-        uses the present one. Close the iterator (``contextlib.aclosing``) if you may stop before its end."""
+        """Iterate over all pages of ``export_page``, prefetching the next page while your program processes the current
+        one. Close the iterator (``contextlib.aclosing``) if you might stop early."""
         from raftfs.client import tree  # loading it takes time, and few programs need it
 
         async def ask(cursor: str | None) -> tuple[bytes, str]:

@@ -28,8 +28,8 @@ def local_path(top: Path, below: str) -> Path:
         for name in names:
             if _NOT_ON_WINDOWS.search(name):
                 raise InvalidPath(
-                    f"Windows allows no file with the name {name!r}: rename it in the store, or fetch it under another "
-                    "name"
+                    f"{name!r} is not a valid file name on Windows: rename it in the store, or download it under "
+                    "a different name"
                 )
     return top.joinpath(*names)
 
@@ -55,8 +55,8 @@ def check(top: Path, names: Iterable[str]) -> None:
         other = seen.setdefault(folded(name), name)
         if other != name and _are_one(top, other, name):
             raise InvalidPath(
-                f"{other!r} and {name!r} would be the same file in {top}: rename one of them in the store, or fetch "
-                "them into different directories"
+                f"{other!r} and {name!r} would be the same file in {top}: rename one of them in the store, or "
+                "download them into different directories"
             )
 
 

@@ -38,7 +38,7 @@ class LoopThread:
         """
         if threading.current_thread() is self._thread:
             work.close()
-            raise RuntimeError("a callback of a raftfs client cannot call the same client: it would wait for itself")
+            raise RuntimeError("a callback cannot call the raftfs client that invoked it: this would deadlock")
         future = self._submit(work)
         if future is None:
             raise RuntimeError("this raftfs client is closed; connect again")
@@ -47,7 +47,9 @@ class LoopThread:
                 concurrent.futures.wait([future], _WAIT_S)
             return future.result()
         except concurrent.futures.CancelledError:
-            raise RuntimeError("this raftfs client was closed during the call; what became of it is unknown") from None
+            raise RuntimeError(
+                "this raftfs client was closed during the call; the outcome of the call is unknown"
+            ) from None
         except BaseException:
             future.cancel()
             raise

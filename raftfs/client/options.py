@@ -30,13 +30,13 @@ C = TypeVar("C", bound="Configured")
 def check_time(name: str, seconds: object, error: type[InvalidRequest | ConfigError] = InvalidRequest) -> None:
     """Raise ``error`` unless this is a number above zero. ``name``: the argument that has it."""
     if not (isinstance(seconds, int | float) and seconds > 0):
-        raise error(f"{name} must be a number of seconds above zero, not {seconds!r}")
+        raise error(f"{name} must be a positive number of seconds, not {seconds!r}")
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The configuration of a client, as ``Client.options`` has it. Times are in seconds; ``Client`` explains the
-    fields. Raises ConfigError, which names the wrong value."""
+    """The configuration of a client, available as ``Client.options``. Times are in seconds; see ``Client`` for the
+    fields. Raises ConfigError for an invalid value."""
 
     endpoints: tuple[str, ...]
     deadline_s: float = limits.CLIENT_DEADLINE_S_DEFAULT
@@ -50,17 +50,18 @@ class Options:
 
     def __post_init__(self) -> None:
         if self.key is not None and self.cert is None:
-            raise ConfigError("key is given without cert: whose key is it?")
+            raise ConfigError("key requires cert: pass the client certificate that the key belongs to")
         for name in ("deadline_s", "attempt_s", "connect_s"):
             check_time(name, getattr(self, name), ConfigError)
         if self.token is not None:
             self.read_token()
             for endpoint in self.endpoints:
                 if in_the_clear(endpoint):
-                    raise ConfigError(f"a token for {endpoint} could be read on the network: use https://")
+                    raise ConfigError(f"the access token would be sent unencrypted to {endpoint}: use https://")
 
     def read_token(self) -> str | None:
-        """Return the token, read from its file if there is one. Raises ConfigError if the file has none."""
+        """Return the access token, reading it from its file if one is configured. Raises ConfigError if the file
+        contains no token."""
         return None if self.token is None else read_token(self.token)
 
 
@@ -129,17 +130,19 @@ def resolve_endpoints(endpoints: str | Iterable[str] | None) -> tuple[str, ...]:
     several = endpoints if isinstance(given, Iterable) and not isinstance(given, bytes) else [given]
     found = tuple(dict.fromkeys(map(_check, several)))
     if not found:
-        raise ConfigError("no endpoint is given: name at least one URL, such as http://127.0.0.1:7400")
+        raise ConfigError("no endpoint given: pass at least one URL, such as http://127.0.0.1:7400")
     return found
 
 
 def _check(given: object) -> str:
     """Return an endpoint in its normal form. Raises ConfigError."""
     if not isinstance(given, str):
-        raise ConfigError(f"an endpoint is a str such as 'http://127.0.0.1:7400', not {given!r}")
+        raise ConfigError(f"an endpoint must be a str such as 'http://127.0.0.1:7400', not {given!r}")
     endpoint = given.strip()
     if endpoint.count("://") > 1:
-        raise ConfigError(f"{endpoint!r} is not one URL: separate several by commas, without brackets and quotes")
+        raise ConfigError(
+            f"{endpoint!r} is not a single URL: separate multiple URLs with commas, without brackets or quotes"
+        )
     try:
         url = URL(endpoint)
         port = url.port

@@ -103,7 +103,7 @@ def _body(connection: socket.socket, needed: Mapping[bytes, bytes], ends_s: floa
         connection.settimeout(max(ends_s - time.monotonic(), 0.001))
         piece = connection.recv(limits.WRITE_SLICE_BYTES)
         if not piece:
-            raise ConnectionError("the answer broke off")
+            raise ConnectionError("the response was truncated")
         received += piece
         if size is None and (end := received.find(b"\r\n\r\n")) >= 0:
             size, start = _size(bytes(received[:end]), needed), end + 4

@@ -11,19 +11,20 @@ from typing import TypeAlias
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far a transfer is, as the callback ``progress`` gets it."""
+    """The progress of a transfer, as passed to the ``progress`` callback."""
 
     path: str
-    """The file of which bytes moved last."""
+    """The file for which data was most recently transferred."""
     done_bytes: int
-    """The bytes that have moved, including ``resumed_bytes``."""
+    """The number of bytes transferred, including ``resumed_bytes``."""
     total_bytes: int | None
-    """The size of all files; None as long as it is not known."""
+    """The total size of all files, or None while it is unknown."""
     done_files: int
-    """The files that are complete."""
+    """The number of completed files."""
     total_files: int
     resumed_bytes: int = 0
-    """The bytes that the store had already, from an earlier attempt or an equal part of an older version."""
+    """The number of bytes that were already in the store, from an earlier attempt or an unchanged part of an older
+    version."""
 
 
 Report: TypeAlias = Callable[[Progress], object]

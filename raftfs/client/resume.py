@@ -88,7 +88,7 @@ def _folder() -> Path:
 def _take(record: Path) -> Upload:
     """Lock a record and return its upload, or write a new one. Raises OSError."""
     if sys.platform == "win32":
-        raise OSError(errno.ENOTSUP, "without locks, two processes could go on with the same upload")
+        raise OSError(errno.ENOTSUP, "file locks are not available, so two processes could resume the same upload")
     import fcntl
 
     lock = os.open(record, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

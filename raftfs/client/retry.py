@@ -132,7 +132,7 @@ class Retries:
                 error.outcome = "unknown"
                 return error
             return UnknownOutcome(
-                f"whether the write was applied is not known: {error.detail}", retry_after_s=error.retry_after_s
+                f"the write may or may not have been applied: {error.detail}", retry_after_s=error.retry_after_s
             )
         if failure.attempt.passes and error.outcome is None:
             error.outcome = "not_applied"

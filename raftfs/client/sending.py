@@ -107,6 +107,6 @@ class Sending:
         size = self._body.size
         if size is not None and (length != size if at_end else length > size):
             raise InvalidRequest(
-                f"the body was announced as {size} bytes and has {'' if at_end else 'at least '}{length}",
+                f"the request body was declared as {size} bytes but has {('' if at_end else 'at least ')}{length}",
                 outcome="not_applied",
             )

@@ -29,19 +29,19 @@ class ShareCalls(Calls):
         self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
         revision: int | None = None, timeout: float | None = None,
     ) -> str:  # fmt: skip
-        """Make a link with which everybody can read a file, or a directory with all that is below it, and return the
-        link. Keep it: it cannot be shown again, as the servers store only its SHA-256.
+        """Create and return a share link, which lets anyone who has it read a file or a directory tree. Save the link:
+        the servers store only its SHA-256 hash, so it cannot be shown again.
 
-        The link shows what is at the path when it is used. It begins with the first endpoint of this client.
+        The link serves the current contents of the path. Its URL starts with this client's first endpoint.
 
-        - ``expires_s``: the link ends after so many seconds, at most a year; None: after 7 days. No share outlives
-          the expiry of this client's token.
-        - ``password``: visitors have to enter it.
-        - ``public``: let everybody read the path without a secret, until ``unshare``, or until ``expires_s``. Returns
-          its URL in the HTTP API.
-        - ``revision``: share a file only until its contents are others than those written at this revision.
+        - ``expires_s``: the link's lifetime in seconds, at most one year. The default is 7 days. A share never outlives
+          the expiry of this client's access token.
+        - ``password``: a password that visitors must enter.
+        - ``public``: make the path readable by anyone, without a secret, until ``unshare`` is called or ``expires_s``
+          has passed. Returns the path's URL in the HTTP API.
+        - ``revision``: share a file only as long as its contents are those written at this revision.
 
-        Raises NotFound, Forbidden if you may not write at the path.
+        Raises NotFound, and Forbidden if you do not have write permission on the path.
         """
         return (await self._share(path, expires_s, password, public, revision, timeout))[0]
 
@@ -61,7 +61,7 @@ class ShareCalls(Calls):
         return f"{endpoint}{encoding.file_target(normal) if public else _LINK + secret}", entry
 
     async def shares(self, *, token: str | None = None, timeout: float | None = None) -> list[ShareEntry]:
-        """Return the shares at paths where you may write, by path. ``token``: only those that
+        """Return the shares on paths where you have write permission, sorted by path. ``token``: return only those that
         ``token_revoke(token, shares=True)`` would revoke."""
         request = Request("GET", "/v1/shares", query={} if token is None else {"token": token}, timeout_s=timeout)
         try:
@@ -73,8 +73,8 @@ class ShareCalls(Calls):
         return [one for one in await self.shares(timeout=timeout) if one.maker == token]
 
     async def unshare(self, share: StorePath, *, timeout: float | None = None) -> None:
-        """End a share from the next request on. ``share``: its link, its name as in ``shares``, or a path, whose
-        shares then all end. Raises NotFound, Forbidden."""
+        """Revoke a share, effective from the next request. ``share`` is the link, its name as returned by ``shares``,
+        or a path, which revokes all shares of that path. Raises NotFound, Forbidden."""
         text = str(share)
         digest = share_digest(text.partition(_LINK)[2].partition("/")[0]) if "://" in text else None
         if digest is not None:

@@ -106,7 +106,7 @@ class ContentStager:
             await self._transport.send(request, read_answer)
         except UnknownOutcome as error:
             raise Unavailable(
-                f"nothing was done, as not all bytes arrived: {error.detail}", outcome="not_applied"
+                f"nothing was changed, because the upload did not complete: {error.detail}", outcome="not_applied"
             ) from error
 
 

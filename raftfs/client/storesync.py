@@ -59,11 +59,11 @@ async def copy(
     overlap = paths.is_inside(source, target) or paths.is_inside(target, source)
     if to is None or to.options == client.options:
         if overlap:
-            raise Conflict(f"{source} and {target} are one directory, or one is inside of the other")
+            raise Conflict(f"{source} and {target} are the same directory, or one is inside the other")
         return await _Copying(client, source, client, target, options).run()
     async with exactly(type(client), to.options) as other:
         if overlap and await _is_one_cluster(client, other):
-            raise Conflict(f"both URLs lead to one store, where {source} and {target} overlap")
+            raise Conflict(f"both URLs refer to the same cluster, in which {source} and {target} overlap")
         return await _Copying(client, source, other, target, options).run()
 
 

@@ -45,14 +45,16 @@ _UPLOAD_JSON_BYTES: Final = 100  # length of the JSON with which a change names 
 
 
 class Transaction:
-    """The changes of a ``with fs.transaction()`` block, in order; each sees those before it. They are sent when the
-    block ends, and not at all if it ends by an exception."""
+    """The operations of a ``with fs.transaction()`` block. They are applied in order, and each sees the effects of the
+    previous ones. They are committed when the block ends, or discarded if it raises an exception."""
 
     def __init__(self, asked: TransactionRequest | None = None) -> None:
         """``asked``: the preconditions and changes to begin with."""
-        self.result: TransactionResult | None = None
-        """None until the transaction is done. Then ``result.revision`` is the revision after it, and ``result.results``
-        has the outcome of each change."""
+        # ``Any`` instead of ``None``, as in typeshed: type checkers accept ``tx.result.results`` after the block, and
+        # also a test for None.
+        self.result: TransactionResult | Any = None
+        """None until the transaction is committed. After that, ``result.revision`` is the resulting revision of the
+        store, and ``result.results`` holds the result of each operation."""
         self.conditions: list[Precondition] = [] if asked is None else asked.conditions
         self.operations: list[Operation] = [] if asked is None else asked.operations
         self.marker: MarkerChange | None = None if asked is None else asked.marker  # of a replicator
@@ -67,9 +69,9 @@ class Transaction:
     def require(
         self, path: str, *, revision: int | None = None, exists: bool = True, type: EntryType | None = None
     ) -> None:
-        """Add a precondition: something is at ``path`` before the transaction, with this ``revision`` and ``type`` if
-        they are given. ``exists=False``: nothing is there. If it does not hold, no change is made, and the block raises
-        PreconditionFailed."""
+        """Add a precondition: ``path`` must exist before the transaction, with the given ``revision`` and ``type`` if
+        specified. With ``exists=False``, it must not exist. If a precondition fails, nothing is changed and the block
+        raises PreconditionFailed."""
         path = paths.normalize(path)
         self.conditions.append(made(Precondition, path=path, exists=exists, revision=revision, type=type))
 
@@ -84,8 +86,8 @@ class Transaction:
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
     ) -> None:
-        """Create or replace a file. The arguments are those of the client's ``write``, except that a stream is not
-        possible. An open file must be seekable, and stay open until the block ends."""
+        """Create or replace a file. The arguments are the same as for the client's ``write``, except that streams are
+        not supported. A file object must be seekable and remain open until the block ends."""
         self._write(
             _make_seekable(data), path=path, if_absent=if_absent, if_match=if_match, content_type=content_type,
             metadata=metadata, parents=parents,
@@ -102,8 +104,8 @@ class Transaction:
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
     ) -> None:
-        """Create or replace a file with the bytes that the local file ``local`` has when the block ends. A pipe or
-        device is read to its end then. The other arguments are those of ``write``. Raises OSError."""
+        """Create or replace a file with the contents of the local file ``local``, which is read when the block ends. A
+        pipe or device is read until end of file. The other arguments are the same as for ``write``. Raises OSError."""
         os.stat(local)
         self._write(
             Path(local), path=remote, if_absent=if_absent, if_match=if_match, content_type=content_type,
@@ -130,8 +132,8 @@ class Transaction:
         create: bool = True,
         parents: bool = False,
     ) -> None:
-        """Add bytes at the end of a file. ``create`` creates a missing file. ``offset``: the size that the file must
-        have."""
+        """Append bytes to a file. ``create`` creates the file if it does not exist. ``offset`` is the size that the
+        file must have before the append."""
         body = _make_seekable(data)
         self._add(
             AppendOperation, path=path, data=b"", offset=offset, if_match=if_match, create=create, parents=parents
@@ -147,7 +149,7 @@ class Transaction:
         self._add(RemoveOperation, path=path, type="directory")
 
     def remove(self, path: str, *, recursive: bool = False, if_match: int | None = None) -> None:
-        """Remove a file, with ``recursive`` also a directory with everything in it."""
+        """Delete a file or, with ``recursive``, a directory and its contents."""
         self._add(
             RemoveOperation, path=path, type=None if recursive else "file", recursive=recursive, if_match=if_match
         )
@@ -175,8 +177,8 @@ class Transaction:
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
     ) -> None:
-        """Create or replace a file that consists of ``parts``, as the client's ``compose`` does. Parts of files are
-        those from before the transaction. New bytes are sent in the request, which has room for less than 1 MiB."""
+        """Create or replace a file by concatenating ``parts``, like the client's ``compose``. Source files are read as
+        they were before the transaction. New bytes are sent inline in the request and must total less than 1 MiB."""
         self._add(
             ComposeOperation, path=path, parts=[to_file_part(part) for part in parts], content_type=content_type,
             metadata=encoding.strings(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
@@ -190,7 +192,8 @@ class Transaction:
         content_type: str | None = None,
         if_match: int | None = None,
     ) -> None:
-        """Change metadata. A key with the value None is removed; keys that are not in ``metadata`` stay."""
+        """Update metadata. A key with the value None is removed; keys that are not in ``metadata`` are left
+        unchanged."""
         changes = encoding.strings(metadata, or_none=True)
         self._add(MetadataOperation, path=path, metadata=changes, content_type=content_type, if_match=if_match)
 
@@ -202,24 +205,25 @@ class TransactionCalls(Calls):
     async def transaction(
         self, *, lease: HeldLease | None = None, timeout: float | None = None
     ) -> AsyncIterator[Transaction]:
-        """Make several changes together, or none of them: ``with fs.transaction() as tx: tx.write(...)``.
-        ``AsyncClient`` needs ``async with``; the methods of ``tx`` are not awaited.
+        """Apply several operations atomically: ``with fs.transaction() as tx: tx.write(...)``. With ``AsyncClient``,
+        use ``async with``; the methods of ``tx`` are not awaited.
 
-        The changes, at most 1,000, are sent and made when the block ends. ``lease`` is as in ``write``.
+        The operations, at most 1,000, are sent and committed when the block ends. ``lease`` is the same as for
+        ``write``.
 
-        Raises PreconditionFailed if a precondition of ``tx.require`` does not hold, or the error of the first change
-        that cannot be made. Its message begins with the number of that change, from 0: ``do[3]: ...``. No change was
-        made then. Otherwise raises what ``write`` raises.
+        Raises PreconditionFailed if a ``tx.require`` precondition fails, or the error of the first operation that
+        fails. The message starts with the zero-based index of that operation: ``do[3]: ...``. In both cases nothing is
+        changed. Otherwise raises the same errors as ``write``.
         """
         asked = Transaction()
         yield asked
-        with helping(no_directory="parents=True makes it"):
+        with helping(no_directory="pass parents=True to create it"):
             await self.commit(asked, lease=lease, timeout=timeout)
 
     async def commit(
         self, asked: Transaction, *, lease: HeldLease | None = None, timeout: float | None = None
     ) -> TransactionResult:
-        """Make the changes of a transaction that was collected without ``with``. Arguments and errors are those of
+        """Commit a transaction that was built without a ``with`` block. The arguments and errors are the same as for
         ``transaction``."""
         # Checked before any content is uploaded: a transaction with too many changes is refused.
         request = made(
@@ -235,10 +239,10 @@ class TransactionCalls(Calls):
 
 def _make_seekable(data: Any) -> SeekableBody:
     if isinstance(data, str):
-        raise TypeError("files hold bytes, not str; text.encode() makes bytes of it")
+        raise TypeError("file contents must be bytes, not str; convert the text with text.encode()")
     body = make_body(data)
     if not isinstance(body, SeekableBody):
-        raise TypeError("a stream cannot be part of a transaction: give bytes, or a file that can be read again")
+        raise TypeError("a stream cannot be part of a transaction: pass bytes or a seekable file")
     return body
 
 

@@ -48,9 +48,9 @@ class TreeSummary:
     """The result of ``put_tree`` and ``get_tree``."""
 
     files: int
-    """How many files were transferred."""
+    """The number of files transferred."""
     directories: int
-    """How many directories there are, including the top one."""
+    """The number of directories, including the top-level one."""
     size: int
     """The size of all files in bytes."""
 
@@ -60,23 +60,23 @@ class SyncSummary:
     """The result of ``sync_put``, ``sync_get`` and ``sync_copy``. Paths are relative to the two directories."""
 
     added: list[str]
-    """Files that only the source had."""
+    """Files that existed only in the source."""
     changed: list[str]
     """Files that were replaced because they differed."""
     removed: list[str]
-    """Files and directories that only the target had, and that were removed."""
+    """Files and directories that existed only in the target and were deleted."""
     kept: list[str]
-    """Files and directories that only the target has. They were not removed, because the source is empty or could not
-    be read completely."""
+    """Files and directories that exist only in the target but were not deleted, because the source is empty or could
+    not be read completely."""
     unchanged: int
-    """How many files were equal."""
+    """The number of files that were identical on both sides."""
     size: int
     """The size in bytes of the files in ``added`` and ``changed``."""
     newer: list[str] = field(default_factory=list)
-    """Files that differ and were modified later in the target. With ``update`` they stay as they are; otherwise they
-    are in ``changed``, too."""
+    """Files that differ and are newer in the target. With ``update`` they are skipped; otherwise they are also listed
+    in ``changed``."""
     refusal: str | None = None
-    """After a dry run: why the real run would stop before it deletes the files in ``kept``."""
+    """After a dry run: the reason why a real run would abort instead of deleting the files in ``kept``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,29 +84,29 @@ class BothSummary:
     """The result of ``sync_both``. Paths are relative to the two directories."""
 
     sent: list[str] = field(default_factory=list)
-    """Files that the store got."""
+    """Files that were uploaded."""
     fetched: list[str] = field(default_factory=list)
-    """Files that this machine got."""
+    """Files that were downloaded."""
     removed_here: list[str] = field(default_factory=list)
-    """Files and directories that were removed on this machine, as the store had lost them."""
+    """Files and directories that were deleted locally, because they had been deleted in the store."""
     removed_there: list[str] = field(default_factory=list)
-    """Files and directories that were removed in the store."""
+    """Files and directories that were deleted in the store."""
     renamed: dict[str, str] = field(default_factory=dict)
-    """Files that had changed on both sides, and the new name of the version of this machine."""
+    """Files that were modified on both sides, each with the new name of the local version."""
     late: list[str] = field(default_factory=list)
-    """Files that changed during the run. The next one goes on with them."""
+    """Files that changed during the sync. The next sync handles them."""
     unchanged: int = 0
-    """How many files were equal."""
+    """The number of files that were identical on both sides."""
     size: int = 0
     """The size in bytes of the files in ``sent`` and ``fetched``."""
     renamed_there: dict[str, str] = field(default_factory=dict)
-    """Conflicts in which the store's version got a new name, with that name."""
+    """Conflicts in which the store's version was renamed, each with its new name."""
     behind_links: list[str] = field(default_factory=list)
-    """Changes of the store that were not applied, because they would be written through a symbolic link."""
+    """Changes in the store that were not applied locally, because that would write through a symbolic link."""
     diverged: bool = False
-    """The store was rolled back or replaced since the last run, so both sides were merged."""
+    """True if the store was rolled back or replaced since the last sync, so that both sides were merged."""
     trash: list[str] = field(default_factory=list, compare=False)
-    """The local directories that hold the files which this run replaced or deleted on this machine."""
+    """The local trash directories that hold the files which this sync replaced or deleted."""
 
 
 Keep: TypeAlias = Callable[[os.stat_result], dict[str, str]]
@@ -141,12 +141,12 @@ def scan(top: Path, target: str, excluded: Excluded | None = None) -> LocalTree:
             found = os.stat(folder)
             identity = found.st_dev, found.st_ino
             if identity in above:
-                raise InvalidRequest(f"{folder} is a link to a directory that contains it")
+                raise InvalidRequest(f"{folder} is a symbolic link to a directory that contains it")
             names = sorted(os.listdir(folder))
         except (OSError, InvalidRequest) as error:
             if folder is top:
                 if isinstance(error, NotADirectoryError):
-                    error.strerror = f"{error.strerror}; put sends it"
+                    error.strerror = f"{error.strerror}; use put to upload a file"
                 raise
             tree.refused.append((folder, error))
             continue

@@ -123,7 +123,9 @@ class Transport:
                 raise retries.verdict(Failure(error, _NOT_SENT)) from None
             except Exception as error:  # the body's producer failed; an earlier attempt may have been applied
                 if retries.maybe_applied:
-                    raise UnknownOutcome(f"whether the write was applied is not known, and: {error}") from error
+                    raise UnknownOutcome(
+                        f"the write may or may not have been applied, and the retry failed: {error}"
+                    ) from error
                 raise
             # The endpoints may be able to do what a member cannot.
             elsewhere = last.attempt._replace(passes=last.attempt.passes or last.error.status >= 500)
@@ -275,7 +277,7 @@ class Transport:
     ) -> T:
         """Return what ``consume`` makes of an answer. Raises RaftfsError if it is not one that was expected."""
         if direct and response.status == _NOT_LEADING:
-            raise Unavailable(f"{endpoint} does not lead any more", outcome="not_applied")
+            raise Unavailable(f"{endpoint} is no longer the leader", outcome="not_applied")
         if not request.is_answered_by(response.status):
             raise await _answered(response, endpoint)
         return await consume(response)
@@ -425,7 +427,7 @@ def judge_loss(error: Exception, sending: Sending | None, endpoint: str, mutatio
     attempt = lost(connected=not not_connected, sent=sending is None or sending.complete, write=mutation)
     sent_bytes = sending.sent_bytes if sending else 0
     if isinstance(error, aiohttp.ClientResponseError):
-        why = f"{endpoint} does not answer in HTTP as expected: {error.message or error}"
+        why = f"{endpoint} sent an invalid HTTP response: {error.message or error}"
         outcome: Outcome | None = None if not mutation else "unknown" if attempt.doubtful else "not_applied"
         return Failure(BadAnswer(why, outcome=outcome), attempt._replace(passes=False))
     found: RaftfsError
@@ -433,7 +435,7 @@ def judge_loss(error: Exception, sending: Sending | None, endpoint: str, mutatio
     if distrust is not None and (not_connected or refused_by_server(error)):
         return Failure(NotTrusted(f"cannot reach {endpoint}: {distrust}"), _NOT_SENT)
     if isinstance(error, TimeoutError) and not not_connected:
-        found = DeadlineExceeded(f"{endpoint} did not answer in time")
+        found = DeadlineExceeded(f"{endpoint} did not respond in time")
     elif not_connected:
         number = error.errno if isinstance(error, aiohttp.ClientConnectorError) else None
         # The text of the system is clearer than that of aiohttp. An unknown host name has a number below 0.

@@ -59,4 +59,4 @@ def _decode(decoder: msgspec.json.Decoder[T], body: bytes, url: str) -> T:
     try:
         return decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise BadAnswer(f"{url} answered with what is not a page of an export ({error})") from None
+        raise BadAnswer(f"the response from {url} is not a valid export page ({error})") from None

@@ -99,8 +99,8 @@ class Plan:
         deletion_limit.check_percentage(options.max_delete)
         if self.in_the_way and not (options.delete and is_readable):
             raise Conflict(
-                f"{self.in_the_way[0]} is a file on one side and a directory on the other: only with `delete` is one "
-                "replaced by the other", outcome="not_applied",
+                f"{self.in_the_way[0]} is a file on one side and a directory on the other: replacing it requires "
+"the `delete` option", outcome="not_applied",
             )  # fmt: skip
         if options.delete and is_readable and (reason := self._find_excess(options.max_delete, source, target_files)):
             self.refusal = f"{reason}: nothing was changed. To delete the files anyway, {deletion_limit.OVERRIDE}"
@@ -113,12 +113,15 @@ class Plan:
         if limit == deletion_limit.UNLIMITED or not (self.extra or self.in_the_way):
             return None
         if not source:
-            return "the source is empty, as it is when a disk is not mounted"
+            return "the source is empty, which may mean that a disk is not mounted"
         gone = {*self.extra, *self.in_the_way}
         deleted = {name for name in target if not gone.isdisjoint((name, *parents_of(name)))}
         files = [name for name, is_directory in source.items() if not is_directory]
         if self.extra and deletion_limit.looks_unmounted(files, target):
-            return "the source has only a few stray files and none of the target's, as when a disk is not mounted"
+            return (
+                "the source has only a few stray files and none of the target's files, which may mean that a disk is "
+                "not mounted"
+            )
         return None if limit is None else deletion_limit.excess(len(deleted), len(target), limit, "the target")
 
     def summary(self, sizes: Mapping[str, int], removed: Iterable[str], kept: Iterable[str] = ()) -> SyncSummary:
@@ -147,7 +150,8 @@ def make_plan(
     blocked = set(in_the_way)
     if not blocked.isdisjoint(above_hidden):
         raise Conflict(
-            f"a file would replace the directory {min(blocked & above_hidden)}, which has files that `exclude` keeps",
+            f"a file would replace the directory {min(blocked & above_hidden)}, which contains files protected by "
+            "`exclude`",
             outcome="not_applied",
         )
     extra = [

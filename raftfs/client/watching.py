@@ -25,12 +25,12 @@ class WatchCalls(ListingCalls):
     """The part of ``AsyncClient`` with ``watch`` and ``bookmark``."""
 
     async def bookmark(self, after: Bookmark | None = None, *, timeout: float | None = None) -> Bookmark:
-        """Return the current position in the store's history.
+        """Return a bookmark, which identifies the current position in the store's history.
 
-        A program that remembers what it saw in the store should keep a bookmark with that state, and pass it as
-        ``after`` before it deletes or overwrites anything. Raises Diverged if that position is not part of the store's
-        history: the store was recovered or restored to an earlier state, or it is a different store. A bookmark without
-        a ``timeline`` detects this only while the store's revision is lower.
+        A program that caches the state of the store should save a bookmark with that state, and pass it as ``after``
+        before it deletes or overwrites anything. Raises Diverged if that position is not part of the store's history,
+        because the store was recovered or restored to an earlier state or is a different store. A bookmark without a
+        ``timeline`` detects this only while the store's revision is lower than the bookmark's.
         """
         try:
             return await self._json(Request("GET", "/v1/bookmark", query=_resuming(after), timeout_s=timeout), Bookmark)
@@ -58,17 +58,17 @@ class WatchCalls(ListingCalls):
     async def watch(
         self, path: StorePath = "/", *, since: int | Bookmark | None = None
     ) -> AsyncIterator[list[WatchEvent]]:
-        """Iterate over all changes of a path and everything below it, once and in order, as they happen. The iterator
-        has no end.
+        """Watch a path and everything below it. Yields each change exactly once and in order, as it happens. The
+        iterator never ends.
 
-        Each event has the ``changes`` of one command and their ``revision``. ``since``: begin after this revision, for
-        instance that of a list, or after the ``bookmark`` of the last event that your program has handled; None: begin
-        with the first step of the iteration. If a server fails, the client continues with another one and misses or
-        repeats nothing.
+        Each event holds the ``changes`` of one atomic operation and their ``revision``. ``since``: start after this
+        revision (for example that of a listing), or after the ``bookmark`` of the last event that your program
+        processed. By default, the watch starts when iteration begins. If a server fails, the client resumes on another
+        server without missing or repeating events.
 
-        Raises Pruned if the changes after ``since`` are not kept any more, and Diverged if the store no longer has the
-        history up to that bookmark or up to an event that was yielded. In both cases, list the directory again and
-        resume from the revision of that list. Raises Forbidden, and Unavailable if no server can be reached within the
+        Raises Pruned if the changes after ``since`` are no longer retained, and Diverged if the store's history no
+        longer includes that bookmark or an event that was already yielded. In both cases, list the directory again and
+        resume from the revision of that listing. Raises Forbidden, and Unavailable if no server is reachable within the
         client's deadline.
         """
         async with aclosing(self._watch_positions(path, since)) as steps:
@@ -148,7 +148,7 @@ async def _blocks(response: Answer) -> AsyncGenerator[list[dict[str, str]], None
             return
         *blocks, kept = (kept + piece).split(b"\n\n")
         if len(kept) > limits.CLIENT_ANSWER_BYTES_MAX:
-            raise BadAnswer(f"{response.url} sends an event without an end")
+            raise BadAnswer(f"{response.url} sent an event that exceeds the size limit")
         yield [_fields(block) for block in blocks]
 
 

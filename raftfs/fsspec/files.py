@@ -105,7 +105,12 @@ class RaftfsFile(Discarding, AbstractBufferedFile):
             return
         self.closed = True
         post(self.fs.loop, writer.abort)  # not waited for, as the garbage collector may call this on any thread
-        warnings.warn(f"{self.path} was never closed and is discarded", ResourceWarning, stacklevel=2, source=self)
+        warnings.warn(
+            f"{self.path} was never closed, so the data written to it is discarded",
+            ResourceWarning,
+            stacklevel=2,
+            source=self,
+        )
 
 
 class CompressedFile(Discarding, io.BufferedIOBase):

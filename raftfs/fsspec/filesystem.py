@@ -103,7 +103,9 @@ class RaftfsFileSystem(NamesFirst):
         self.host = host
         if host is not None:
             if endpoints is not None:
-                raise ConfigError(f"the URL names the server {host}, and endpoints others: give one of them")
+                raise ConfigError(
+                    f"the URL specifies the server {host}, and `endpoints` is also set: use only one of them"
+                )
             given = (settings.get("ca"), settings.get("cert"))
             tls = any(given) or any(map(os.environ.get, (variables.CA_VARIABLE, variables.CERT_VARIABLE)))
             endpoints = [_endpoint("https" if tls else "http", part) for part in host.split(",")]
@@ -385,7 +387,9 @@ class RaftfsFileSystem(NamesFirst):
             await each(_outermost(found) if recursive else found, remove, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
             return
         if self._intrans:
-            raise ValueError("rm with maxdepth looks at what is there on the way, and cannot be part of a transaction")
+            raise ValueError(
+                "rm with maxdepth cannot be part of a transaction, because it reads the tree while deleting"
+            )
         for one in reversed(found):
             try:
                 await self.client.remove(one)
@@ -428,7 +432,9 @@ class RaftfsFileSystem(NamesFirst):
         """Create an empty file, or empty an existing one. With ``truncate=False``, an existing file raises
         NotImplementedError, as the store cannot change its modification time without changing the file."""
         if not truncate and self.exists(path):
-            raise NotImplementedError(f"{path} is there, and nothing but a change gives a file a new time")
+            raise NotImplementedError(
+                f"{path} already exists, and its modification time cannot be updated without changing the file"
+            )
         self.pipe_file(path, b"", mode="overwrite" if truncate else "create")
 
     # Open files
@@ -453,7 +459,9 @@ class RaftfsFileSystem(NamesFirst):
         """Open a file for reading or writing bytes with ``await``."""
         kind = check_mode(mode)
         if "b" not in mode:
-            raise ValueError(f"mode must be one of rb wb xb ab, not {mode!r}: there is no asynchronous text in fsspec")
+            raise ValueError(
+                f"mode must be one of rb wb xb ab, not {mode!r}: fsspec does not support asynchronous text files"
+            )
         path = self._strip_protocol(path)
         if kind == "r":
             return await self.client.open_reader(path)

@@ -64,10 +64,10 @@ class RaftfsTransaction:
         _running.set(tuple(one for one in _running.get() if one is not self))
         try:
             if commit and self._has_failed:
-                raise ValueError("nothing was done, because a transaction within this one was given up")
+                raise ValueError("nothing was changed, because a nested transaction was aborted")
             unfinished = [file.path for file in self.spooled_files if not file.closed]
             if commit and unfinished:
-                raise ValueError(f"nothing was done, because files are still open: {', '.join(unfinished)}")
+                raise ValueError(f"nothing was changed, because these files are still open: {', '.join(unfinished)}")
             if commit and self.changes.operations:
                 with absence_required(not self.changes.conditions):
                     sync(self.fs.loop, self.fs.client.commit, self.changes)

@@ -98,7 +98,7 @@ class Delegations:
             file.used_s = asyncio.get_running_loop().time()
             self._check_lease()
             if any(lock.excludes(asked) for lock in file.locks):
-                raise LeaseHeld(f"a program of this machine has locked {target.path}")
+                raise LeaseHeld(f"a process on this machine has locked {target.path}")
             is_short = max(len(after), len(file.locks)) <= limits.DELEGATED_LOCKS_MAX
             if file.number and (file.is_ending or not is_short):
                 await self._give_back(target, file)
@@ -113,7 +113,7 @@ class Delegations:
 
     def _check_lease(self) -> None:
         if self.is_lost:
-            raise LeaseLost(f"the lease {self.lease.name} is over", outcome="not_applied")
+            raise LeaseLost(f"the lease {self.lease.name} is no longer held", outcome="not_applied")
 
     @asynccontextmanager
     async def _turn(self, target: Target) -> AsyncIterator[_File]:
@@ -177,7 +177,7 @@ class Delegations:
                 try:
                     await self._answer_recalls()
                 except RaftfsError as error:
-                    log.warning("the store does not tell which locks other machines ask for: %s", error)
+                    log.warning("cannot watch for lock requests from other machines: %s", error)
                     await asyncio.sleep(_ASK_S_MAX)
         finally:
             self._serving = None

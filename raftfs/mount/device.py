@@ -30,7 +30,7 @@ _TYPE: Final = "fuse.raftfs"
 def helper() -> str:
     """Return the path of ``fusermount3``. Raises ConfigError if this machine cannot mount."""
     if not Path("/dev/fuse").exists():
-        raise ConfigError("this machine has no /dev/fuse: load the kernel's module with `modprobe fuse`")
+        raise ConfigError("/dev/fuse does not exist: load the kernel module with `modprobe fuse`")
     found = shutil.which(_HELPER)
     if found is None:
         raise ConfigError(f"{_HELPER} is missing: install the package fuse3")
@@ -46,10 +46,10 @@ class Device:
         self.directory = directory
         beneath, place = None, os.path.realpath(directory)  # later, this would need answers of this very process
         while beneath is None and _is_dead(place):
-            log.warning("%s was mounted by a process that has died: mounting it again", directory)
+            log.warning("%s is a stale mount of a process that has died: remounting it", directory)
             beneath = _mount_beneath(directory, options) if os.geteuid() == 0 else None
             if (reason := _unmount(directory)) is not None:
-                raise ConfigError(f"{directory} cannot be mounted again: {reason}")
+                raise ConfigError(f"cannot remount {directory}: {reason}")
         self.descriptor = _mount(directory, options) if beneath is None else beneath
         os.set_blocking(self.descriptor, False)
         self._is_mounted = True
@@ -84,9 +84,9 @@ def _mount(directory: Path, options: Sequence[str]) -> int:
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, check=False,
         )  # fmt: skip
         if done.returncode:
-            missing = "there is no such directory: make it with `mkdir`"
+            missing = "the directory does not exist: create it with `mkdir`"
             reason = _reason(done.stderr) if os.path.lexists(directory) else missing
-            raise ConfigError(f"{directory} cannot be mounted: {reason}")
+            raise ConfigError(f"cannot mount {directory}: {reason}")
         _, (descriptor,), _, _ = socket.recv_fds(ours, 1, 1)
     return descriptor
 
@@ -100,7 +100,7 @@ def _mount_beneath(directory: Path, options: Sequence[str]) -> int | None:
         try:
             move_beneath(aside, directory)
         except OSError as error:
-            log.info("for a moment, nothing is mounted there: %s", error)
+            log.info("the directory will be unmounted briefly while the stale mount is replaced: %s", error)
             os.close(descriptor)
             return None
         finally:
@@ -119,7 +119,7 @@ def _unmount(directory: Path) -> str | None:
 
 def _reason(said: bytes) -> str:
     """Return the reason for a failure in the output of fusermount3."""
-    return said.decode(errors="replace").strip().removeprefix(f"{_HELPER}: ") or f"{_HELPER} did not say why"
+    return said.decode(errors="replace").strip().removeprefix(f"{_HELPER}: ") or f"{_HELPER} reported no reason"
 
 
 def _is_dead(place: str) -> bool:

@@ -81,7 +81,7 @@ class GuardedStore(Store):
                     self._verifying.add_done_callback(lambda task: task.cancelled() or task.exception())
                 verifying = self._verifying
                 if not (await asyncio.wait([verifying], timeout=within_s))[0]:
-                    raise DeadlineExceeded("the store did not respond in time", outcome="not_applied")
+                    raise DeadlineExceeded("the cluster did not respond in time", outcome="not_applied")
                 verifying.result()
         if self._diverged is not None:
             raise Diverged(self._diverged.detail)

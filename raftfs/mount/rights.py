@@ -84,7 +84,10 @@ class Rights:
             before, self._asked_s = self.places(), now_s
             self._writable = [grant.prefix for grant in grants if grant.role != "reader"]
             if (places := self.places()) != before:
-                log.warning("the token or certificate of this mount may change %s", ", ".join(places) or "nothing")
+                log.warning(
+                    "the access token or certificate of this mount has write permission on %s",
+                    ", ".join(places) or "nothing",
+                )
                 self._changed()
 
     def guarded(self, handlers: Mapping[int, Handler]) -> dict[int, Handler]:

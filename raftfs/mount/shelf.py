@@ -70,7 +70,9 @@ class Shelf:
                 self._db.executemany(f"REPLACE INTO node VALUES ({', '.join('?' * len(Shelved._fields))})", nodes)
         except sqlite3.Error as error:
             if not self._has_failed:
-                log.warning("all files that programs have used stay in memory, as a temporary file fails: %s", error)
+                log.warning(
+                    "cannot write to a temporary file, so the metadata of all accessed files stays in memory: %s", error
+                )
             self._has_failed = True
             return False
         return True

@@ -28,7 +28,7 @@ class SpillFile:
     def write(self, start: int, data: bytes | bytearray) -> None:
         space = os.fstatvfs(self._file.fileno())
         if space.f_bavail * space.f_frsize < len(data) + _RESERVE_BYTES:
-            raise OSError(errno.ENOSPC, f"less than {_RESERVE_BYTES >> 20} MiB would stay free")
+            raise OSError(errno.ENOSPC, f"less than {_RESERVE_BYTES >> 20} MiB of free space would remain")
         written = 0
         while written < len(data):
             written += os.pwrite(self._file.fileno(), memoryview(data)[written:], start + written)

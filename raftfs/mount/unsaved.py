@@ -48,8 +48,8 @@ class Unsaved(NamedTuple):
 
     def describe(self) -> str:
         """Return one line for people."""
-        missing = f", but for {self.missing_bytes} that only the store has" if self.missing_bytes else ""
-        return f"{self.path} is not saved: {self.why}. Its bytes are in {self.file}{missing}"
+        missing = f", except for {self.missing_bytes} bytes that are only in the store" if self.missing_bytes else ""
+        return f"{self.path} could not be saved: {self.why}. Its contents are in {self.file}{missing}"
 
 
 def default_folder() -> Path:
@@ -135,7 +135,7 @@ class UnsavedFiles:
                 json.dump(about, opened_about)
             (folder / "new").rename(folder / _ABOUT)
         except OSError as error:
-            log.error("%s is lost: %s; and this machine cannot keep it: %s", path, why, error)
+            log.error("%s is lost: %s; saving a local copy also failed: %s", path, why, error)
             return None
         log.error("%s", kept.describe())
         return folder

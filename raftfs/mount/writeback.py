@@ -53,7 +53,7 @@ _WAITING_MAX: Final = 4 * _TOGETHER_MAX  # if more files wait, the next program 
 _REFUSED_BYTES_MAX: Final = 64 * FILE_BYTES_MAX  # while more were rejected, new files are saved one by one
 _RETRY_S: Final = 10.0  # before a refused file is tried again; then twice as long each time
 _RETRY_S_MAX: Final = 600.0
-_REMOVED: Final = "others have removed its directory"
+_REMOVED: Final = "another client deleted its directory"
 _IS_THERE: Final = (AlreadyExists, PreconditionFailed)  # errors if the store has something of this name
 
 
@@ -254,7 +254,7 @@ class Writeback:
     def _log_once(self, error: RaftfsError) -> None:
         """Log an error, but not twice in succession."""
         if str(error) != self._logged_error:
-            log.warning("what programs have made cannot be saved yet: %s", error)
+            log.warning("new files and directories cannot be saved yet: %s", error)
         self._logged_error = str(error)
 
     async def _save(self, wanted: list[Node]) -> None:
@@ -354,7 +354,7 @@ class Writeback:
         elif not node.is_directory and seen.entry.metadata.get(IDENTITY) == node.entry.metadata[IDENTITY]:
             self._saved(saving, seen)  # an earlier transaction without an answer has saved it
         elif node.is_directory or seen.entry.type == "directory" or node in self._journals:
-            self._give_up(saving, error, f"others have made a {seen.entry.type} of this name")
+            self._give_up(saving, error, f"another client created a {seen.entry.type} with the same name")
         else:  # the other machine's file stays in the history
             metadata = with_changes(node.entry.metadata, saving.changes)
             entry = await self._store.write(

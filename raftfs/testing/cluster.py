@@ -49,23 +49,23 @@ class ClusterError(RaftfsError):
 
 
 class LocalCluster:
-    """A cluster of ``nodes`` servers and a frontend, which runs during a ``with`` block::
+    """A local cluster of ``nodes`` nodes and a frontend, which runs for the duration of a ``with`` block::
 
         with LocalCluster(nodes=3) as cluster:
             client = cluster.client()
             cluster.kill(cluster.leader())
 
-    The servers are named "n1", "n2", ..., "frontend" and "s3". Without ``dir``, the cluster is in a temporary
-    directory, which is removed at the end. An existing directory keeps its data and, where an argument is left out, its
-    settings. A new directory then gets 3 nodes and free ports, without TLS, access control and S3.
+    The servers are named "n1", "n2", ..., "frontend" and "s3". Without ``dir``, the cluster uses a temporary directory
+    that is deleted afterwards. An existing directory keeps its data, and its settings apply to omitted arguments. The
+    defaults for a new directory are 3 nodes on free ports, without TLS, access control or S3.
 
-    With ``detach``, the servers continue when this process ends; otherwise they end with it, even if it is killed. With
-    ``tls``, all ports use TLS, with a new CA (see ``ca``). With ``auth``, the nodes have access control, and the token
-    in the file ``token`` may do everything. With ``s3``, there are an S3 endpoint and a key for it. ``node_options``
-    are keys of NodeConfig for all nodes, such as ``chunk_grace_s=1`` or ``times={"heartbeat_ms": 20, ...}``.
+    With ``detach``, the servers keep running after this process exits; otherwise they exit with it, even if it is
+    killed. ``tls`` enables TLS on all ports, with a new CA (see ``ca``). ``auth`` enables access control, and writes an
+    administrator's token to the file ``token``. ``s3`` starts an S3 gateway and creates an access key for it.
+    ``node_options`` are NodeConfig settings for all nodes, such as ``chunk_grace_s=1`` or ``times={"heartbeat_ms": 20,
+    ...}``.
 
-    Another process can control the same cluster with ``LocalCluster.open(dir)``. Objects of this class are not
-    thread-safe.
+    Another process can control the same cluster with ``LocalCluster.open(dir)``. This class is not thread-safe.
     """
 
     def __init__(
@@ -91,8 +91,8 @@ class LocalCluster:
 
     @classmethod
     def open(cls, dir: Path | str) -> Self:
-        """Return the cluster in an existing directory, running or not. Servers that it starts continue when this
-        process ends."""
+        """Open the cluster in an existing directory, whether or not it is running. Servers started through this object
+        keep running after this process exits."""
         cluster = cls.__new__(cls)
         cluster._temporary = False
         cluster._layout = Layout.load(Path(dir))
@@ -150,17 +150,17 @@ class LocalCluster:
 
     @property
     def ca(self) -> Path | None:
-        """The file with the cluster's CA; None without TLS. The certificates are in the same directory."""
+        """The cluster's CA certificate file, or None without TLS. The other certificates are in the same directory."""
         return self._layout.certificates / "ca.crt" if self._layout.tls else None
 
     @property
     def token(self) -> Path | None:
-        """The file with a token that may do everything; None without access control."""
+        """The file that holds an access token with all permissions, or None without access control."""
         return self._layout.token if self._layout.auth else None
 
     @property
     def environment(self) -> dict[str, str]:
-        """The environment variables with which clients use this cluster by default."""
+        """The environment variables that point raftfs clients at this cluster."""
         found = {"RAFTFS_ENDPOINTS": self.url}
         if self.ca is not None:
             found["RAFTFS_CA"] = str(self.ca)
@@ -170,7 +170,7 @@ class LocalCluster:
 
     @property
     def s3_environment(self) -> dict[str, str]:
-        """The environment variables with which S3 clients use this cluster; empty without an S3 endpoint."""
+        """The environment variables that point S3 clients at this cluster. Empty without an S3 gateway."""
         if not self._layout.s3:
             return {}
         found = {
@@ -202,10 +202,10 @@ class LocalCluster:
     # Starting and stopping
 
     def up(self) -> None:
-        """Start all servers that do not run, resume paused ones, and wait until the cluster serves.
+        """Start all stopped servers, resume paused ones, and wait until the cluster is ready.
 
-        Raises ConfigError (a port is in use, an option is wrong) and ClusterError (a server crashed or does not become
-        ready).
+        Raises ConfigError if a port is in use or an option is invalid, and ClusterError if a server crashes or does not
+        become ready.
         """
         with exclusive(self.dir):
             if self._may_change_ports and not all(map(is_free, self._layout.ports())):
@@ -241,7 +241,7 @@ class LocalCluster:
             file.write(secret)
 
     def down(self) -> None:
-        """Stop all servers: SIGTERM to all, then SIGKILL to those that do not end in time. The data stay."""
+        """Stop all servers with SIGTERM, followed by SIGKILL for those that do not exit in time. The data is kept."""
         with exclusive(self.dir):
             names = self.servers
             stop_all([process for name in names if (process := self.process(name))], STOP_S_MAX)
@@ -252,8 +252,8 @@ class LocalCluster:
             self._leash = None
 
     def start(self, name: str, *, wait: bool = True, program: Sequence[str] | None = None) -> None:
-        """Start a server, and wait until it is ready. Does nothing if it runs. ``program`` is the command of another
-        release of raftfs that runs the server."""
+        """Start a server and wait until it is ready. Has no effect if it is already running. ``program`` is the command
+        with which to run the server, for testing another release of raftfs."""
         with exclusive(self.dir):
             self._layout.home(name)
             if self.process(name) is None:
@@ -278,13 +278,13 @@ class LocalCluster:
         return self._layout.peer(node)
 
     def stop(self, name: str) -> None:
-        """Stop a server with SIGTERM, and wait until it has ended."""
+        """Stop a server with SIGTERM, and wait until it has exited."""
         self.kill(name, SIGTERM)
 
     def kill(self, name: str, signal: int = SIGKILL) -> None:
-        """Send a signal to a server, SIGKILL by default. For SIGKILL and SIGTERM, wait until the process has ended.
+        """Send a signal to a server, SIGKILL by default. For SIGKILL and SIGTERM, wait until the process has exited.
 
-        Raises ConfigError for an unknown name, and ClusterError if the server does not run or does not end.
+        Raises ConfigError for an unknown name, and ClusterError if the server is not running or does not exit.
         """
         with exclusive(self.dir):
             process = self._running(name)
@@ -292,19 +292,23 @@ class LocalCluster:
             if signal not in (SIGKILL, SIGTERM):
                 return
             if not process.wait_gone(STOP_S_MAX):
-                raise ClusterError(f"{name} (pid {process.pid}) did not end within {STOP_S_MAX:g} s; kill it with KILL")
+                raise ClusterError(
+                    f"{name} (pid {process.pid}) did not exit within {STOP_S_MAX:g} s; kill it with SIGKILL"
+                )
             self._layout.pid_file(name).unlink(missing_ok=True)
 
     def pause(self, name: str) -> None:
-        """Freeze a server with SIGSTOP. It keeps its connections but does not answer. Returns when all its threads have
-        stopped."""
+        """Freeze a server with SIGSTOP. It keeps its connections open but does not respond. Returns when all its
+        threads have stopped."""
         if not self._running(name).freeze(_FREEZE_S_MAX):
-            raise ClusterError(f"{name} does not stand still {_FREEZE_S_MAX:g} s after SIGSTOP: its disk may hang")
+            raise ClusterError(
+                f"{name} has not stopped {_FREEZE_S_MAX:g} s after SIGSTOP: it may be blocked on disk I/O"
+            )
 
     @contextmanager
     def killing_leaders(self, every_s: float) -> Iterator[list[str]]:
-        """During the ``with`` block, kill the leader every ``every_s`` seconds and start it again. Yields a list, to
-        which the name of each killed leader is added."""
+        """Kill and restart the leader every ``every_s`` seconds for the duration of the ``with`` block. Yields a list
+        to which the name of each killed leader is appended."""
         killed: list[str] = []
         over = threading.Event()
 
@@ -323,7 +327,7 @@ class LocalCluster:
             done.result()
 
     def resume(self, name: str) -> None:
-        """Let a paused server continue (SIGCONT)."""
+        """Resume a paused server with SIGCONT."""
         self._running(name).send(SIGCONT)
 
     def _check_ports(self, name: str) -> None:
@@ -331,10 +335,12 @@ class LocalCluster:
         addresses = [self.url_of(name), *([config.peer(name)] if name in self.nodes else [])]
         for port in (int(address.rsplit(":", 1)[1]) for address in addresses):
             if not is_free(port):
-                other = "start another cluster in another directory"
+                other = "start a new cluster in another directory"
                 if not Layout.exists(self.dir):
-                    other = f"choose another port than {config.port}, from which on a cluster takes {BLOCK_PORTS}"
-                raise ConfigError(f"port {port}, meant for {name}, is taken by {Layout.holding(port)}; or {other}")
+                    other = (
+                        f"choose a base port other than {config.port} (a cluster uses {BLOCK_PORTS} consecutive ports)"
+                    )
+                raise ConfigError(f"port {port}, needed for {name}, is in use by {Layout.holding(port)}; or {other}")
 
     def _spawn(self, name: str, program: Sequence[str] | None = None) -> None:
         if not self._detach and self._leash is None:
@@ -349,14 +355,14 @@ class LocalCluster:
     # Status
 
     def process(self, name: str) -> Process | None:
-        """Return the running process of a server; None if it does not run."""
+        """Return the process of a server, or None if it is not running."""
         process = Process.load(self._layout.pid_file(name))
         return process if process and process.alive else None
 
     def _running(self, name: str) -> Process:
         process = self.process(name)
         if process is None:
-            raise ClusterError(f"{name} does not run; `raftfs dev start {name} {dir_option(self.dir)}` starts it")
+            raise ClusterError(f"{name} is not running; start it with `raftfs dev start {name} {dir_option(self.dir)}`")
         return process
 
     def _should_run(self, name: str) -> bool:
@@ -368,7 +374,7 @@ class LocalCluster:
         return process.pid if process else None
 
     def rss_bytes(self, name: str) -> int:
-        """Return the resident memory of a server in bytes. Raises ClusterError if it does not run."""
+        """Return the resident memory of a server in bytes. Raises ClusterError if it is not running."""
         return self._running(name).rss_bytes()
 
     def log_tail(self, name: str, lines: int = _LOG_TAIL_LINES) -> str:
@@ -390,9 +396,9 @@ class LocalCluster:
         return leader
 
     def status(self) -> dict[str, Any]:
-        """Return the state of all servers, as ``raftfs dev status --json`` prints it.
+        """Return the state of all servers, as printed by ``raftfs dev status --json``.
 
-        ``pid`` is None for a server that does not run, and ``role`` is None for a node that does not answer.
+        ``pid`` is None for a server that is not running, and ``role`` is None for a node that does not respond.
         """
         leader, roles = self._ask_nodes()
         nodes = [
@@ -437,8 +443,8 @@ class LocalCluster:
     def wait_ready(self, *names: str, timeout_s: float = READY_S_MAX) -> None:
         """Wait until the named servers report on /readyz that they are ready.
 
-        By default, wait for all except those that were stopped, killed or paused. Raises ClusterError with the end of
-        the log if a server crashed, or is not ready after ``timeout_s``.
+        By default, wait for all servers except those that were stopped, killed or paused. Raises ClusterError, with the
+        last lines of the log, if a server crashes or is not ready after ``timeout_s``.
         """
         waiting = list(names) or [name for name in self.servers if self._should_run(name)]
         deadline = time.monotonic() + timeout_s
@@ -446,17 +452,17 @@ class LocalCluster:
             name = waiting[0]
             if self.process(name) is None:
                 raise ClusterError(
-                    f"{name} ended while starting; the end of {self.log_path(name)}:\n{self.log_tail(name)}"
+                    f"{name} exited during startup; last lines of {self.log_path(name)}:\n{self.log_tail(name)}"
                 )
             status, body = _get(self.url_of(name) + "/readyz?verbose", self.ca)
             if status == 200:
                 waiting.pop(0)
                 continue
             if time.monotonic() > deadline:
-                said = body.strip() or "it does not answer"
+                said = body.strip() or "it does not respond"
                 raise ClusterError(
-                    f"{name} is not ready after {timeout_s:g} s: {said}\n"
-                    f"the end of {self.log_path(name)}:\n{self.log_tail(name)}"
+                    f"{name} is not ready after {timeout_s:g} s: {said}\nlast lines of "
+                    f"{self.log_path(name)}:\n{self.log_tail(name)}"
                 )
             time.sleep(_POLL_S)
 

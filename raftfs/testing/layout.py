@@ -29,6 +29,7 @@ from raftfs.errors import ConfigError, NotFound
 from raftfs.net.tokens import digest_of, keep_token
 from raftfs.settings import FrontendSettings, NodeSettings
 from raftfs.testing.ports import BLOCK_PORTS, HOST, free_block
+from raftfs.wording import plural
 
 NODES_MAX = 9
 FRONTEND = "frontend"
@@ -68,7 +69,7 @@ class Layout:
             raise ConfigError(f"a local cluster has 1 to {NODES_MAX} nodes, not {self.nodes}")
         if not 0 < self.port < 65_536 - BLOCK_PORTS:
             raise ConfigError(
-                f"port {self.port} is out of range: the {BLOCK_PORTS} ports from it on must be below 65536"
+                f"port {self.port} is out of range: the cluster needs {BLOCK_PORTS} consecutive ports below 65536"
             )
 
     @property
@@ -212,7 +213,9 @@ class Layout:
             return {}
         digest = digest_of(keep_token(self.token))
         if digest is None:
-            raise ConfigError(f"{self.token} holds no token any more: remove it, and the cluster gets a new one")
+            raise ConfigError(
+                f"{self.token} no longer contains a token: delete the file, and a new token will be created"
+            )
         return {"auth": {"root_tokens": [digest.hex()], "frontends": [FRONTEND]}}
 
     def _write_config(self, name: str, values: dict[str, Any]) -> None:
@@ -226,11 +229,11 @@ class Layout:
         """Return which program uses a port, and how to stop it, in words for users."""
         pid = holder_of(port)
         if pid is None:
-            return "another program: stop that"
+            return "another program: stop that program"
         home = directory_of(pid)  # each server works in its own directory
         if home is not None and Layout.exists(home.parent):
-            return f"the cluster in {home.parent}: `raftfs dev down {dir_option(home.parent)}` stops it"
-        return f"`{textwrap.shorten(command_of(pid), _COMMAND_LETTERS_MAX)}`: `kill {pid}` stops it"
+            return f"the cluster in {home.parent}: stop it with `raftfs dev down {dir_option(home.parent)}`"
+        return f"`{textwrap.shorten(command_of(pid), _COMMAND_LETTERS_MAX)}`: stop it with `kill {pid}`"
 
     @staticmethod
     def exists(directory: Path) -> bool:
@@ -256,18 +259,18 @@ class Layout:
         old = cls.load(directory)
         if nodes not in (None, old.nodes):
             raise ConfigError(
-                f"the cluster in {directory} has {old.nodes} nodes, not {nodes}: leave that out to run it as it is, "
-                "or choose another directory"
+                f"the cluster in {directory} has {plural(old.nodes, 'node')}, not {nodes}: omit the option to "
+                "start it unchanged, or choose another directory"
             )
         if port and port != old.port and old.nodes > 1:
             raise ConfigError(
-                f"the cluster in {directory} is at port {old.port}, and its members know each other by their ports: "
-                "leave that out to run it as it is, or choose another directory"
+                f"the cluster in {directory} uses port {old.port}, which is part of its members' addresses: omit "
+                "the option to start it unchanged, or choose another directory"
             )
         if tls not in (None, old.tls):
             raise ConfigError(
-                f"the cluster in {directory} {'speaks' if old.tls else 'does not speak'} TLS, and its members know "
-                "each other by those URLs: leave that out to run it as it is, or choose another directory"
+                f"the cluster in {directory} {'uses' if old.tls else 'does not use'} TLS, which determines its "
+                "members' URLs: omit the option to start it unchanged, or choose another directory"
             )
         auth = old.auth if auth is None else auth
         s3 = old.s3 if s3 is None else s3
@@ -280,16 +283,18 @@ class Layout:
         try:
             values = json.loads(path.read_text(encoding="utf-8"))
             if values.pop("version") != 1:
-                raise ConfigError(f"{path} was written by another version of raftfs: start anew in another directory")
+                raise ConfigError(
+                    f"{path} was written by a different version of raftfs: start a new cluster in another directory"
+                )
             return cls(dir=directory.resolve(), **values)
         except FileNotFoundError:
             raise NoCluster(
-                f"there is no local cluster in {directory}: `raftfs dev up {dir_option(directory)}` starts one"
+                f"there is no local cluster in {directory}: start one with `raftfs dev up {dir_option(directory)}`"
             ) from None
         except (ValueError, KeyError, TypeError) as error:
             if isinstance(error, ConfigError):
                 raise
-            raise ConfigError(f"{path} is damaged ({error}): remove the directory to start anew") from None
+            raise ConfigError(f"{path} is corrupt ({error}): delete the directory to start a new cluster") from None
 
 
 def dir_option(directory: Path) -> str:

@@ -75,4 +75,4 @@ def _take_range() -> range:
                 raise
             holder.detach()  # the kernel closes it when the process ends
             return range(first, first + _RANGE_PORTS, BLOCK_PORTS)
-    raise ConfigError(f"found no {BLOCK_PORTS} free ports in a row from {_RANGES.start} to {_RANGES.stop}")
+    raise ConfigError(f"found no {BLOCK_PORTS} consecutive free ports between {_RANGES.start} and {_RANGES.stop}")

@@ -86,32 +86,49 @@ def _stop(number: int, frame: object) -> None:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
-        prog="raftfs-nemesis", description="Real nodes in network namespaces, faults, and a judge. Needs root."
+        prog="raftfs-nemesis",
+        description="Jepsen-style fault injection: runs real nodes in network namespaces, injects faults, and checks the "
+        "history of operations for linearizability. Requires root.",
     )
-    parser.add_argument("--duration", type=_seconds, default=180.0, help="seconds in which faults fall (default 180)")
-    parser.add_argument("--seed", type=int, help="repeats a schedule of faults; default: a new one, printed first")
+    parser.add_argument(
+        "--duration", type=_seconds, default=180.0, help="how many seconds to inject faults for (default 180)"
+    )
+    parser.add_argument(
+        "--seed", type=int, help="seed of the fault schedule, to repeat a run (default: random, printed at the start)"
+    )
     parser.add_argument("--nodes", type=int, choices=(3, 5), default=3)
-    parser.add_argument("--clients", type=int, choices=range(1, 33), default=6, metavar="N", help="default 6")
-    parser.add_argument("--faults", type=_kinds, help=f"only these, separated by commas: {', '.join(KINDS)}")
+    parser.add_argument(
+        "--clients",
+        type=int,
+        choices=range(1, 33),
+        default=6,
+        metavar="N",
+        help="number of concurrent clients (default 6)",
+    )
+    parser.add_argument("--faults", type=_kinds, help=f"inject only these faults (comma-separated): {', '.join(KINDS)}")
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
-    parser.add_argument("--dir", type=Path, help="keep logs, history and journals here, also of a clean run")
+    parser.add_argument(
+        "--dir", type=Path, help="keep logs, history and journals in this directory, even after a clean run"
+    )
     parser.add_argument("--keep", action="store_true", help="do not remove the temporary directory of a clean run")
-    parser.add_argument("--node-script", type=Path, help="Python file to run in place of nodes, to test the nemesis")
-    parser.add_argument("--cleanup", action="store_true", help="remove what runs that died have left behind, and end")
-    parser.add_argument("--judge", type=Path, metavar="FILE", help="judge the history in this file again, and end")
+    parser.add_argument(
+        "--node-script", type=Path, help="Python file to run instead of each node, for testing the nemesis itself"
+    )
+    parser.add_argument("--cleanup", action="store_true", help="remove what crashed runs left behind, and exit")
+    parser.add_argument("--judge", type=Path, metavar="FILE", help="check the history saved in this file, and exit")
     return parser
 
 
 def _seconds(text: str) -> float:
     value = float(text)
     if not 5 <= value <= 86_400:
-        raise argparse.ArgumentTypeError("from 5 to 86400 seconds")
+        raise argparse.ArgumentTypeError("must be from 5 to 86400 seconds")
     return value
 
 
 def _kinds(text: str) -> str:
     if unknown := set(text.split(",")) - set(get_args(Kind)):
-        raise argparse.ArgumentTypeError(f"there is no fault {', '.join(sorted(unknown))}")
+        raise argparse.ArgumentTypeError(f"unknown fault: {', '.join(sorted(unknown))}")
     return text
 
 
@@ -128,12 +145,12 @@ def _judge(path: Path) -> int:
 
 def text(report: Report) -> str:
     """Return a report as text."""
-    lines = [f"seed {report.seed}, {report.nodes} nodes, {report.duration_s:g} s", "what fell:"]
+    lines = [f"seed {report.seed}, {report.nodes} nodes, {report.duration_s:g} s", "injected faults:"]
     lines += [f"  {line}" for line in report.schedule]
     counts = ", ".join(f"{report.outcomes.get(kind, 0)} {kind}" for kind in ("ok", "fail", "unknown"))
-    lines.append(f"operations: {counts}; answers of single tries: {report.answers}")
+    lines.append(f"operations: {counts}; responses to individual attempts: {report.answers}")
     lines.append(
-        f"{report.terms} terms, {report.states_compared} comparisons of states, {report.parts} parts of history judged"
+        f"{report.terms} terms, {report.states_compared} state comparisons, {report.parts} parts of the history checked"
     )
     lines += [f"COMPLAINT: {complaint}" for complaint in report.complaints[:_SHOWN_MAX]]
     if (more := len(report.complaints) - _SHOWN_MAX) > 0:

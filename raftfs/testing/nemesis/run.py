@@ -103,7 +103,7 @@ class _Run(Trial):
                     group.create_task(_later(begin + fault.at_s, self._nemesis, fault))
                 group.create_task(asyncio.sleep(self._options.duration_s))
         except TimeoutError:
-            self.report.complaints.append(f"faults were not over {_FAULT_TAIL_S_MAX:g} s after the time of the run")
+            self.report.complaints.append(f"faults were still active {_FAULT_TAIL_S_MAX:g} s after the end of the run")
 
     async def end_harm(self) -> None:
         await asyncio.to_thread(self._network.heal)
@@ -116,9 +116,9 @@ class _Run(Trial):
     def too_little(self, notes: Notes) -> Sequence[str]:
         found = []
         if notes.outcomes["ok"] < _OK_PER_S_MIN * self._options.duration_s:
-            found.append(f"only {notes.outcomes['ok']} operations were answered: that is too little to judge by")
+            found.append(f"only {notes.outcomes['ok']} operations succeeded, which is too few for a verdict")
         if missing := {fault.kind for fault in self._faults} - set(self.report.faults):
-            found.append(f"these faults were planned and did not happen: {', '.join(sorted(missing))}")
+            found.append(f"these faults were scheduled but not injected: {', '.join(sorted(missing))}")
         return found
 
 
