@@ -58,7 +58,9 @@ def create(
         async def work(client: AsyncClient) -> Created:
             if target == STDIO:
                 if sys.stdout.isatty():
-                    raise InvalidRequest("a tar stream is nothing for a terminal: send it to a file or a program")
+                    raise InvalidRequest(
+                        "cannot write a tar stream to a terminal: redirect it to a file or pipe it to a program"
+                    )
                 return await backup.create_tar(client, sys.stdout.buffer, report=report, concurrency=jobs)
             if target.endswith(TAR):
                 return await backup.create_tar_file(client, Path(target), report=report, concurrency=jobs)
@@ -78,9 +80,9 @@ def _show_created(done: Created, *, to_stdout: bool) -> None:
         )
     output.result(
         {**dataclasses.asdict(info), **added, "diverged": done.diverged},
-        f"{info.name}: revision {info.revision} of cluster {info.cluster_id}, {info.files} files and "
-        f"{info.directories} directories, {output.human_bytes(info.size)}; "
-        f"new: {output.human_bytes(done.new_bytes)} in {done.new_objects} objects",
+        f"{info.name}: revision {info.revision} of cluster {info.cluster_id}, {plural(info.files, 'file')} and "
+        f"{plural(info.directories, 'directory', 'directories')}, {output.human_bytes(info.size)}; new: "
+        f"{output.human_bytes(done.new_bytes)} in {plural(done.new_objects, 'object')}",
         to_stderr=to_stdout,
     )
 
@@ -109,10 +111,13 @@ def verify(source: Where, json: output.Json = False) -> None:
 def _report_lines(source: Path, report: Report) -> list[str]:
     lines = [f"{finding.kind}: {finding.what}: {finding.detail}" for finding in report.findings]
     lines += [f"note: {note}" for note in report.notes]
-    looked = f"{len(report.backups)} backups, {report.objects} objects, {output.human_bytes(report.size)}"
+    looked = (
+        f"{plural(len(report.backups), 'backup')}, {plural(report.objects, 'object')}, "
+        f"{output.human_bytes(report.size)}"
+    )
     if report.findings:
-        return [*lines, f"{source} is not whole: {len(report.findings)} findings ({looked} read)"]
-    return [*lines, f"{source} failed verification: {plural(len(report.findings), 'problem')} ({looked} read)"]
+        return [*lines, f"{source} failed verification: {plural(len(report.findings), 'problem')} ({looked} read)"]
+    return [*lines, f"{source} is intact: {looked} read"]
 
 
 @app.command()
@@ -124,18 +129,20 @@ def restore(
         typer.Option(
             "--path",
             metavar="PATH",
-            help="Restore only this path, into a cluster in use; repeatable.",
+            help="Restore only this path; the cluster need not be empty. Repeatable.",
             callback=storepaths.plain,
         ),
     ] = None,
     to: Annotated[
         str | None,
         typer.Option(
-            "--to", metavar="PATH", help="Restore that one path to this place instead.", callback=storepaths.plain
+            "--to", metavar="PATH", help="Restore the single --path to this path instead.", callback=storepaths.plain
         ),
     ] = None,
-    replace: Annotated[bool, typer.Option("--replace", help="Replace files that differ.")] = False,
-    skip: Annotated[bool, typer.Option("--skip", help="Overwrite existing files that differ from the backup.")] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Overwrite existing files that differ from the backup.")
+    ] = False,
+    skip: Annotated[bool, typer.Option("--skip", help="Keep existing files that differ from the backup.")] = False,
     backup: Name = None,
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
@@ -148,9 +155,9 @@ def restore(
     from raftfs import backup as backups
 
     if (to or replace or skip) and not path:
-        raise typer.BadParameter("--to, --replace and --skip go with --path")
+        raise typer.BadParameter("--to, --replace and --skip require --path")
     if replace and skip:
-        raise typer.BadParameter("give --replace or --skip, not both")
+        raise typer.BadParameter("--replace and --skip are mutually exclusive")
     with closing(backups.open_source(source)) as opened, metering("restored", quiet=quiet, to_stdout=True) as meter:
         report = meter.transfer()
 
@@ -165,8 +172,8 @@ def restore(
         done = connection.run(work)
     output.result(
         done,
-        f"restored {done.backup.name}: {done.written} written, {done.same} there already, {done.skipped} skipped; "
-        f"compared with the backup at revision {done.revision}",
+        f"restored {done.backup.name}: {done.written} written, {done.same} already present, {done.skipped} "
+        f"skipped; verified against the backup at revision {done.revision}",
     )
 
 
@@ -188,13 +195,18 @@ def list_(directory: Folder, json: output.Json = False) -> None:
 def prune(
     directory: Folder,
     keep: Annotated[int, typer.Option(metavar="N", min=0, help="Keep the N newest backups.")] = 0,
-    keep_daily: Annotated[int, typer.Option(metavar="N", min=0, help="Also keep the newest of each of N days.")] = 0,
-    keep_weekly: Annotated[int, typer.Option(metavar="N", min=0, help="Also keep one backup per day, for N days.")] = 0,
+    keep_daily: Annotated[int, typer.Option(metavar="N", min=0, help="Also keep one backup per day, for N days.")] = 0,
+    keep_weekly: Annotated[
+        int, typer.Option(metavar="N", min=0, help="Also keep one backup per week, for N weeks.")
+    ] = 0,
     keep_monthly: Annotated[
-        int, typer.Option(metavar="N", min=0, help="Also keep the newest of each of N months.")
+        int, typer.Option(metavar="N", min=0, help="Also keep one backup per month, for N months.")
     ] = 0,
     across_histories: Annotated[
-        bool, typer.Option("--across-histories", help="Count backups from before and after a rollback together.")
+        bool,
+        typer.Option(
+            "--across-histories", help="Apply the rules to backups from before and after a rollback together."
+        ),
     ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be removed.")] = False,
     json: output.Json = False,
@@ -213,12 +225,9 @@ def prune(
     output.result(
         {**dataclasses.asdict(done), "dry_run": dry_run},
         *(f"{verb} {info.name}" for info in done.removed),
-        f"{verb} {len(done.removed)} backups and {done.objects} objects, {output.human_bytes(done.size)}; "
-        f"{len(done.kept)} backups stay"
-        + (
-            f"{verb} {plural(len(done.removed), 'backup')} and {plural(done.objects, 'object')}, "
-            f"{output.human_bytes(done.size)}; {plural(len(done.kept), 'backup')} kept" * (histories > 1)
-        ),
+        f"{verb} {plural(len(done.removed), 'backup')} and {plural(done.objects, 'object')}, "
+        f"{output.human_bytes(done.size)}; {plural(len(done.kept), 'backup')} kept"
+        + (f", from {histories} histories (see --across-histories)" * (histories > 1)),
     )
 
 

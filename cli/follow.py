@@ -45,49 +45,60 @@ def _flag(name: str, help: str) -> Any:
 
 @connection.asking
 def follow(
-    paths: Annotated[list[str] | None, typer.Argument(metavar="[PATH]...", help="What to follow. Default: /.")] = None,
-    source: Annotated[
-        str | None, _text("--from", metavar="URL", help="The source. Default: as for --endpoint.")
+    paths: Annotated[
+        list[str] | None, typer.Argument(metavar="[PATH]...", help="Paths to replicate. Default: /.")
     ] = None,
-    to: Annotated[str | None, _text("--to", metavar="URL", help="The target, or s3://BUCKET/PREFIX.")] = None,
-    to_token: Annotated[str | None, _text(metavar="TOKEN", help="The token for the target, or @FILE.")] = None,
-    to_ca: Annotated[str | None, _text(metavar="FILE", help="The CA of the target. Default: --ca.")] = None,
-    to_cert: Annotated[str | None, _text(metavar="FILE", help="A client certificate for the target.")] = None,
-    to_key: Annotated[str | None, _text(metavar="FILE", help="The private key of --to-cert.")] = None,
+    source: Annotated[
+        str | None, _text("--from", metavar="URL", help="The source cluster. Default: as for --endpoint.")
+    ] = None,
+    to: Annotated[str | None, _text("--to", metavar="URL", help="The standby cluster, or s3://BUCKET/PREFIX.")] = None,
+    to_token: Annotated[str | None, _text(metavar="TOKEN", help="Access token for the target, or @FILE.")] = None,
+    to_ca: Annotated[str | None, _text(metavar="FILE", help="CA certificate of the target. Default: --ca.")] = None,
+    to_cert: Annotated[str | None, _text(metavar="FILE", help="Client certificate for the target.")] = None,
+    to_key: Annotated[str | None, _text(metavar="FILE", help="Private key for --to-cert.")] = None,
     rate: Annotated[
         list[str] | None,
-        _text(metavar="[TIMES=]SIZE", help="At most so many bytes a second: 50M, 08:00-18:00=5M; repeatable."),
+        _text(metavar="[TIMES=]SIZE", help="Bandwidth limit in bytes per second: 50M, or 08:00-18:00=5M. Repeatable."),
     ] = None,
     jobs: Annotated[
-        int, typer.Option(min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Parts of files that travel at once.")
+        int, typer.Option(min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel transfers.")
     ] = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     extras: Annotated[
-        list[str] | None, _text("--with", metavar="KIND", help="Let tokens, quotas or settings travel; repeatable.")
+        list[str] | None, _text("--with", metavar="KIND", help="Also replicate tokens, quotas or settings. Repeatable.")
     ] = None,
-    once: Annotated[bool, typer.Option("--once", help="Exit when the target has all that the source has now.")] = False,
+    once: Annotated[bool, typer.Option("--once", help="Exit once the target has caught up with the source.")] = False,
     compare: Annotated[
-        bool, typer.Option("--compare", help="Begin by comparing all files, as after a recovery of the source.")
+        bool, typer.Option("--compare", help="Compare all files first, for example after a recovery of the source.")
     ] = False,
-    status: Annotated[bool, typer.Option("--status", help="Only say how far the target is.")] = False,
-    promote: Annotated[bool, typer.Option("--promote", help="Make the target a store of its own.")] = False,
-    back: Annotated[bool, typer.Option("--back", help="Let the old source follow the site that was promoted.")] = False,
-    force: Annotated[bool, _flag("--force", "With --back: accept a cluster that was not the source.")] = False,
-    change_paths: Annotated[bool, _flag("--change-paths", "Replicate these paths from now on.")] = False,
-    reseed: Annotated[bool, _flag("--reseed", "Replace the target's files, whatever it has or follows.")] = False,
-    delete_before: Annotated[bool, _flag("--delete-before", "Apply deletions first, if the target is full.")] = False,
-    detach: Annotated[bool, _flag("--detach", "End replication for good. Both sites are writable afterwards.")] = False,
+    status: Annotated[bool, typer.Option("--status", help="Show the replication status and lag, and exit.")] = False,
+    promote: Annotated[
+        bool, typer.Option("--promote", help="Promote the standby to a writable cluster (failover or switchover).")
+    ] = False,
+    back: Annotated[
+        bool, typer.Option("--back", help="Fail back: make the old source a standby of the promoted cluster.")
+    ] = False,
+    force: Annotated[bool, _flag("--force", "With --back: accept a cluster that was not the original source.")] = False,
+    change_paths: Annotated[bool, _flag("--change-paths", "Change the replicated paths to those given.")] = False,
+    reseed: Annotated[
+        bool, _flag("--reseed", "Replace all files on the target with a fresh copy of the source.")
+    ] = False,
+    delete_before: Annotated[
+        bool, _flag("--delete-before", "Apply deletions first, to free space on a full target.")
+    ] = False,
+    detach: Annotated[bool, _flag("--detach", "Stop replication permanently, leaving both clusters writable.")] = False,
     forget: Annotated[
-        str | None, _text(metavar="NAME", help="Let the source forget a target that does not follow any more.")
+        str | None, _text(metavar="NAME", help="Remove a retired target from the source's status and metrics.")
     ] = None,
 ) -> None:
-    """Keep a second site as the first one is.
+    """Replicate a cluster asynchronously to a standby cluster or an S3 bucket.
 
-    It copies all files, and then makes each change of the source at the target, once and in order. It keeps nothing on
-    this machine, and goes on where it ended. Run two for the same target, and one of them works at a time. --token,
-    --ca and --cert are the source's.
+    For disaster recovery, the replicator copies all files and then applies each change from the source to the target,
+    exactly once and in order. It stores no local state and resumes where it stopped. If you run two replicators for the
+    same target, only one is active at a time. --token, --ca and --cert apply to the source.
 
-    If the source is lost, --promote needs only --to. With --from, the source becomes read-only first, and nothing is
-    lost. Later, --back --from PROMOTED --to OLD merges what only the old source has, and goes on following.
+    Failover: if the source is lost, run --promote with only --to. Switchover: with --from as well, the source becomes
+    read-only first, so no writes are lost. Failback: --back --from PROMOTED --to OLD merges the changes that only the
+    old source has, and then replicates to it.
     """
     given = {"--from": source, "--to": to, "PATH": paths, "--rate": rate, "--with": extras, "--once": once}
     given |= {"--compare": compare, "--status": status, "--promote": promote, "--back": back, "--forget": forget}
@@ -116,9 +127,9 @@ async def _run(
     if to.lower().startswith("s3://"):
         refused = {f"--to-{name}": secrets[name] for name in ("token", "cert", "key")}
         refused |= {name: given[name] for name in ("--with", "--back", "--delete-before")}
-        refused |= {"--from and --promote": given["--promote"] and has_source}
+        refused |= {"--promote with --from": given["--promote"] and has_source}
         if names := [name for name, value in refused.items() if value]:
-            raise typer.BadParameter(f"a bucket does not go with {', '.join(names)}")
+            raise typer.BadParameter(f"a bucket target does not support {', '.join(names)}")
         return await _use_bucket(client, to, secrets["ca"], mode, paths, how, has_source=has_source)
     async with _connect(client, to, **secrets) as target:
         return await _Sites(client, target, has_source).do(mode, paths, how, force=given["--force"])
@@ -128,11 +139,11 @@ def _choose_mode(given: set[str]) -> str | None:
     """Return the option that chooses what to do; None for following. Raises BadParameter."""
     mode = next((name for name in _GOES_WITH if name in given), None)
     if mode is not None and (others := given - {mode} - _GOES_WITH[mode]):
-        raise typer.BadParameter(f"{mode} does not go with {', '.join(sorted(others))}")
+        raise typer.BadParameter(f"{mode} cannot be combined with {', '.join(sorted(others))}")
     if "--force" in given and mode != "--back":
-        raise typer.BadParameter("--force needs --back")
+        raise typer.BadParameter("--force requires --back")
     if "--to" not in given and mode not in ("--status", "--forget"):
-        raise typer.BadParameter("name the target with --to")
+        raise typer.BadParameter("specify the target with --to")
     return mode
 
 
@@ -161,7 +172,7 @@ class _Sites:
             return await self._promote(how["jobs"])
         if mode == "--detach":
             marker = await following.detach(self.target, self.source if self.has_source else None)
-            lines = [] if self.has_source else ["if the source still runs, repeat this with --from"]
+            lines = [] if self.has_source else ["if the source is still running, repeat this command with --from"]
             return _show(marker, await self._failures(), *lines)
         if mode == "--back":
             paths = await following.go_back(self.source, self.target, force=force)
@@ -181,16 +192,16 @@ class _Sites:
 
         status = await read_status(self.target)
         if (marker := status.marker) is None:
-            raise NotFound(f"the cluster {status.cluster_id} follows no other one, and never has")
+            raise NotFound(f"the cluster {status.cluster_id} is not a standby, and never has been")
         lag, age_s = _last_report(status)
         if self.has_source and not marker.is_promoted and not marker.is_returning:
             lag = await measure_lag(self.source, marker, self.target)
             lag.failed_files = sum(one.files for one in status.failures or ())
-            lines = [f"it lacks {_describe_lag(lag)}"]
+            lines = [f"replication lag: {_describe_lag(lag)}"]
         else:
-            lines = [] if lag is None else [f"{age_s:.0f} s ago, {_describe_report(lag)}"]
+            lines = [] if lag is None else [f"last report, {age_s:.0f} s ago: {_describe_report(lag)}"]
         if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
-            lines.append(f"NO replicator has reached both sites for {age_s:.0f} s")
+            lines.append(f"NO replicator has reached both clusters for {age_s:.0f} s")
         _show(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
 
     async def _promote(self, jobs: int) -> None:
@@ -198,11 +209,11 @@ class _Sites:
 
         if self.has_source:
             marker = await change_sites(self.source, self.target, jobs=jobs)
-            line = f"the cluster {marker.source} is read-only now; --back lets it follow"
+            line = f"the cluster {marker.source} is now read-only; use --back to make it a standby"
             return _show(marker, await self._failures(), line)
         lag, age_s = _last_report(await read_status(self.target))
         when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
-        lines = [] if lag is None else [f"at the last report, {when}, {_describe_report(lag)}"]
+        lines = [] if lag is None else [f"last report, at {when}: {_describe_report(lag)}"]
         return _show(await promote(self.target), await self._failures(), *lines, lag=lag, report_age_s=age_s)
 
 
@@ -230,7 +241,7 @@ async def _use_bucket(
     failures, lines = record.failures().entries, []
     if lag is not None:
         lag.failed_files = sum(one.files for one in failures)
-        lines = [f"it lacks {_describe_lag(lag)}"]
+        lines = [f"replication lag: {_describe_lag(lag)}"]
     _show(record.marker, failures, *lines, lag=lag)
     if mode not in ("--status", "--promote", "--detach") and record.left_out:
         raise typer.Exit(exitcodes.FAILURE)
@@ -244,9 +255,10 @@ async def _ask_source(source: AsyncClient, forget: str | None) -> None:
         await forget_target(source, forget)
     status = await read_status(source)
     lines = [
-        f"{one.target} follows {one.source}; {one.age_s:.0f} s ago, {_describe_report(one.lag)}" for one in status.lags
+        f"{one.target} replicates from {one.source}; last report, {one.age_s:.0f} s ago: {_describe_report(one.lag)}"
+        for one in status.lags
     ]
-    output.result({"lags": status.lags}, *lines or [f"no replicator reports to the cluster {status.cluster_id}"])
+    output.result({"lags": status.lags}, *lines or [f"no replicator is reporting to the cluster {status.cluster_id}"])
 
 
 def _last_report(status: FollowStatus) -> tuple[Lag, float] | tuple[None, None]:
@@ -259,45 +271,49 @@ def _read_rate(text: str) -> Rate:
 
     found = re.fullmatch(r"(?:([01]?[0-9]|2[0-3]):([0-5][0-9])-([01]?[0-9]|2[0-4]):([0-5][0-9])=)?(.*)", text)
     if found is None or not (size := amounts.read_bytes(found[5].upper())):
-        raise InvalidRequest(f"--rate {text} is no rate: write bytes a second, such as 50M or 08:00-18:00=5M")
+        raise InvalidRequest(
+            f"--rate {text} is not a valid rate: specify bytes per second, such as 50M or 08:00-18:00=5M"
+        )
     first, minute, last, last_minute = (int(number or 0) for number in found.groups()[:4])
     return Rate(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
 
 
 def _describe_report(lag: Lag) -> str:
     if lag.is_diverged:
-        return "replication STOPPED: the source has lost changes. --status with --from and --to shows the next steps"
-    return f"it lacked {_describe_lag(lag)}"
+        return (
+            "replication STOPPED: the source has lost changes. Run --status with --from and --to to see the next steps"
+        )
+    return f"the replication lag was {_describe_lag(lag)}"
 
 
 def _describe_lag(lag: Lag) -> str:
     failed = f"{lag.failed_files} skipped file{'s' * (lag.failed_files != 1)}" if lag.failed_files else ""
     if not lag.revisions:
-        return failed or "nothing"
+        return failed or "zero"
     revisions = f"{lag.revisions} revision{'s' * (lag.revisions != 1)}"
-    behind = f"{revisions} with {output.human_bytes(lag.bytes)}, the oldest for {lag.seconds:.0f} s"
+    behind = f"{revisions} ({output.human_bytes(lag.bytes)}, {lag.seconds:.0f} s)"
     return f"{behind}, and {failed}" if failed else behind
 
 
 def _describe_failure(failure: FailedPath) -> str:
     what = failure.path if failure.files == 1 else f"{failure.files} files in {failure.path}"
-    return f"it does NOT have {what}: {failure.reason}"
+    return f"NOT replicated: {what}: {failure.reason}"
 
 
 def _show(marker: Marker, failures: list[FailedPath], *more: str, **fields: object) -> None:
     """Print a marker, and the files that were skipped. ``more``: further lines; ``fields``: the same for --json."""
     what = f"{', '.join(marker.paths)} of the cluster {marker.source}"
-    role = f"is a store of its own; it has followed {what}" if marker.is_promoted else f"follows {what}"
+    role = f"is promoted; it used to replicate {what}" if marker.is_promoted else f"replicates {what}"
     if marker.is_returning:
-        state = "it was the source, and is read-only; a replicator has still to merge its last changes"
+        state = "it is the former source and is read-only; a replicator still has to merge its last changes"
     elif marker.revision is not None:
         state = f"it has all changes up to revision {marker.revision}"
-        state += f", of {output.local_time(marker.time_ms)}" if marker.time_ms else ""
+        state += f" ({output.local_time(marker.time_ms)})" if marker.time_ms else ""
         state += ", EXCEPT for the files listed below" if failures else ""
     elif marker.turn:
-        state = "the first copy is NOT complete: files are missing"
+        state = "the initial copy is NOT complete: files are missing"
     else:
-        state = "it has the files that it had before, and NO changes of the other site"
+        state = "it has only its own earlier files, and NO changes from the other cluster"
     fields |= {"left_out": {one.path: one.reason for one in failures}}
     fields |= {"failed_files": sum(one.files for one in failures)}
     output.result(marker.model_dump() | fields, f"the target {role}", state, *more, *map(_describe_failure, failures))

@@ -339,7 +339,7 @@ def examine(first: ClusterStatus, views: list[View], goal: int | None = None) ->
         findings.append(
             _SLOTS.at(
                 "cluster",
-                f"{best.slots_short} of 256 placement slots are under-replicated: too few members have all their chunks",
+                f"{best.slots_short} of 256 placement slots are under-replicated (too few complete replicas)",
             )
         )
     if best.time_ahead_ms:

@@ -55,7 +55,11 @@ class Request(NamedTuple):
         return _quote("follow", "--to", self.target, "--promote")
 
     def reseed(self) -> str:
-        kept = "only the bucket's versioning keeps them" if self.is_to_bucket else "a snapshot keeps them"
+        kept = (
+            "the old files survive only if the bucket has versioning enabled"
+            if self.is_to_bucket
+            else "a snapshot keeps the old files"
+        )
         return f"{self.once('--reseed')} replaces the target's files with the source's ({kept})"
 
 
@@ -65,22 +69,23 @@ def _name(cluster_id: str, identity: str | None) -> str:
 
 def same_cluster_id(cluster_id: str) -> Conflict:
     return Conflict(
-        f"source and target have one cluster id, {cluster_id}: --from and --to have to name two clusters, each with a "
-        "cluster_id of its own"
+        f"the source and the target have the same cluster id, {cluster_id}: --from and --to must be two clusters "
+        "with different cluster_id settings"
     )
 
 
 def wrong_direction(request: Request, source: FollowStatus, marker: Marker) -> Conflict:
     return Conflict(
-        f"the cluster {source.cluster_id} follows {marker.source}: exchange --from and --to, as in "
+        f"the cluster {source.cluster_id} is a standby of {marker.source}: swap --from and --to, as in "
         f"{request.swapped.once(tops=marker.paths)}"
     )
 
 
 def both_follow(request: Request, marker: Marker) -> Conflict:
     return Conflict(
-        "each cluster is the standby of the other, as after one was rolled back. Promote the one with the newer files. "
-        f"If that is the target, run {request.promote()} and then {request.swapped.once(tops=marker.paths)}"
+        "each cluster is the standby of the other, which can happen after a rollback. Promote the one with the "
+        f"newer files. If that is the target, run {request.promote()} and then "
+        f"{request.swapped.once(tops=marker.paths)}"
     )
 
 
@@ -92,9 +97,10 @@ def switchover_unfinished(request: Request, source: FollowStatus) -> Unavailable
 
 
 def target_not_empty(request: Request, path: str, *, was_source: bool = False) -> Conflict:
-    back = f"If the target was the source before, use --back, which merges both sides: {request.back()}. "
+    back = f"If the target used to be the source, fail back with --back, which merges both sides: {request.back()}. "
     return Conflict(
-        f"the target has {path}, which would be lost: move it away first. {back * was_source}{request.reseed()}"
+        f"the target already contains {path}, which replication would destroy: move it away first. "
+        f"{back * was_source}Alternatively, {request.reseed()}"
     )
 
 
@@ -102,41 +108,42 @@ def bucket_not_empty(request: Request, key: str) -> Conflict:
     has_prefix = "/" in request.target[len("s3://") :]
     elsewhere = request._replace(target=request.target + ("-2" if has_prefix else "/copy"))
     return Conflict(
-        f"the bucket has {key}, which would be lost: move it away with an S3 client, or use another prefix, as in "
-        f"{elsewhere.once()}"
+        f"the bucket already contains {key}, which replication would destroy: move it away with an S3 client, or "
+        f"use another prefix, as in {elsewhere.once()}"
     )
 
 
 def bucket_inside_source(path: str) -> Conflict:
     return Conflict(
-        f"the source has {path}, so the bucket is a part of what it would follow: use a bucket of another cluster"
+        f"the source contains {path}, so the bucket is stored inside the paths that would be replicated to it: "
+        "use a bucket outside this cluster"
     )
 
 
 def other_source(request: Request, marker: Marker, source: FollowStatus) -> Conflict:
     if marker.source != source.cluster_id:
-        what = f"the target follows the cluster {marker.source}, not {source.cluster_id}"
+        what = f"the target replicates from the cluster {marker.source}, not from {source.cluster_id}"
     elif marker.source_identity is not None:
         what = (
-            f"the target follows the cluster {_name(marker.source, marker.source_identity)}, and the source is another "
-            f"cluster of the same name, {_name(source.cluster_id, source.identity)}"
+            f"the target replicates from the cluster {_name(marker.source, marker.source_identity)}, but the "
+            f"source is a different cluster with the same name, {_name(source.cluster_id, source.identity)}"
         )
     else:
         what = (
-            f"the source has neither the last change nor any file that the target has replicated from {marker.source}, "
-            "so it seems to be another cluster of the same name"
+            "the source has neither the last change nor any of the files that the target replicated from "
+            f"{marker.source}, so it appears to be a different cluster with the same name"
         )
     back = (
         "" if request.is_to_bucket else
         f"If the source was restored from a backup, keep the target's files with {request.promote()} and then "
         f"{request.swapped.back()}. "
     )  # fmt: skip
-    return Conflict(f"{what}. Check --from. {back}To follow this source instead, {request.reseed()}")
+    return Conflict(f"{what}. Check --from. {back}To replicate from this source instead, {request.reseed()}")
 
 
 def other_paths(request: Request, marker: Marker) -> Conflict:
     return Conflict(
-        f"the target follows {', '.join(marker.paths)}, not {', '.join(request.tops)}: continue with "
+        f"the target replicates {', '.join(marker.paths)}, not {', '.join(request.tops)}: continue with "
         f"{request.once(tops=marker.paths)}, or change the paths with {request.once('--change-paths')}"
     )
 
@@ -147,24 +154,25 @@ def lost_changes(request: Request, marker: Marker) -> Diverged:
         f"Keep them with {request.promote()} and then {request.swapped.back()}"
     )  # fmt: skip
     return Diverged(
-        f"the source has lost changes that the target has, up to revision {marker.bookmark.revision}, as after a "
-        f"recovery or a rollback. {keep}, or discard them with {request.once('--compare', tops=marker.paths)}"
+        "the source has lost changes that the target already replicated (up to revision "
+        f"{marker.bookmark.revision}), probably in a recovery or a rollback. {keep}, or discard them with "
+        f"{request.once('--compare', tops=marker.paths)}"
     )
 
 
 def promoted(request: Request) -> Conflict:
-    back = f"To keep the changes of both sites, make the source its standby with {request.swapped.back()}. "
+    back = f"To keep the changes of both clusters, make the source its standby with {request.swapped.back()}. "
     return Conflict(
-        f"the target was promoted, and no longer replicates. {back * (not request.is_to_bucket)}To follow again, "
-        f"{request.reseed()}"
+        f"the target was promoted, and no longer replicates. {back * (not request.is_to_bucket)}To restart "
+        f"replication, {request.reseed()}"
     )
 
 
 def files_skipped(request: Request, failures: Sequence[FailedPath]) -> Conflict:
     return Conflict(
-        f"the target would lack files that replication has skipped, first at {failures[0].path}: {failures[0].reason}. "
-        f"{request.command('--status')} lists them. Fix them at the source and repeat this command, or stop the "
-        f"source's clients and promote the target without them: {request.promote()}"
+        f"the target would be missing files that replication skipped, starting with {failures[0].path}: "
+        f"{failures[0].reason}. {request.command('--status')} lists them. Fix them at the source and repeat this "
+        f"command, or stop the source's clients and promote the target without these files: {request.promote()}"
     )
 
 
@@ -179,37 +187,37 @@ def not_promoted(request: Request, source: FollowStatus) -> Conflict:
 
 
 def never_followed(request: Request, source: FollowStatus, target: FollowStatus) -> Conflict:
-    what = f"the cluster {source.cluster_id} has not followed {target.cluster_id}"
+    what = f"the cluster {source.cluster_id} was not a standby of {target.cluster_id}"
     if target.marker is not None and target.marker.is_promoted:
-        return Conflict(f"{what}: --from names the site that was promoted, as in {request.swapped.back()}")
+        return Conflict(f"{what}: --from must be the cluster that was promoted, as in {request.swapped.back()}")
     tops = None if target.marker is None else target.marker.paths
     return Conflict(f"{what}, so there is nothing to fail back: replicate with {request.once(tops=tops)}")
 
 
 def not_the_old_source(request: Request, source: FollowStatus, marker: Marker, target: FollowStatus) -> Conflict:
     return Conflict(
-        f"the cluster {source.cluster_id} has followed {_name(marker.source, marker.source_identity)}, and "
-        f"{_name(target.cluster_id, target.identity)} is neither that cluster nor a restored copy of it. Check the "
-        f"addresses. To merge its files into {source.cluster_id} and make it the standby anyway, run "
+        f"the cluster {source.cluster_id} was a standby of {_name(marker.source, marker.source_identity)}, and "
+        f"{_name(target.cluster_id, target.identity)} is neither that cluster nor a restored copy of it. Check "
+        f"the addresses. To merge its files into {source.cluster_id} and make it the standby anyway, run "
         f"{request.back('--force')}"
     )
 
 
 def follows_a_third(request: Request, target: FollowStatus, marker: Marker) -> Conflict:
     return Conflict(
-        f"the cluster {target.cluster_id} follows {marker.source}: promote it first with {request.promote()}"
+        f"the cluster {target.cluster_id} is a standby of {marker.source}: promote it first with {request.promote()}"
     )
 
 
 def promoted_later(request: Request, source: FollowStatus, target: FollowStatus) -> Conflict:
     return Conflict(
-        f"the cluster {target.cluster_id} was promoted after {source.cluster_id}: exchange --from and --to, as in "
+        f"the cluster {target.cluster_id} was promoted after {source.cluster_id}: swap --from and --to, as in "
         f"{request.swapped.back()}"
     )
 
 
 def _drop_history(target: str) -> str:
-    return f"{_quote('cluster', 'settings', 'history_age_s=0', '--endpoint', target)} deletes its history for good"
+    return f"{_quote('cluster', 'settings', 'history_age_s=0', '--endpoint', target)} permanently deletes its history"
 
 
 def target_full(request: Request, error: StorageFull) -> StorageFull:

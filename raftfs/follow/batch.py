@@ -39,7 +39,7 @@ def choose_tops(tops: Iterable[StorePath]) -> list[str]:
     """Return the paths to follow, as a marker has them. Raises InvalidRequest."""
     found = outermost(map(paths.normalize, tops))
     if not 1 <= len(found) <= limits.FOLLOWED_PATHS_MAX:
-        raise InvalidRequest(f"name 1 to {limits.FOLLOWED_PATHS_MAX} paths to follow, not {len(found)}")
+        raise InvalidRequest(f"specify 1 to {limits.FOLLOWED_PATHS_MAX} paths to replicate, not {len(found)}")
     return found
 
 

@@ -35,7 +35,10 @@ Content = bytes | list[Slice | Held]
 
 
 def describe_unreadable(error: RaftfsError) -> str:
-    return f"the source cannot read it ({error.detail}): bring back the member that has it, or overwrite or delete it"
+    return (
+        f"the source cannot read the file ({error.detail}): start the member that stores it, or overwrite or delete "
+        "the file"
+    )
 
 
 class Link(NamedTuple):
@@ -60,7 +63,7 @@ class Link(NamedTuple):
         unreadable.discard(chunk.digest)
         digest = blake3(data) if len(data) <= limits.INLINE_BYTES_MAX else await asyncio.to_thread(blake3, data)
         if digest.hexdigest() != chunk.digest:
-            raise CorruptData(f"{chunk.length} bytes of {path} from byte {chunk.start} on arrived with another digest")
+            raise CorruptData(f"checksum mismatch in the {chunk.length} bytes of {path} at offset {chunk.start}")
         return data
 
     async def require_readable(self, path: str, revision: int, chunks: Iterable[Chunk]) -> None:
@@ -164,7 +167,7 @@ async def fetch(
                     with isolated(body.version):
                         parts[number] = Held(await stager.send(body.path, body, body.name))
             except Conflict as error:
-                raise Unavailable(f"another replicator sends {body.path}, too: {error.detail}") from None
+                raise Unavailable(f"another replicator is also uploading {body.path}: {error.detail}") from None
 
         await each(runs, send, link.jobs)
         await stager.finish()

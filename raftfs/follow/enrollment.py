@@ -92,7 +92,7 @@ class Enrollment:
         await target.commit(
             marker.model_copy(update={"paths": self._tops, "goal": goal} | incomplete), failures=failures
         )
-        log.info("the target follows %s instead of %s", ", ".join(self._tops), ", ".join(marker.paths))
+        log.info("the target now replicates %s instead of %s", ", ".join(self._tops), ", ".join(marker.paths))
         await self._warn_of_typos()
 
     async def reseed(self) -> None:
@@ -117,7 +117,7 @@ class Enrollment:
 
     async def _keep(self, revision: int) -> None:
         kept = await self._target.client.snapshot_create(f"replaced-at-r{revision}", revision=revision)
-        log.warning("replacing the target's files; its snapshot %s keeps them until you delete it", kept.name)
+        log.warning("replacing the target's files; its snapshot %s keeps the old files until you delete it", kept.name)
 
     async def _read_source(self) -> FollowStatus:
         """Return the status of the source. Raises Conflict if it cannot be the source of this target."""
@@ -152,4 +152,4 @@ class Enrollment:
     async def _warn_of_typos(self) -> None:
         for top in self._tops:
             if not await self._source.exists(top):
-                log.warning("the source has no %s; if that is a typo, correct it with --change-paths", top)
+                log.warning("%s does not exist at the source; if that is a typo, correct it with --change-paths", top)

@@ -62,7 +62,7 @@ class Extras:
                     await revoke_with_shares(target.client, name)
                 del present[name]
         for name in wanted.keys() & present.keys() - copies:
-            self._tell(name, "the target has its own of that name")
+            self._tell(name, "the target already has its own token with that name")
         missing = wanted.keys() - present.keys()
         if (names := sorted(copies & present.keys() | missing)) != sorted(copies):
             await target.commit(target.marker, copied=target.status.copied.model_copy(update={"tokens": names}))
@@ -83,7 +83,7 @@ class Extras:
     def _tell(self, name: str, why: str) -> None:
         if name not in self._told:
             self._told.add(name)
-            log.warning("the token %s does not travel: %s", name, why)
+            log.warning("the access token %s is not replicated: %s", name, why)
 
 
 async def _list_tokens(client: AsyncClient) -> dict[str, TokenEntry]:

@@ -26,7 +26,7 @@ async def time_of(source: AsyncClient, revision: int) -> int | None:
             async for _, events in told:
                 if events:
                     return events[0].time_ms
-        raise Unavailable("the connection to the source has ended")
+        raise Unavailable("the connection to the source was closed")
     return None
 
 
@@ -37,7 +37,9 @@ async def require_kept(source: AsyncClient, revision: int, time_ms: int | None, 
         if found_ms > (time_ms or 0):
             raise Diverged.at(revision, now.revision)
         if found_ms != time_ms:  # its clock was set back, or it is another cluster
-            raise Unavailable(f"revision {revision} of the source has another time now: verifying the source again")
+            raise Unavailable(
+                f"the timestamp of revision {revision} at the source has changed: verifying the source again"
+            )
 
 
 async def has_reached_marker(site: AsyncClient, marker: Marker) -> bool:

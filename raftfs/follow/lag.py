@@ -143,7 +143,7 @@ async def reporting(
             for site in filter(None, (target, source)):
                 await report_lag(site, marker().source, name, lag)
         except RaftfsError as error:
-            log.debug("the lag is not reported: %s", error)  # the age of the last report shows it
+            log.debug("could not report the replication lag: %s", error)  # the age of the last report shows it
 
     async def report_always() -> None:
         while True:

@@ -72,7 +72,7 @@ class Merge:
 
     def _skip(self, path: str, reason: str) -> None:
         kept = f"returned-at-r{self._old.revision}"
-        log.error("%s is NOT merged, so only the snapshot %s of %s keeps it: %s", path, kept, self._name, reason)
+        log.error("%s is NOT merged, and is kept only in the snapshot %s of %s: %s", path, kept, self._name, reason)
 
     async def _now(self) -> Side:
         return Side(self._site, await self._site.revision())
@@ -95,8 +95,8 @@ class Merge:
         for directory in reversed(directories):
             with suppress(NotFound, NotADirectory, DirectoryNotEmpty):
                 await self._site.rmdir(directory)
-        kept = " and keeps what has changed since" if await (await self._now()).entry(path) else ""
-        log.info("%s has removed %s: the other site removes %d files%s", self._name, path, removed, kept)
+        kept = ", keeping those that have changed since" if await (await self._now()).entry(path) else ""
+        log.info("%s deleted %s: deleted %d files on the other cluster%s", self._name, path, removed, kept)
 
     async def _merge_directory(self, new: TreeEntry, old: TreeEntry | None) -> None:
         """A key of the metadata that both have changed stays as the site has it."""
@@ -146,9 +146,9 @@ class Merge:
             asked.set_metadata(path, changes)
         await self._site.commit(asked)
         if path == new.path:
-            log.info("%s has written %s: the other site has it now", self._name, path)
+            log.info("%s wrote %s: copied it to the other cluster", self._name, path)
         else:
-            log.warning("both sites have changed %s: the version of %s is now %s", new.path, self._name, path)
+            log.warning("both clusters changed %s: the version from %s is saved as %s", new.path, self._name, path)
 
     async def _path(self, now: Side, path: str, attempt: int) -> str:
         """Return the path for a file at this attempt: its own, then others beside it. If the site has a file in the

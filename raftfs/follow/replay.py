@@ -155,7 +155,7 @@ async def _look(link: Link, target: Target, step: Step, item: Dirty) -> Differen
     path, difference = item.last.path, partial(Difference, revision=item.revision)
     new = await Side(link.source, item.revision, None if item.kind == "metadata" else 0).entry(path)
     if item.kind != "tree" and (new is None or new.type != item.last.type):
-        raise Pruned(f"the source has forgotten {path} as it was at revision {item.revision}")
+        raise Pruned(f"the version of {path} at revision {item.revision} was permanently deleted at the source")
     if item.kind == "created" or item.is_small_write:
         return difference(new, None)
     if item.kind == "modified" and new is not None and new.size > limits.INLINE_BYTES_MAX:

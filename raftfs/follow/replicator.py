@@ -57,7 +57,9 @@ class Replicator:
                 raise advice.target_full(self.enrollment.request, error) from None
             except Diverged:
                 await self.enrollment.verify()
-                raise Unavailable("the source was rolled back, to a revision that the target has not passed") from None
+                raise Unavailable(
+                    "the source was rolled back, but the target had not replicated any of the lost changes"
+                ) from None
 
     async def merge(self) -> None:
         """Do only the first part of a failback, which gives the source new revisions."""
@@ -111,11 +113,11 @@ class Replicator:
                 try:
                     return await self._watch(until)
                 except Pruned as error:
-                    await self._skip(f"the source has dropped one: {error}")
+                    await self._skip(f"the source no longer retains one of them: {error}")
                 except UploadNotFound:  # it has expired, or another replicator has taken it
                     raise
                 except replay.REFUSED as error:
-                    log.warning("comparing the trees, as a change does not fit the target: %s", error)
+                    log.warning("comparing the file trees, because a change cannot be applied to the target: %s", error)
                     self._must_compare = True
 
     async def _free_space(self) -> None:
@@ -145,7 +147,11 @@ class Replicator:
         if source.marker is None:
             raise advice.other_source(self.enrollment.request, target.marker, source)
         kept = await snapshots.keep(target.client, "returned", target.status.newest)
-        log.info("merging what only %s has%s", name, f"; its snapshot {kept} keeps it as it is now" if kept else "")
+        log.info(
+            "merging the changes that only %s has%s",
+            name,
+            f"; its snapshot {kept} preserves its current state" if kept else "",
+        )
         async with AsyncExitStack() as stack:
             common = None
             with suppress(Pruned):
@@ -154,7 +160,8 @@ class Replicator:
                     common = await stack.enter_async_context(pinned_revision(link.source, source.shown))
             if common is None:
                 log.warning(
-                    "the sites have no common revision: all files of both stay, also those that one has removed"
+                    "the clusters have no common revision: all files of both are kept, including those that one "
+                    "of them deleted"
                 )
             back = link._replace(source=target.client)
             await Merge(back, target.status.newest, link.source, common, name).run(self._tops)
@@ -186,7 +193,7 @@ class Replicator:
             self._retries.postpone()
             await self._snapshots.follow(wanted, target.marker.revision or 0)
             if goal is None:
-                log.info("the target has revision %d of the source", target.marker.revision)
+                log.info("the target has caught up to revision %d of the source", target.marker.revision)
                 return
 
     async def _skip(self, reason: str) -> None:
@@ -198,9 +205,11 @@ class Replicator:
             async with pinned_revision(link.source, await self._next_snapshot()) as goal:
                 if goal > reached:
                     await replay.skip_to(link, target, goal)
-                    log.info("left out versions up to revision %d, as %s", goal, reason)
+                    log.info("skipped intermediate versions up to revision %d, because %s", goal, reason)
         except Pruned as gone:
-            log.info("comparing the trees, as the source has dropped changes that the target lacks: %s", gone)
+            log.info(
+                "comparing the file trees, because the source no longer retains changes that the target needs: %s", gone
+            )
             self._must_compare = True
 
     async def _watch(self, until: int | None) -> None:

@@ -46,7 +46,7 @@ async def keep_trying(attempt: Callable[[], Awaitable[T | None]]) -> T:
                 raise
             if error.code != said or time_s() > said_s + _QUIET_S:
                 said, said_s = error.code, time_s()
-                log.warning("the target cannot follow at the moment: %s", error)
+                log.warning("replication is interrupted and will be retried: %s", error)
         await asyncio.sleep(_PAUSE_S)
 
 
@@ -59,7 +59,7 @@ async def run_with_lease(
         async with site.lease(name, ttl_s=limits.REPLICATOR_LEASE_S, timeout=0) as lease:
             is_done = await while_held(lease, work(lease))
             if not is_done:
-                log.warning("the lease could not be renewed, or another replicator has taken it")
+                log.warning("the lease could not be renewed, or another replicator has acquired it")
     return is_done
 
 

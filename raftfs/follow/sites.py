@@ -63,7 +63,7 @@ async def follow(
     errors that a retry does not resolve, such as Forbidden.
     """
     if unknown := sorted(set(extras or ()) - set(EXTRAS)):
-        raise InvalidRequest(f"{', '.join(unknown)} cannot travel; these can: {', '.join(EXTRAS)}")
+        raise InvalidRequest(f"{', '.join(unknown)} cannot be replicated; choose from: {', '.join(EXTRAS)}")
     if compare + change_paths + reseed + delete_before > 1:
         raise InvalidRequest("choose only one of compare, change_paths, reseed and delete_before")
     chosen, link = choose_tops(tops), Link(source, Pace(rates), jobs)
@@ -151,7 +151,9 @@ async def _require_admin(site: AsyncClient) -> bool:
     """Raise Forbidden now, and not with the first change, if the client may not change the marker."""
     me = await site.whoami()
     if not any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in me.grants):
-        raise Forbidden(f"this needs admin:/ at {site.options.endpoints[0]}, which {me.name} does not have")
+        raise Forbidden(
+            f"this requires the permission admin:/ at {site.options.endpoints[0]}, which {me.name} does not have"
+        )
     return True
 
 
@@ -171,7 +173,9 @@ async def promote(target: AsyncClient) -> Marker:
             await _promote(site)
         await site.reload()
     if failures := site.status.failures:
-        log.warning("replication had skipped %d files, which are missing or outdated here", count_files(failures))
+        log.warning(
+            "replication skipped %d files, which are missing or outdated on this cluster", count_files(failures)
+        )
     return site.marker
 
 
@@ -183,7 +187,9 @@ async def _promote(site: Target) -> None:
     if site.status.is_hidden:
         await site.reload_own()
         kept = await snapshots.keep(site.client, "unfinished", site.status.newest)
-        log.warning("undoing a part of a later change%s", f", which the snapshot {kept} keeps" if kept else "")
+        log.warning(
+            "rolling back a partially replicated change%s", f"; the snapshot {kept} preserves it" if kept else ""
+        )
         try:
             await remove_absent(Side(site.client, site.status.shown), site, marker)  # first, as it needs no space
             await undo_hidden(site, marker)
@@ -287,5 +293,7 @@ async def forget_target(source: AsyncClient, name: str) -> None:
     status = (await Target.load(source)).status
     names = [report.target for report in status.lags if report.source == status.cluster_id]
     if name not in names:
-        raise NotFound(f"{status.cluster_id} knows no target {name}; it knows {', '.join(names) or 'none'}")
+        raise NotFound(
+            f"{status.cluster_id} has no replication target named {name}; its targets are: {', '.join(names) or 'none'}"
+        )
     await report_lag(source, status.cluster_id, name, None)

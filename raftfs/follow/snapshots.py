@@ -31,7 +31,11 @@ async def keep(client: AsyncClient, occasion: str, revision: int) -> str | None:
     try:
         await client.snapshot_create(name, revision=revision)
     except (AlreadyExists, InvalidRequest, Pruned) as error:
-        log.warning("revision %d is kept only as long as the history is: %s", revision, error)
+        log.warning(
+            "could not protect revision %d with a snapshot, so it is subject to normal history retention: %s",
+            revision,
+            error,
+        )
         return None
     return name
 
@@ -63,7 +67,10 @@ class Snapshots:
         present = {one.name: one.revision for one in await target.client.snapshot_list()} if missing else {}
         for one in missing:
             if one.name in present and one.name not in target.status.copied.snapshots:
-                log.warning("the snapshot %s does not travel, as the target has its own of that name", one.name)
+                log.warning(
+                    "the snapshot %s is not replicated, because the target has its own snapshot with that name",
+                    one.name,
+                )
             else:
                 await self._note(one.name, one.revision)
                 await self._make(one, present.get(one.name))
@@ -86,7 +93,7 @@ class Snapshots:
             revision = target.status.newest if present is None else present
             await target.client.snapshot_create(one.name, revision=revision, expires_s=left_s)
         except (AlreadyExists, InvalidRequest, Pruned) as error:
-            log.warning("the snapshot %s does not travel: %s", one.name, error)
+            log.warning("the snapshot %s is not replicated: %s", one.name, error)
         if target.status.is_hidden:
             await undo_hidden(target, marker)
 
@@ -99,4 +106,4 @@ class Snapshots:
                 await step.add_tree(Side(source, revision), top)
             await step.save()
             if step.skipped:
-                log.warning("the target's snapshot of revision %d lacks %d files", revision, step.skipped)
+                log.warning("the target's snapshot of revision %d is missing %d files", revision, step.skipped)

@@ -19,7 +19,10 @@ async def read_status(client: AsyncClient) -> FollowStatus:
     try:
         return await client._json(Request("GET", "/v1/follow"), FollowStatus)
     except NoSuchRoute:
-        raise UpgradeUnfinished(f"{client.options.endpoints[0]} runs a raftfs without a second site: upgrade") from None
+        raise UpgradeUnfinished(
+            f"{client.options.endpoints[0]} runs a raftfs release that does not support asynchronous replication: "
+            "upgrade it"
+        ) from None
 
 
 class Target:
@@ -40,13 +43,13 @@ class Target:
         version = self.status.version
         await self.reload()
         if self.status.version != version and not self.marker.is_promoted:
-            raise PreconditionFailed("another replicator has changed the marker")
+            raise PreconditionFailed("another replicator has changed the target's replication position")
 
     @property
     def marker(self) -> Marker:
         """Raises NotFound if the cluster has none."""
         if self.status.marker is None:
-            raise NotFound(f"the cluster {self.status.cluster_id} follows no other one, and never has")
+            raise NotFound(f"the cluster {self.status.cluster_id} is not a standby, and never has been")
         return self.status.marker
 
     @property

@@ -93,7 +93,10 @@ class BucketEnrollment:
         await stored.save()
         with suppress(Forbidden, InvalidRequest):
             if (await self._bucket.call("get_bucket_versioning")).get("Status") != "Enabled":
-                log.warning("%s keeps no versions, so a deletion that follows cannot be undone there", self._bucket.url)
+                log.warning(
+                    "%s does not have versioning enabled, so replicated deletions cannot be undone there",
+                    self._bucket.url,
+                )
         return stored
 
     async def _start_over(self, stored: StoredRecord) -> None:

@@ -82,7 +82,7 @@ class StoredRecord:
         """Raise PreconditionFailed if another process has changed the object, as a promotion does."""
         found = await self._bucket.head(self._bucket.prefix + NAME)
         if found is None or found["ETag"] != self._etag:
-            raise PreconditionFailed(f"the marker of {self._bucket.url} was changed")
+            raise PreconditionFailed(f"the replication marker of {self._bucket.url} was changed by another client")
 
 
 async def load(bucket: Bucket) -> StoredRecord | None:
@@ -93,12 +93,14 @@ async def load(bucket: Bucket) -> StoredRecord | None:
     except NotFound:
         return None
     except ValidationError:
-        raise BadAnswer(f"{bucket.url}/{NAME} is no marker: bring back its last version") from None
+        raise BadAnswer(
+            f"{bucket.url}/{NAME} is not a valid replication marker: restore its previous version"
+        ) from None
 
 
 async def _require(bucket: Bucket) -> StoredRecord:
     if (stored := await load(bucket)) is None:
-        raise NotFound(f"{bucket.url} follows no cluster: it has no {NAME}")
+        raise NotFound(f"{bucket.url} is not a replication target: it has no {NAME}")
     return stored
 
 

@@ -113,7 +113,7 @@ class MultipartUploads:
         """Some providers ignore the condition of a copy. Its parts are invisible so far, so it can still be dropped."""
         head = await self._bucket.head(origin.key)
         if head is None or (head["ETag"], stored_digest(head)) != (origin.head["ETag"], stored_digest(origin.head)):
-            raise provider_error(NotFound, f"{origin.key} was replaced while it was copied", "upload_part_copy")
+            raise provider_error(NotFound, f"{origin.key} was replaced while it was being copied", "upload_part_copy")
 
     async def _begin(self, name: str, key: str, headers: Headers) -> tuple[Headers, dict[int, str]]:
         """Return the upload of a version, and the ETags of the parts that it has."""

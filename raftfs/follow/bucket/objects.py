@@ -59,9 +59,12 @@ class Objects:
     async def why_unusable(self, key: str) -> str | None:
         """Return the reason why the replicator must not use a key; None if it can."""
         if key == self._bucket.prefix + NAME:
-            return "this name is reserved for the marker: rename the file"
+            return "this name is reserved for the replication marker: rename the file"
         if not key_fits(key):
-            return f"a key has at most {_KEY_BYTES_MAX} bytes, and this one has {len(key.encode())}: use a shorter path"
+            return (
+                f"an S3 key can have at most {_KEY_BYTES_MAX} bytes, but this one has {len(key.encode())}: use a "
+                "shorter path"
+            )
         if await self._bucket.alters(key.removeprefix(self._bucket.prefix), NAME):
             return "the provider treats a backslash as a slash, so it would overwrite another object: rename the file"
         return None
@@ -103,7 +106,7 @@ class Objects:
                 reason = error.detail
         if head is None or not matches(head, forms.reduced):
             await write(forms.reduced)
-        raise provider_error(InvalidRequest, f"the object has the file's bytes, but not its metadata: {reason}")
+        raise provider_error(InvalidRequest, f"the file's contents were replicated, but not its metadata: {reason}")
 
     async def _is_intact(self, version: Version, head: Headers, *, verify: bool) -> bool:
         """Return False if an object is known not to have the bytes that its digest promises. With ``verify``, only an

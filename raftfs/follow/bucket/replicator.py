@@ -103,7 +103,9 @@ class _Replicator:
             return await self._follow(until)
         except Diverged:
             await self.enrollment.verify(self.record.marker)
-            raise Unavailable("the source was rolled back, to a revision that the bucket has not passed") from None
+            raise Unavailable(
+                "the source was rolled back, but the bucket had not received any of the lost changes"
+            ) from None
 
     async def _follow(self, until: int | None) -> None:
         source, url = self._link.source, self._bucket.url
@@ -114,7 +116,11 @@ class _Replicator:
                 try:
                     return await self._watch(until)
                 except Pruned as error:
-                    log.info("going on at the present, as the source has dropped something on the way: %s", error)
+                    log.info(
+                        "skipping ahead to the current revision, because the source no longer retains an "
+                        "intermediate version: %s",
+                        error,
+                    )
                     await self._skip()
 
     async def _skip(self) -> None:
@@ -144,7 +150,7 @@ class _Replicator:
             await source.bookmark(bookmark)  # so all was read from one history
             await self._save(goal, await feed.time_of(source, goal) or begun_ms, bookmark.timeline)
         self.accepts_loss = False
-        log.info("the bucket has revision %d of the source", goal)
+        log.info("the bucket has caught up to revision %d of the source", goal)
 
     async def _mirror(self, changes: Sequence[Change], revision: int, *, verify: bool = False) -> None:
         link, record = self._link, self.record

@@ -75,10 +75,10 @@ class Bucket:
             import boto3
             from botocore.exceptions import BotoCoreError
         except ImportError:
-            raise errors.ConfigError("a bucket as the target needs boto3: pip install 'raftfs[s3]'") from None
+            raise errors.ConfigError("replication to a bucket requires boto3: pip install 'raftfs[s3]'") from None
         self.name, _, prefix = url[len(SCHEME) :].partition("/")
         if url[: len(SCHEME)].lower() != SCHEME or not self.name:
-            raise errors.ConfigError(f"{url} names no bucket: write s3://BUCKET or s3://BUCKET/PREFIX")
+            raise errors.ConfigError(f"{url} has no bucket name: use s3://BUCKET or s3://BUCKET/PREFIX")
         self.prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
         self.url = f"{SCHEME}{self.name}/{self.prefix}".rstrip("/")
         self._timeout_s, self._replacing = timeout_s, threading.Lock()
@@ -215,7 +215,11 @@ class Bucket:
                 raise
         answer = send(plain)
         if not self._unconditional:
-            log.warning("%s does not support conditional writes: only the lease keeps two replicators apart", self.url)
+            log.warning(
+                "%s does not support conditional writes: only the lease prevents two replicators from writing "
+                "concurrently",
+                self.url,
+            )
         self._unconditional.add(operation)
         return answer
 

@@ -87,8 +87,8 @@ def _stop(number: int, frame: object) -> None:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="raftfs-nemesis",
-        description="Jepsen-style fault injection: runs real nodes in network namespaces, injects faults, and checks the "
-        "history of operations for linearizability. Requires root.",
+        description="Jepsen-style fault injection: runs real nodes in network namespaces, injects faults, and checks "
+        "the history of operations for linearizability. Requires root.",
     )
     parser.add_argument(
         "--duration", type=_seconds, default=180.0, help="how many seconds to inject faults for (default 180)"
