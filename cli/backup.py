@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
-from raftfs.wording import plural
 
 from raftfs import limits
 from raftfs.errors import InvalidRequest
+from raftfs.wording import plural
 from raftfs_cli import connection, exitcodes, output, storepaths
 from raftfs_cli.progress import Quiet, metering
 

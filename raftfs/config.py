@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from functools import cache, partial, reduce
 from operator import or_
 from types import GenericAlias
-from typing import Annotated, Any, Final, TypeVar, get_args, get_origin
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar, get_args, get_origin
 
 from msgspec import NODEFAULT
 from msgspec.structs import FieldInfo, asdict, fields, force_setattr
@@ -46,6 +46,9 @@ _BOUNDS: Final = ("ge", "gt", "le", "min_length", "max_length")
 
 class NodeConfig(NodeSettings, frozen=True, kw_only=True):
     """Configuration of a node, created in Python code instead of a TOML file."""
+
+    if TYPE_CHECKING:
+        members: list[MemberConfig] | Any  # the constructor also accepts dicts, and converts them
 
     def __post_init__(self) -> None:
         _convert(self, NodeSettings)

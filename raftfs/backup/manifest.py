@@ -13,6 +13,7 @@ from blake3 import blake3
 
 from raftfs import limits, paths
 from raftfs.errors import CorruptData, DataTooNew, InvalidPath
+from raftfs.wording import decoding_problem
 
 FORMAT: Final = 1
 _HEX: Final = frozenset("0123456789abcdef")
@@ -271,7 +272,7 @@ class Reader:
         try:
             line: Line = _decode(self._raw)
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-            raise self._damage(f"is corrupt: {error}") from None
+            raise self._damage(f"is corrupt: {decoding_problem(error)}") from None
         if not isinstance(line, Tail):
             self._hash.update(self._raw)
         return line

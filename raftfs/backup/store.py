@@ -21,6 +21,7 @@ from raftfs.backup.manifest import FORMAT, Info, is_digest, quick_info
 from raftfs.disk import fsync
 from raftfs.disk.space import no_room
 from raftfs.errors import Conflict, CorruptData, DataTooNew, InvalidRequest, NotFound, StorageFull
+from raftfs.wording import decoding_problem
 
 MARKER: Final = "raftfs-backups.json"
 OBJECTS: Final = "objects"
@@ -90,7 +91,7 @@ def parse_mark(data: bytes, where: str) -> DirectoryMarker:
     try:
         mark = msgspec.json.decode(data, type=DirectoryMarker)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise CorruptData(f"{where} is corrupt: {error}") from None
+        raise CorruptData(f"{where} is corrupt: {decoding_problem(error)}") from None
     if mark.raftfs_backups > FORMAT:
         raise DataTooNew(f"{where} has format {mark.raftfs_backups}, but this release supports formats up to {FORMAT}")
     if mark.raftfs_backups < 1 or mark.encode() != data:

@@ -18,6 +18,7 @@ from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
 from raftfs.models import Entry, Problem, wrong_fields
 from raftfs.net.headers import ENTRY_HEADERS
 from raftfs.outgoing.sessions import Answer, read_body
+from raftfs.validation import reason
 
 Model = TypeVar("Model", bound=BaseModel)
 
@@ -56,7 +57,7 @@ def parse(model: type[Model], body: bytes, url: str) -> Model:
     except ValidationError as error:
         first = error.errors()[0]
         where = ".".join(map(str, first["loc"])) or "body"
-        raise BadAnswer(f"the response from {url} is not a valid {model.__name__} ({where}: {first['msg']})") from None
+        raise BadAnswer(f"the response from {url} is not a valid {model.__name__} ({where}: {reason(first)})") from None
 
 
 def error_of(status: int, headers: Mapping[str, str], body: bytes, url: str) -> RaftfsError:

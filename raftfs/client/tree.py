@@ -7,6 +7,7 @@ from typing import Final, Literal, TypeVar
 import msgspec
 
 from raftfs.errors import BadAnswer
+from raftfs.wording import decoding_problem
 
 T = TypeVar("T")
 
@@ -59,4 +60,4 @@ def _decode(decoder: msgspec.json.Decoder[T], body: bytes, url: str) -> T:
     try:
         return decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise BadAnswer(f"the response from {url} is not a valid export page ({error})") from None
+        raise BadAnswer(f"the response from {url} is not a valid export page ({decoding_problem(error)})") from None

@@ -117,7 +117,7 @@ class Replicator:
                 except UploadNotFound:  # it has expired, or another replicator has taken it
                     raise
                 except replay.REFUSED as error:
-                    log.warning("comparing the file trees, because a change cannot be applied to the target: %s", error)
+                    log.warning("comparing the trees, because a change cannot be applied to the target: %s", error)
                     self._must_compare = True
 
     async def _free_space(self) -> None:
@@ -208,7 +208,7 @@ class Replicator:
                     log.info("skipped intermediate versions up to revision %d, because %s", goal, reason)
         except Pruned as gone:
             log.info(
-                "comparing the file trees, because the source no longer retains changes that the target needs: %s", gone
+                "comparing the trees, because the source no longer retains changes that the target needs: %s", gone
             )
             self._must_compare = True
 

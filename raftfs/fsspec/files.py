@@ -18,6 +18,7 @@ from fsspec.asyn import sync
 from fsspec.spec import AbstractBufferedFile
 
 from raftfs.client.aiofile import AsyncWriter, check_mode, encoding_for_append
+from raftfs.client.moments import Moment
 from raftfs.fsspec.transaction import SpooledFile
 from raftfs.models import Entry
 
@@ -51,14 +52,15 @@ class RaftfsFile(Discarding, AbstractBufferedFile):
         cache_options: dict[str, Any] | None = None,
         size: int | None = None,
         revision: int | None = None,
+        at: Moment | None = None,
         **options: Any,
     ) -> None:
         kind = check_mode(mode)
         self._writer: AsyncWriter | SpooledFile | None = None
         if kind != "r":
             self._writer = sync(fs.loop, fs.open_async, path, mode)
-        elif size is None or revision is None:
-            reader = sync(fs.loop, fs.client.open_reader, path, revision=revision)
+        elif size is None or revision is None or at is not None:
+            reader = sync(fs.loop, fs.open_async, path, revision=revision, at=at)
             size, revision = reader.size, reader.revision
         # fsspec pickles the options, so another process reads the same version.
         super().__init__(

@@ -14,7 +14,7 @@ from glob import has_magic
 from pathlib import Path
 from typing import IO, Any, Final, Literal
 
-from fsspec.asyn import get_loop, sync, sync_wrapper
+from fsspec.asyn import AsyncFileSystem, get_loop, sync, sync_wrapper
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
 from fsspec.core import get_compression
@@ -27,12 +27,15 @@ from raftfs.client import environment as variables
 from raftfs.client.aiofile import check_mode
 from raftfs.client.listing import pages
 from raftfs.client.localnames import local_path
+from raftfs.client.moments import Moment, is_time, to_datetime
 from raftfs.client.options import Options
 from raftfs.client.transfer import each
 from raftfs.errors import (
     ConfigError,
     DirectoryNotEmpty,
+    Forbidden,
     InvalidPath,
+    InvalidRequest,
     IsADirectory,
     NotADirectory,
     NotFound,
@@ -70,17 +73,30 @@ class _Environment:
         return tuple(map(os.environ.get, _VARIABLES))
 
 
-class RaftfsFileSystem(NamesFirst):
-    """The store for programs that use fsspec: ``fsspec.filesystem("raftfs")``, or a URL.
+class _Instances(type(AsyncFileSystem)):  # type: ignore[misc]
+    """Keeps filesystems with ``at`` out of fsspec's instance cache: "1h" or the name of a snapshot may mean a different
+    revision the next time."""
 
-    ``raftfs:///path`` is a path in the store of ``endpoints``, or else of the variable RAFTFS_ENDPOINTS, or else of the
-    server on http://127.0.0.1:7400. ``raftfs://host:port/path`` names the server, or several, separated by commas; with
-    a ``ca`` or ``cert``, the client uses https. The other options are those of ``raftfs.connect``, and those that
-    fsspec has for every filesystem. Paths begin with a slash.
+    def __call__(cls, *arguments: Any, **options: Any) -> Any:
+        if options.get("at") is not None:
+            options["skip_instance_cache"] = True
+        return super().__call__(*arguments, **options)
 
-    Nothing is cached. Missing directories are created when something is written into them. ``mv`` and ``rm`` move or
-    remove a whole directory in one step. ``client`` is the ``AsyncClient`` that makes all requests. The errors are
-    those of ``raftfs.errors``.
+
+class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
+    """The fsspec filesystem for raftfs. Create it with ``fsspec.filesystem("raftfs")``, or use a ``raftfs://`` URL.
+
+    ``raftfs:///path`` is a path in the cluster given by ``endpoints``, by the environment variable RAFTFS_ENDPOINTS, or
+    at http://127.0.0.1:7400, in that order. ``raftfs://host:port/path`` specifies one server or a comma-separated list;
+    with ``ca`` or ``cert``, the client uses https. The other options are those of ``raftfs.connect`` and fsspec's
+    standard ones. Paths start with a slash.
+
+    ``at`` (a time or the name of a snapshot) or ``revision`` gives a read-only view of a past state of the store. A
+    string that parses as a time is a time. Methods that read, such as ``open``, ``cat_file`` and ``ls``, also accept
+    these two options for a single call.
+
+    Nothing is cached. Writes create missing parent directories. ``mv`` and ``rm`` move or delete a whole directory
+    atomically. ``client`` is the underlying ``AsyncClient``. Exceptions are those of ``raftfs.errors``.
     """
 
     protocol = "raftfs"
@@ -94,6 +110,8 @@ class RaftfsFileSystem(NamesFirst):
         endpoints: str | Iterable[str] | None = None,
         *,
         host: str | None = None,
+        at: Moment | None = None,
+        revision: int | None = None,
         **options: Any,
     ) -> None:
         settings = {name: options.pop(name) for name in _CLIENT_OPTIONS & options.keys()}
@@ -101,6 +119,11 @@ class RaftfsFileSystem(NamesFirst):
             raise TypeError(f"raftfs:// has no storage option {', '.join(sorted(unknown))}")
         super().__init__(**options)
         self.host = host
+        _reject_both(revision, at)
+        if isinstance(at, datetime) or (at is not None and is_time(at)):
+            at = to_datetime(at, datetime.now().astimezone())  # "1h" counts from now, not from the first read
+        self._past = at if revision is None else revision  # None: the filesystem shows the current state
+        self._revision = revision  # that of ``_past``, from the first read on
         if host is not None:
             if endpoints is not None:
                 raise ConfigError(
@@ -118,12 +141,16 @@ class RaftfsFileSystem(NamesFirst):
         known: dict[str, Any] = {"ca": found.ca, "cert": found.cert, "key": found.key, "token": found.token}
         if self.host is None:
             known["endpoints"] = found.endpoints
-        return make_instance, (type(self), (), {**self.storage_options, **known})
+        if self._past is None or isinstance(self._past, int):
+            return make_instance, (type(self), (), {**self.storage_options, **known})
+        options = {**self.storage_options, **known, "at": self._past}
+        return make_instance, (type(self), (), options), {"_revision": self._revision}
 
     @property
     def _fs_token(self) -> str:
         """A text that is the same for equal filesystems, in any process."""
-        return tokenize(self.client.options, self.client.options.token, self.asynchronous)
+        past = [] if self._past is None else [self._past]
+        return tokenize(self.client.options, self.client.options.token, self.asynchronous, *past)
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop | None:
@@ -157,11 +184,40 @@ class RaftfsFileSystem(NamesFirst):
 
     async def _change(self, call: str, *arguments: Any, **options: Any) -> None:
         """Make a change with a call of the client: at once, or as part of the running transaction."""
+        self._require_writable()
         running = RaftfsTransaction.of(self)
         if running is not None:
             getattr(running.changes, call)(*arguments, **options)
         else:
             await getattr(self.client, call)(*arguments, **options)
+
+    # Past states
+
+    async def find_revision(self, revision: int | None = None, at: Moment | None = None) -> int | None:
+        """Return the revision at which a call with these arguments reads, or None for the current state. Without
+        arguments, the filesystem's own options apply."""
+        _reject_both(revision, at)
+        if at is not None:
+            return await self._resolve(at)
+        if revision is not None:
+            return revision
+        if self._revision is None and isinstance(self._past, (str, datetime)):
+            found = await self._resolve(self._past)
+            self._revision = found if self._revision is None else self._revision  # a concurrent call may be first
+        return self._revision
+
+    async def _resolve(self, at: Moment) -> int:
+        if isinstance(at, datetime) or is_time(at):
+            return await self.client.revision_at(at)
+        for snapshot in await self.client.snapshot_list():
+            if snapshot.name == at:
+                return snapshot.revision
+        # Not SnapshotNotFound, which is a FileNotFoundError: fsspec and its users would report an empty directory.
+        raise InvalidRequest(f"at={at!r} is neither a time nor the name of a snapshot", outcome="not_applied")
+
+    def _require_writable(self) -> None:
+        if self._past is not None:
+            raise Forbidden("a filesystem with the option `at` or `revision` is read-only", outcome="not_applied")
 
     # Paths
 
@@ -181,7 +237,8 @@ class RaftfsFileSystem(NamesFirst):
 
     # Looking
 
-    async def _info(self, path: str, revision: int | None = None, **_: Any) -> dict[str, Any]:
+    async def _info(self, path: str, revision: int | None = None, at: Moment | None = None, **_: Any) -> dict[str, Any]:
+        revision = await self.find_revision(revision, at)
         with _invalid_is_missing():
             return _as_info(await self.client.stat(self._strip_protocol(path), revision=revision))
 
@@ -203,8 +260,10 @@ class RaftfsFileSystem(NamesFirst):
             return None
         return found
 
-    async def _ls(self, path: str, detail: bool = True, revision: int | None = None, **_: Any) -> list[Any]:
-        path = self._strip_protocol(path)
+    async def _ls(
+        self, path: str, detail: bool = True, revision: int | None = None, at: Moment | None = None, **_: Any
+    ) -> list[Any]:
+        path, revision = self._strip_protocol(path), await self.find_revision(revision, at)
         try:
             with _invalid_is_missing():
                 found = [_as_info(entry) async for entry in self.client.list(path, revision=revision)]
@@ -214,13 +273,13 @@ class RaftfsFileSystem(NamesFirst):
 
     async def _walk(
         self, path: str, maxdepth: int | None = None, topdown: bool = True, on_error: Any = "omit",
-        revision: int | None = None, detail: bool = False, **_: Any,
+        revision: int | None = None, detail: bool = False, at: Moment | None = None, **_: Any,
     ) -> AsyncIterator[Any]:  # fmt: skip
         """As in fsspec, but all of one revision. A directory that does not exist may be left out; other errors are
         raised."""
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
-        if revision is None:
+        if (revision := await self.find_revision(revision, at)) is None:
             revision = await self.client.revision()
         path, found = self._strip_protocol(path), []
         try:
@@ -258,13 +317,13 @@ class RaftfsFileSystem(NamesFirst):
 
     async def _find(
         self, path: str, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, prefix: str = "",
-        revision: int | None = None, matching: str | None = None, **_: Any,
+        revision: int | None = None, matching: str | None = None, at: Moment | None = None, **_: Any,
     ) -> dict[str, Any] | list[str]:  # fmt: skip
         """As in fsspec, but with few requests, however many directories there are, and all of one revision.
         ``matching``: a pattern of whole paths; entries that do not match it may be left out."""
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
-        path = self._strip_protocol(path)
+        path, revision = self._strip_protocol(path), await self.find_revision(revision, at)
         found: dict[str, Any] = {}
         try:
             top = await self._info(path, revision=revision)
@@ -298,10 +357,11 @@ class RaftfsFileSystem(NamesFirst):
     # Reading
 
     async def _cat_file(
-        self, path: str, start: int | None = None, end: int | None = None, revision: int | None = None, **_: Any
-    ) -> bytes:
+        self, path: str, start: int | None = None, end: int | None = None, revision: int | None = None,
+        at: Moment | None = None, **_: Any,
+    ) -> bytes:  # fmt: skip
         """Return the bytes of a file. ``start`` and ``end`` are as in a slice: negative ones count from the end."""
-        path = self._strip_protocol(path)
+        path, revision = self._strip_protocol(path), await self.find_revision(revision, at)
         if (start or 0) < 0 or (end or 0) < 0:
             async with await self.client.open_reader(path, revision=revision) as reader:
                 first, stop, _step = slice(start, end).indices(reader.size)
@@ -316,15 +376,16 @@ class RaftfsFileSystem(NamesFirst):
             return b""
 
     async def _get_file(
-        self, rpath: str, lpath: str | IO[bytes], callback: Callback = DEFAULT_CALLBACK, **_: Any
-    ) -> None:
-        path = self._strip_protocol(rpath)
+        self, rpath: str, lpath: str | IO[bytes], callback: Callback = DEFAULT_CALLBACK, revision: int | None = None,
+        at: Moment | None = None, **_: Any,
+    ) -> None:  # fmt: skip
+        path, revision = self._strip_protocol(rpath), await self.find_revision(revision, at)
         if isinstance(lpath, (str, os.PathLike)):
             if os.path.basename(lpath) == (name := paths.split(path)[1]):  # not one that the caller has chosen
                 local_path(Path(), name)
             os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
         try:
-            await self.client.get(path, lpath, progress=_reporting(callback))
+            await self.client.get(path, lpath, revision=revision, progress=_reporting(callback))
         except IsADirectory:
             if not isinstance(lpath, (str, os.PathLike)):
                 raise
@@ -377,6 +438,7 @@ class RaftfsFileSystem(NamesFirst):
     ) -> None:
         """Remove each path in one step, with everything below it. With ``maxdepth``, remove what is within that depth,
         one by one."""
+        self._require_writable()
         _reject_empty_components(path)
         found = await self._expand_path(path, recursive=recursive and maxdepth is not None, maxdepth=maxdepth)
         if maxdepth is None:
@@ -441,7 +503,7 @@ class RaftfsFileSystem(NamesFirst):
 
     def open(self, path: str, mode: str = "rb", compression: str | None = None, **options: Any) -> Any:
         """Open a file as in Python and fsspec. Written data becomes visible when the file is closed, and never if an
-        exception leaves the ``with`` block. ``revision``: read the file as it was at this revision."""
+        exception leaves the ``with`` block. ``revision`` or ``at``: read a past version of the file."""
         if "r" in mode:
             return super().open(path, mode, compression=compression, **options)
         text = {name: options.pop(name) for name in ("encoding", "errors", "newline") if name in options}
@@ -455,7 +517,9 @@ class RaftfsFileSystem(NamesFirst):
     ) -> RaftfsFile:
         return RaftfsFile(self, path, mode, block_size, autocommit, **options)
 
-    async def open_async(self, path: str, mode: str = "rb", **_: Any) -> AsyncReader | AsyncWriter | SpooledFile:
+    async def open_async(
+        self, path: str, mode: str = "rb", revision: int | None = None, at: Moment | None = None, **_: Any
+    ) -> AsyncReader | AsyncWriter | SpooledFile:
         """Open a file for reading or writing bytes with ``await``."""
         kind = check_mode(mode)
         if "b" not in mode:
@@ -464,7 +528,8 @@ class RaftfsFileSystem(NamesFirst):
             )
         path = self._strip_protocol(path)
         if kind == "r":
-            return await self.client.open_reader(path)
+            return await self.client.open_reader(path, revision=await self.find_revision(revision, at))
+        self._require_writable()
         running = RaftfsTransaction.of(self)
         if running is not None and kind == "w":  # not checked now, as the path may change until the transaction ends
             return SpooledFile(running, path, kind, 0)
@@ -486,6 +551,11 @@ class RaftfsFileSystem(NamesFirst):
 
     def modified(self, path: str) -> datetime:
         return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
+
+
+def _reject_both(revision: int | None, at: Moment | None) -> None:
+    if revision is not None and at is not None:
+        raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
 
 
 def _without_host(path: Any) -> str:
