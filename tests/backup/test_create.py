@@ -140,9 +140,9 @@ async def test_bytes_that_do_not_fit_their_digest_are_refused(tmp_path: Path, cl
 
     async with Interfered(client.options.endpoints) as reader:
         reader.meddle = flip
-        with pytest.raises(errors.CorruptData, match="another digest"):
+        with pytest.raises(errors.CorruptData, match="checksum mismatch"):
             await backup.create(reader, tmp_path / "b")
-        with pytest.raises(errors.CorruptData, match="another digest"):
+        with pytest.raises(errors.CorruptData, match="checksum mismatch"):
             await backup.create_tar_file(reader, tmp_path / "b.tar")
     assert names(tmp_path / "b") == []
     assert not list(tmp_path.glob("*.tar*"))
@@ -336,7 +336,7 @@ async def test_a_damaged_manifest_misleads_no_later_backup(tmp_path: Path, clien
 
 def test_a_full_disk_of_this_machine_is_not_one_of_the_store(tmp_path: Path) -> None:
     with (
-        pytest.raises(errors.StorageFull, match="this machine's disk"),
+        pytest.raises(errors.StorageFull, match="the local disk"),
         writing(tmp_path),
         open("/dev/full", "wb", buffering=0) as file,
     ):

@@ -161,7 +161,7 @@ async def test_objects_of_no_backup_are_a_note(whole: Path) -> None:
     report = verify(target)
     assert not report.findings
     assert len(report.notes) == 1
-    assert "belong to no backup" in report.notes[0]
+    assert "unreferenced object" in report.notes[0]
 
 
 async def test_a_directory_without_a_finished_backup_is_none(tmp_path: Path, whole: Path) -> None:

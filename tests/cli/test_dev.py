@@ -95,7 +95,7 @@ def test_a_taken_port_is_explained_and_the_advice_works(alone: Path) -> None:
     try:
         refused = subprocess.run([*words, port, "--dir", "second"], capture_output=True, text=True, check=False)
         assert refused.returncode == exitcodes.USAGE
-        assert f"taken by the cluster in {alone}/the first" in refused.stderr
+        assert f"in use by the cluster in {alone}/the first" in refused.stderr
         subprocess.run([*words, str(free_block()), "--dir", "second"], check=True, capture_output=True)
         _raftfs("dev", "down", "--dir", "second")
         advice = refused.stderr.split("`")[1]
@@ -106,7 +106,7 @@ def test_a_taken_port_is_explained_and_the_advice_works(alone: Path) -> None:
         _raftfs("dev", "down", "--dir", "the first")
     with socket.create_server(("127.0.0.1", int(port))):
         refused = subprocess.run([*words, port, "--dir", "third"], capture_output=True, text=True, check=False)
-    assert f"`kill {os.getpid()}` stops it" in refused.stderr
+    assert f"stop it with `kill {os.getpid()}`" in refused.stderr
 
 
 def test_no_cluster_here(alone: Path) -> None:

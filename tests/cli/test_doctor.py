@@ -91,7 +91,7 @@ def test_nothing_is_wrong_until_nodes_freeze_and_die() -> None:
         answer = wait_for(cluster, "member", [frozen])
         [finding] = found(answer, "member")
         assert finding["severity"] == "warning"
-        assert "its peer port takes connections; no other one may fail" in finding["what"]
+        assert "its peer port accepts connections; the cluster cannot tolerate another failure" in finding["what"]
         cluster.kill(frozen, SIGCONT)
         nothing_wrong(cluster)
 
@@ -105,7 +105,7 @@ def test_nothing_is_wrong_until_nodes_freeze_and_die() -> None:
         answer = wait_for(cluster, "member", dead)
         assert answer["findings"][0]["severity"] == "critical"
         assert "1 of 3 voting members" in found(answer, "quorum")[0]["what"]
-        assert all("nor at its peer port: " in finding["what"] for finding in found(answer, "member"))
+        assert all("its peer port is also unreachable: " in finding["what"] for finding in found(answer, "member"))
         assert found(answer, "leader")
 
         cluster.kill(left)

@@ -32,7 +32,7 @@ MISTAKES = {
     "cluster add n9 --peer x --url http://127.0.0.1:1": (exitcodes.USAGE, "not a member: address 'x' is not host:port"),
     "cluster transfer n9": (exitcodes.NOT_FOUND, "members are n1, n2, n3"),
     "frontend run --listen 127.0.0.1:1 --node y": (exitcodes.USAGE, "raftfs: url 'y' must start with http://"),
-    "token create x nonsense": (exitcodes.USAGE, "writer:/builds, say"),
+    "token create x nonsense": (exitcodes.USAGE, "such as writer:/builds"),
     "snapshot delete never": (exitcodes.NOT_FOUND, "it was deleted, has expired, or never existed"),
     "append /there/f x": (exitcodes.NOT_FOUND, "the first argument is the local file to append"),
     "-e http://127.0.0.1:1 --timeout 1 ls /": (exitcodes.UNAVAILABLE, "127.0.0.1:1: Connection refused (`"),

@@ -60,7 +60,7 @@ def test_the_first_pattern_that_fits_decides(raftfs: Raftfs, photos: Path) -> No
     assert sent("--exclude", "a/", "--include", "*/", "--include=*.jpg", "--exclude=*") == ["would send two *.jpg"]
     assert sent("--exclude=one.*") == ["would send a/notes.txt", "would send two *.jpg"]
     done = raftfs("sync", "--exclude", "/", "photos", "raftfs:/patterns")
-    assert (done.code, done.err) == (exitcodes.USAGE, "raftfs: the pattern '/' fits no name\n")
+    assert (done.code, done.err) == (exitcodes.USAGE, "raftfs: the pattern '/' cannot match any name\n")
 
 
 def test_both_ways(raftfs: Raftfs, photos: Path, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -170,7 +170,7 @@ def test_wrong_arguments_change_nothing(raftfs: Raftfs, photos: Path, home: Path
     (home / "gitignore").write_text("*.log\n!keep.log\n")
     (home / "ansi").write_bytes("größe".encode("cp1252"))
     for words, reason in (
-        (["--exclude-from=gitignore"], "gitignore, line 2: '!keep.log' is a negation"),
+        (["--exclude-from=gitignore"], "gitignore, line 2: '!keep.log' is a .gitignore-style negation"),
         (["--exclude-from=ansi"], "save it as UTF-8"),
         (["--exclude-from=missing"], "missing: No such file"),
         (["--both", "--max-delete=200"], "not a percentage"),

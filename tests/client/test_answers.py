@@ -79,7 +79,7 @@ def test_a_finer_retry_after_is_preferred() -> None:
 
 @pytest.mark.parametrize("body", [b"", b"<html>", b"[]", b"{}", b'{"path": 3}', b"\xff\xfe"])
 def test_a_body_that_does_not_fit_is_named(body: bytes) -> None:
-    with pytest.raises(errors.BadAnswer, match=r"http://node answered with what is not a Entry"):
+    with pytest.raises(errors.BadAnswer, match=r"from http://node is not a valid Entry"):
         answers.parse(Entry, body, URL)
 
 
@@ -96,7 +96,7 @@ def test_an_etag_must_be_strong(etag: str) -> None:
 
 
 def test_a_head_without_the_headers_of_a_file_is_no_file() -> None:
-    with pytest.raises(errors.BadAnswer, match="without the headers"):
+    with pytest.raises(errors.BadAnswer, match="lacks the headers"):
         answers.entry_of("/f", {"ETag": '"r5"', "Content-Length": "3"}, URL)
 
 

@@ -170,7 +170,7 @@ def test_a_callback_cannot_call_its_own_client(blocking: Client, folder: str, tm
     def report(_: Progress) -> None:
         blocking.exists("/x")
 
-    with pytest.raises(RuntimeError, match="wait for itself"):
+    with pytest.raises(RuntimeError, match="would deadlock"):
         blocking.put(tmp_path / "f", f"{folder}/f", parents=True, progress=report)
 
 

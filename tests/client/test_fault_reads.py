@@ -29,7 +29,7 @@ async def test_two_versions_are_never_mixed(scripted: ScriptedServer, quick: Asy
     target.write_bytes(b"before")
     for call in (quick.read("/f"), quick.get("/f", target)):
         scripted.play(content(BIG, cut=500_000), content(bytes(len(BIG)), etag='"r6"'))
-        with pytest.raises(errors.Conflict, match="changed while it was read"):
+        with pytest.raises(errors.Conflict, match="changed during the download"):
             await call
     assert target.read_bytes() == b"before"
     assert os.listdir(tmp_path) == ["f"]
@@ -43,14 +43,14 @@ async def test_a_server_that_ignores_ranges_is_found_out(scripted: ScriptedServe
     with pytest.raises(errors.BadAnswer):
         await quick.read("/f")
     scripted.play(content(BIG, cut=5), content(BIG + b"x"))
-    with pytest.raises(errors.BadAnswer, match="another range"):
+    with pytest.raises(errors.BadAnswer, match="different byte range"):
         await quick.read("/f")
 
 
 async def test_a_download_that_never_gets_on_is_given_up(scripted: ScriptedServer) -> None:
     scripted.play(content(BIG, cut=5), content(BIG, cut=0))
     async with AsyncClient(scripted.url) as fs:
-        with pytest.raises(errors.DeadlineExceeded, match="did not end within"):
+        with pytest.raises(errors.DeadlineExceeded, match="timed out after"):
             await fs.read("/f", timeout=1.5)
     assert len(scripted.seen) > 1
 

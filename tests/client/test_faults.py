@@ -326,7 +326,7 @@ async def test_a_local_file_that_changes_is_not_sent(
         return await drop_early(request)
 
     scripted.play(change, held(None), entry(201))
-    with pytest.raises(errors.InvalidRequest, match="changed while"):
+    with pytest.raises(errors.InvalidRequest, match="modified during the upload"):
         await quick.put(path, "/f")
     assert not scripted.seen[-1].whole
 
@@ -362,7 +362,7 @@ async def test_errors_of_the_producer_come_through_and_end_the_upload(
     scripted.play(entry(201))
     with pytest.raises(ZeroDivisionError):
         await quick.write("/f", failing())
-    with pytest.raises(TypeError, match="files hold bytes"):
+    with pytest.raises(TypeError, match="file contents must be bytes"):
         await quick.write("/f", not_bytes())
     assert not any(seen.whole for seen in scripted.seen)
 

@@ -15,7 +15,9 @@ LEADS = {"cluster_id": "c1", "leader": None, "term": 3, "node": "n1", "members":
 @pytest.mark.parametrize("path", ["/v1/files", "/v1/files/reports", "/v1/dirs", "/ui", "/v1"])
 async def test_an_address_of_a_file_is_no_endpoint(server_url: str, fs: AsyncClient, path: str) -> None:
     async with AsyncClient(server_url + path) as wrong:
-        with pytest.raises(errors.ConfigError, match=f"the endpoint is {server_url}, not {server_url}{path}") as caught:
+        with pytest.raises(
+            errors.ConfigError, match=f"use {server_url} as the endpoint, not {server_url}{path}"
+        ) as caught:
             await wrong.write("/misplaced", b"x", parents=True)
         assert caught.value.outcome == "not_applied"
         with pytest.raises(errors.ConfigError):

@@ -66,7 +66,7 @@ async def test_a_lost_lease_is_told(fs: AsyncClient, folder: str) -> None:
             if error is not None:
                 raise error
 
-    with pytest.raises(LeaseLost, match="before its end"):
+    with pytest.raises(LeaseLost, match="before it was released"):
         await lose(None)
     with pytest.raises(ZeroDivisionError):
         await lose(ZeroDivisionError("is not hidden behind the loss"))

@@ -148,7 +148,7 @@ async def test_a_file_that_changes_meanwhile(
         assert (await sending).size == len(BIG)
         assert await fs.read(f"{folder}/log") == BIG
     else:
-        with pytest.raises(errors.InvalidRequest, match="changed while it was being sent"):
+        with pytest.raises(errors.InvalidRequest, match="modified during the upload"):
             await sending
         assert not await fs.exists(f"{folder}/log")
 
@@ -174,7 +174,7 @@ async def test_what_another_process_sent_is_only_gone_on_with_if_nothing_changed
     body = PathBody(local)
     assert b"".join([block async for block in body.since(2_000_000)]) == BIG[2_000_000:]
     grow(local)
-    with pytest.raises(errors.InvalidRequest, match="changed"):
+    with pytest.raises(errors.InvalidRequest, match="modified during the upload"):
         assert [block async for block in body.since(2_000_000)] == []
     with find(body, "/f") as upload:
         assert upload.record is None, "the next process would take what is there now for what was begun"

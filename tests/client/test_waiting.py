@@ -29,11 +29,11 @@ def _status(changed: dict[str, Any] | None = None, **whole: Any) -> ClusterStatu
     ("change", "word"),
     [
         ({"reachable": False}, "not reachable"),
-        ({"role": "learner"}, "does not vote"),
+        ({"role": "learner"}, "is not a voter"),
         ({"rejoining": "half"}, "rejoining: half"),
         ({"applied_index": 89}, "applied 89 of 90"),
         ({"applied_index": None}, "applied 0 of 90"),
-        ({"complete_index": 89}, "every chunk up to entry 89"),
+        ({"complete_index": 89}, "all chunks only up to log entry 89"),
     ],
 )
 def test_a_member_that_has_not_everything_is_waited_for(change: dict[str, Any], word: str) -> None:

@@ -99,14 +99,14 @@ async def warning_of(caplog, text: str, source, target) -> str:
 
 @follows(advice.same_cluster_id, ())
 async def test_same_cluster_id(operator, pair):
-    await operator.fails(pair[0], pair[0], "--once", saying="one cluster id")
+    await operator.fails(pair[0], pair[0], "--once", saying="the same cluster id")
 
 
 @follows(advice.wrong_direction, (0,))
 async def test_wrong_direction(operator, pair):
     a, b = pair
     await a.write("/d/new", b"")
-    await operator.fails(b, a, "--once", saying="exchange --from and --to")
+    await operator.fails(b, a, "--once", saying="swap --from and --to")
     await assert_follows(a, b, "/d/common", "/d/new")
 
 
@@ -133,7 +133,7 @@ async def test_switchover_unfinished(operator, pair, caplog):
 @follows(advice.target_not_empty, (0,))
 async def test_target_not_empty(operator, clusters):
     a, b = await clusters.new("a", "/new"), await clusters.new("b", "/own")
-    await operator.fails(a, b, "--once", saying="/own, which would be lost")
+    await operator.fails(a, b, "--once", saying="/own, which replication would destroy")
     await assert_follows(a, b, "/new")
 
 
@@ -142,7 +142,7 @@ async def test_target_was_the_source(operator, pair):
     a, b = pair
     await promote(b)
     await a.write("/d/late", b"")
-    await operator.fails(b, a, "--once", "/d", saying="use --back")
+    await operator.fails(b, a, "--once", "/d", saying="fail back with --back")
     await assert_follows(b, a, "/d/common", *["/d/late"] * (operator.way == (0,)))
 
 
@@ -152,7 +152,7 @@ async def test_other_source(operator, clusters, pair):
     restored = await clusters.restored(a, "c")
     await a.write("/d/late", b"")
     await catch_up(pair, ["/d"])
-    await operator.fails(restored, b, "--once", "/d", saying="follows the cluster a, not c")
+    await operator.fails(restored, b, "--once", "/d", saying="replicates from the cluster a, not from c")
     if operator.way == (2,):
         await assert_follows(restored, b, "/d/common")
     else:
@@ -163,7 +163,7 @@ async def test_other_source(operator, clusters, pair):
 async def test_other_paths(operator, pair):
     a, b = pair
     await a.write("/it's new/f", b"", parents=True)
-    await operator.fails(a, b, "--once", "/d", "/it's new", saying="follows /d, not")
+    await operator.fails(a, b, "--once", "/d", "/it's new", saying="replicates /d, not")
     await assert_follows(a, b, "/d/common", *["/it's new/f"] * (operator.way == (1,)))
 
 
@@ -218,7 +218,7 @@ async def test_never_followed(operator, pair, is_promoted):
     a, b = pair
     if is_promoted:
         await promote(b)
-    await operator.fails(a, b, "--back", "--once", saying="a has not followed b")
+    await operator.fails(a, b, "--back", "--once", saying="a was not a standby of b")
     await assert_follows(*((b, a) if is_promoted else (a, b)), "/d/common")
 
 
@@ -235,7 +235,7 @@ async def test_follows_a_third(operator, clusters, pair):
     (a, b), c = pair, await clusters.new("c")
     await catch_up((a, c), ["/d"])
     await promote(b)
-    await operator.fails(b, c, "--back", "--once", saying="c follows a")
+    await operator.fails(b, c, "--back", "--once", saying="c is a standby of a")
     await catch_up((b, c), await go_back(b, c))
     await assert_follows(b, c, "/d/common")
 
@@ -289,7 +289,7 @@ async def test_files_skipped(operator, clusters):
     a, b = await clusters.new("a", "/f"), await clusters.new("b")
     await write_long_path(a)
     await catch_up((a, b))
-    await operator.fails(a, b, "--promote", saying="replication has skipped")
+    await operator.fails(a, b, "--promote", saying="replication skipped")
     await b.write("/f", b"writable")
 
 
@@ -312,13 +312,13 @@ async def test_bucket_not_empty(operator, clusters, provider):
     a = await clusters.new("a", "/f")
     with provider.connect() as bucket:
         await bucket.call("put_object", Key="own", Body=b"only copy")
-    await operator.fails(a, BUCKET, "--reseed", "--once", saying="own, which would be lost")
+    await operator.fails(a, BUCKET, "--reseed", "--once", saying="own, which replication would destroy")
     assert {"/own", "/copy/f"} <= provider.files.keys()
 
 
 @follows(advice.bucket_inside_source, ())
 async def test_bucket_inside_source(operator, clusters, provider):
-    await operator.fails(await clusters.new("a", f"/copy/{MARKER}"), BUCKET, "--once", saying="is a part of")
+    await operator.fails(await clusters.new("a", f"/copy/{MARKER}"), BUCKET, "--once", saying="is stored inside")
 
 
 @pytest.mark.parametrize("is_legacy", [False, True])
@@ -331,7 +331,7 @@ async def test_other_source_of_a_bucket(operator, clusters, provider, is_legacy)
         del record["marker"]["source_identity"], record["marker"]["timeline"]
         with provider.connect() as bucket:
             await bucket.call("put_object", Key=MARKER, Body=json.dumps(record).encode())
-    await operator.fails(staging, BUCKET, "--compare", "--once", saying="another cluster of the same name")
+    await operator.fails(staging, BUCKET, "--compare", "--once", saying="a different cluster with the same name")
     assert provider.files.keys() == {"/f", "/staging"}
 
 
@@ -339,7 +339,7 @@ async def test_other_source_of_a_bucket(operator, clusters, provider, is_legacy)
 async def test_other_paths_of_a_bucket(operator, clusters, provider):
     a = await clusters.new("a", "/d/f", "/e/f")
     await fill_bucket(operator, a, "--once", "/d")
-    await operator.fails(a, BUCKET, "--once", "/e", saying="follows /d, not /e")
+    await operator.fails(a, BUCKET, "--once", "/e", saying="replicates /d, not /e")
     assert provider.files.keys() == {"/d/f", *["/e/f"] * (operator.way == (1,))}
 
 

@@ -53,7 +53,7 @@ async def test_quotas_and_settings_travel_if_asked_for_and_bind_no_replicator(si
     await source.cluster_configure({"history_versions": 7})
     await catch_up(sites)
     assert (await target.quota_list(), (await target.cluster_settings()).history_versions) == ([], 20)
-    with pytest.raises(errors.InvalidRequest, match="shares cannot travel"):
+    with pytest.raises(errors.InvalidRequest, match="shares cannot be replicated"):
         await catch_up(sites, extras=["shares"])
     await catch_up(sites, extras=["quotas", "settings"])
     assert (await target.quota_list(), await target.cluster_settings()) == (

@@ -131,7 +131,7 @@ async def test_odd_names_and_metadata_arrive_or_are_named(source, target):
 
 async def test_a_bucket_is_not_overwritten_by_mistake_or_after_its_promotion(source, target, endpoint):  # noqa: F811
     await target.call("put_object", Key="copy/own", Body=b"only copy")
-    with pytest.raises(errors.Conflict, match="copy/own, which would be lost"):
+    with pytest.raises(errors.Conflict, match="copy/own, which replication would destroy"):
         await catch_up(source, target)
     await source.write("/team/f", b"before", parents=True)
     revision = (await catch_up(source, target, ["/team"])).marker.revision
@@ -147,5 +147,8 @@ async def test_a_bucket_is_not_overwritten_by_mistake_or_after_its_promotion(sou
     with connect(endpoint, "s3://no-such-bucket") as missing, pytest.raises(errors.ConfigError, match="create the"):
         await catch_up(source, missing)
     async with AsyncClient.from_options(endpoint.fs.options) as provider:
-        with connect(endpoint, f"s3://{target.name}/loop") as own, pytest.raises(errors.Conflict, match="a part of"):
+        with (
+            connect(endpoint, f"s3://{target.name}/loop") as own,
+            pytest.raises(errors.Conflict, match="is stored inside"),
+        ):
             await catch_up(provider, own)

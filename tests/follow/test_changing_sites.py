@@ -68,7 +68,7 @@ async def test_going_back_keeps_what_was_written_on_both_sides(sites):
     await b.rename("/moved", "/there")
     had, since = await tree(a), await a.revision()
 
-    with pytest.raises(errors.Conflict, match="use --back"):
+    with pytest.raises(errors.Conflict, match="fail back with --back"):
         await follow(b, a)
     await catch_up((b, a), await go_back(b, a))
     assert await tree(a) == await tree(b)
@@ -127,7 +127,7 @@ async def test_a_planned_change_loses_nothing_there_and_back(sites):
 
 async def test_the_site_that_was_promoted_last_is_not_turned_back(sites):
     a, b = sites
-    with pytest.raises(errors.Conflict, match="b has not followed a"):
+    with pytest.raises(errors.Conflict, match="b was not a standby of a"):
         await go_back(b, a)
     await catch_up(sites)
     await promote(b)

@@ -14,9 +14,9 @@ NOBODY = "http://127.0.0.1:1"
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
-        (["--promote"], "name the target with --to"),
-        (["--to", NOBODY, "--back", "/team"], "--back does not go with PATH"),
-        (["--to", "s3://copy", "--with", "tokens"], "a bucket does not go with --with"),
+        (["--promote"], "specify the target with --to"),
+        (["--to", NOBODY, "--back", "/team"], "--back cannot be combined with PATH"),
+        (["--to", "s3://copy", "--with", "tokens"], "a bucket target does not support --with"),
     ],
 )
 def test_refusals(words, reason):

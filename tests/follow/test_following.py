@@ -146,7 +146,7 @@ async def test_the_lag_counts_what_the_target_lacks_at_its_paths(sites):
     await asyncio.sleep(0.1)
     lag = await measure_lag(source, marker)
     assert (lag.seconds >= 0.05, lag.revisions, lag.bytes) == (True, 2, 5)
-    with pytest.raises(errors.Conflict, match="follows the cluster a, not b"):
+    with pytest.raises(errors.Conflict, match="replicates from the cluster a, not from b"):
         await measure_lag(target, marker)
 
 
@@ -173,17 +173,17 @@ async def test_both_sites_have_the_lag_as_metrics(sites):
 
 async def test_a_target_is_not_overwritten_by_mistake(sites):
     source, target = sites
-    with pytest.raises(errors.NotFound, match="follows no other"):
+    with pytest.raises(errors.NotFound, match="is not a standby"):
         await promote(target)
     with pytest.raises(errors.Conflict, match="two clusters"):
         await follow(source, source)
     await target.write("/own", b"only copy")
-    with pytest.raises(errors.Conflict, match="/own, which would be lost"):
+    with pytest.raises(errors.Conflict, match="/own, which replication would destroy"):
         await follow(source, target)
     await catch_up(sites, ["/team"])
-    with pytest.raises(errors.Conflict, match="follows /team"):
+    with pytest.raises(errors.Conflict, match="replicates /team"):
         await follow(source, target)
-    with pytest.raises(errors.Conflict, match="exchange --from and --to"):
+    with pytest.raises(errors.Conflict, match="swap --from and --to"):
         await follow(target, source, ["/team"])
     assert await target.read("/own") == b"only copy"
     await source.write("/team", b"still writable")

@@ -66,7 +66,7 @@ async def test_a_path_that_is_too_long_is_listed_until_it_is_moved(sites):
     assert (await standby.read("/z"), [*(await failed(standby)).values()]) == (b"z", [3])
     for site in sites:
         assert [report.lag.failed_files for report in (await read_status(site)).lags] == [3]
-    with pytest.raises(errors.Conflict, match="would lack files"):
+    with pytest.raises(errors.Conflict, match="would be missing files"):
         await change_sites(source, standby)
     await source.copy(LONG, f"{LONG}2")
     await catch_up(sites)
@@ -84,7 +84,7 @@ async def test_the_command_reports_skipped_files_and_a_failback_passes_them(site
     code, output = await run("--json", "follow", *both, *to, "--once")
     assert (code, json.loads(output)["failed_files"]) == (1, 3)
     code, output = await run("follow", *to, "--promote")
-    assert (code, "it does NOT have 3 files in" in output) == (0, True)
+    assert (code, "NOT replicated: 3 files in" in output) == (0, True)
     await source.write("/late", b"late")
     await catch_up((standby, source), await go_back(standby, source))
     assert await standby.read("/late") == b"late"

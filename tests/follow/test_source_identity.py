@@ -27,11 +27,11 @@ async def test_another_cluster_of_the_same_name_changes_nothing(clusters, format
     before = await read_status(target)
     for other in (older, empty, newer):
         for options in ({}, {"compare": True}, {"delete_before": True}):
-            with pytest.raises(errors.Conflict, match="another cluster of the same name"):
+            with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
                 await catch_up((other, target), **options)
-        with pytest.raises(errors.Conflict, match="another cluster of the same name"):
+        with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
             await change_sites(other, target)
-        with pytest.raises(errors.Conflict, match="another cluster of the same name"):
+        with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
             await measure_lag(other, before.marker, target)
     after = await read_status(target)
     assert (after.version, after.newest) == (before.version, before.newest)
@@ -49,7 +49,7 @@ async def test_a_source_without_files_is_told_from_its_namesake(clusters):
         await site.cluster_configure({"history_versions": 5})  # the first entry, as the switch is on a real cluster
     await catch_up((source, target))
     for work in (catch_up((other, target)), detach(target, other)):
-        with pytest.raises(errors.Conflict, match="another cluster of the same name"):
+        with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
             await work
 
 
@@ -73,9 +73,9 @@ async def test_a_source_that_has_lost_changes_is_followed_only_on_request(cluste
     await catch_up((original, target))
     source = await clusters.rolled_back(original, saved)
     for path in ("/same revision", "/later revision", "/last"):
-        with pytest.raises(errors.Diverged, match="has lost changes that the target has"):
+        with pytest.raises(errors.Diverged, match="has lost changes that the target already replicated"):
             await catch_up((source, target))
-        with pytest.raises(errors.Diverged, match="has lost changes that the target has"):
+        with pytest.raises(errors.Diverged, match="has lost changes that the target already replicated"):
             await measure_lag(source, (await read_status(target)).marker, target)
         await source.write(path, b"")
     assert await tree(target) == await tree(original)

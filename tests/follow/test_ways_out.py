@@ -42,7 +42,7 @@ async def test_paths_are_added_widened_and_dropped(clusters):
     assert await target.stat("/d/x/1") == first, "files at the other paths are not sent again"
     assert [await target.read(path) for path in ("/own", "/e/3")] == [b"/own", b"/e/3"]
     await target.write("/e/3", b"writable again")
-    with pytest.raises(errors.Conflict, match="/e/3, which would be lost"):
+    with pytest.raises(errors.Conflict, match="/e/3, which replication would destroy"):
         await catch_up((source, target), ["/d", "/e"], change_paths=True)
 
 
@@ -115,7 +115,7 @@ async def test_once_does_not_rely_on_a_replicator_with_other_work(clusters):
     await catch_up((source, target), ["/d"])
     await source.snapshot_create("now")
     await target.lease_acquire(LEASE, ttl_s=600)  # as a replicator that hangs
-    with pytest.raises(errors.Conflict, match="follows /d, not /e"):
+    with pytest.raises(errors.Conflict, match="replicates /d, not /e"):
         await catch_up((source, target), ["/e"])
     await catch_up((source, target), ["/d"])
     assert [one.name for one in await target.snapshot_list()] == ["now"]

@@ -263,7 +263,7 @@ def test_a_transaction_within_another_one_is_part_of_it(fs: RaftfsFileSystem, fo
             with suppress(ZeroDivisionError):
                 give_up()
 
-    with pytest.raises(ValueError, match="given up"):
+    with pytest.raises(ValueError, match="was aborted"):
         go_on()
     assert fs.cat_file(path) == b"one,two"
 
@@ -339,7 +339,7 @@ def test_modes(fs: RaftfsFileSystem, folder: str) -> None:
     with fs.open(f"{folder}/t.gz", "r", compression="infer") as text:
         assert text.read() == "squeezed\n" * 1000
     assert fs.size(f"{folder}/t.gz") < 1000
-    with pytest.raises(NotImplementedError, match="nothing but a change"):
+    with pytest.raises(NotImplementedError, match="cannot be updated without changing"):
         fs.touch(path, truncate=False)
     assert fs.size(path) == 13
     fs.touch(path)
@@ -419,7 +419,7 @@ def test_where_the_store_is(
         elsewhere = pickle.loads(pickle.dumps(found))
         assert elsewhere == found
         assert json.loads(found.to_json())["protocol"] == "raftfs"
-    with pytest.raises(errors.ConfigError, match="give one of them"):
+    with pytest.raises(errors.ConfigError, match="use only one of them"):
         fsspec.open("raftfs://other/f", endpoints=raftfs_cluster.url)
     with pytest.raises(TypeError, match="no storage option endpoint"):
         fsspec.open("raftfs:///f", endpoint=raftfs_cluster.url)

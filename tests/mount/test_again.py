@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 import time
@@ -40,4 +41,4 @@ def test_a_missing_directory_is_named(store: Client, tmp_path: Path) -> None:
     command = [sys.executable, "-m", "raftfs_cli", "mount", url, str(tmp_path / "none")]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert (done.returncode, done.stdout) == (2, "")
-    assert done.stderr.endswith("/none cannot be mounted: there is no such directory: make it with `mkdir`\n")
+    assert re.search(r"cannot mount .*/none: the directory does not exist: create it with `mkdir`\n\Z", done.stderr)

@@ -42,7 +42,7 @@ def test_a_broken_node_is_caught(name: str, tmp_path: Path) -> None:
     kinds, duration_s = PLANTED[name]
     for seed in range(1, 6):  # what a fault meets is chance; so it may take more than one run
         report = _run(tmp_path, kinds, duration_s, BROKEN / f"{name}.py", seed)
-        if report.verdict == "violated" and not any("too little" in one for one in report.complaints):
+        if report.verdict == "violated" and not any("too few" in one for one in report.complaints):
             return
     pytest.fail("five runs did not catch it")
 

@@ -25,7 +25,7 @@ def test_a_name_that_windows_reads_in_another_way(fs: Client, name: str, tmp_pat
     fs.write(f"/names/deep/{name}", b"x", parents=True)
     fs.write("/names/a", b"x")
     for fetch in (lambda: fs.get_tree("/names", tmp_path / "all"), lambda: fs.sync_get("/names", tmp_path / "all")):
-        with pytest.raises(errors.InvalidPath, match="Windows allows no file with the name"):
+        with pytest.raises(errors.InvalidPath, match="is not a valid file name on Windows"):
             fetch()
     assert not (tmp_path / "all").exists(), "nothing is written before"
     with pytest.raises(errors.InvalidPath):

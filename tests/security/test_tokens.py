@@ -351,7 +351,7 @@ async def test_the_library_shows_tokens_to_servers_alone(cluster: InProcessClust
         assert ROOT not in repr(root) + repr(root.options)
         assert pickle.loads(pickle.dumps(root)).options == root.options
         for grants in (["owner:/"], ["reader"], "reader:mine"):
-            with pytest.raises(errors.InvalidRequest, match="what may be done where"):
+            with pytest.raises(errors.InvalidRequest, match="is not a valid permission"):
                 await root.token_create("x", grants)
     for wrong, says in (
         (f"@{tmp_path}/none", "cannot be read"),
@@ -360,5 +360,5 @@ async def test_the_library_shows_tokens_to_servers_alone(cluster: InProcessClust
     ):
         with pytest.raises(errors.ConfigError, match=says):
             AsyncClient(url, token=wrong)
-    with pytest.raises(errors.ConfigError, match="could be read on the network"):
+    with pytest.raises(errors.ConfigError, match="would be sent unencrypted"):
         AsyncClient("http://files.example:7400", token=ROOT)

@@ -170,7 +170,7 @@ async def _lose_on_three(cluster: Trio, *, placed: bool) -> tuple[bytes, MemberR
 
 async def _incomplete(cluster: Trio) -> list[str]:
     status = await cluster.leader.cluster.status()
-    return [reason.split()[0] for reason in unsettled(status, ["n4"], 1) if "every chunk" in reason]
+    return [reason.split()[0] for reason in unsettled(status, ["n4"], 1) if "all chunks" in reason]
 
 
 @pytest.mark.parametrize("placed", [False, True])

@@ -251,7 +251,7 @@ def test_a_killed_backup_is_none_and_the_next_one_goes_on(tmp_path: Path) -> Non
             assert backup.list_backups(target) == []
             refused = command(cluster, "restore", target, check=False)
             assert refused.returncode == 3
-            assert b"no finished backup" in refused.stderr
+            assert b"no completed backup" in refused.stderr
             assert command(cluster, "verify", target, check=False).returncode == 1
         said = json.loads(command(cluster, "create", target, "--json").stdout)
         assert said["new_objects"] <= 24 + 2 - brought

@@ -89,7 +89,7 @@ def test_a_frozen_server_answers_nothing_until_it_goes_on(cluster: LocalCluster)
 def test_the_frontend_stops_and_starts_too(cluster: LocalCluster) -> None:
     cluster.stop("frontend")
     assert cluster.pid("frontend") is None
-    with pytest.raises(ClusterError, match="frontend does not run"):
+    with pytest.raises(ClusterError, match="frontend is not running"):
         cluster.kill("frontend")
     cluster.start("frontend")
     cluster.start("frontend")
@@ -119,7 +119,7 @@ def test_a_port_that_is_taken_is_named_and_nothing_is_left_running(tmp_path: Pat
         taken.bind(("127.0.0.1", port + 2))
         taken.listen()
         cluster = LocalCluster(nodes=3, dir=tmp_path, port=port)
-        with pytest.raises(ConfigError, match=f"port {port + 2}, meant for n2"), cluster:
+        with pytest.raises(ConfigError, match=f"port {port + 2}, needed for n2"), cluster:
             pytest.fail("started on a taken port")
     assert all(cluster.process(name) is None for name in SERVERS)
 
@@ -139,7 +139,7 @@ def test_a_server_that_dies_while_starting_shows_the_end_of_its_log(tmp_path: Pa
     cluster = LocalCluster(nodes=1, dir=tmp_path)
     cluster.data_dir("n1").parent.mkdir(parents=True)
     cluster.data_dir("n1").write_text("a file where the directory should be")
-    with pytest.raises(ClusterError, match=r"n1 ended while starting(.|\n)*data"), cluster:
+    with pytest.raises(ClusterError, match=r"n1 exited during startup(.|\n)*data"), cluster:
         pytest.fail("started without a data directory")
     assert cluster.process("frontend") is None
 

@@ -60,7 +60,7 @@ def test_a_moved_directory_is_read_where_it_is_now(tmp_path: Path) -> None:
 def test_other_ports_are_refused(tmp_path: Path) -> None:
     Layout.plan(tmp_path, 3, 7400, {}).write()
     assert Layout.plan(tmp_path, None, 7400, {}).port == 7400
-    with pytest.raises(ConfigError, match="is at port 7400"):
+    with pytest.raises(ConfigError, match="uses port 7400"):
         Layout.plan(tmp_path, None, 8400, {})
 
 

@@ -131,7 +131,7 @@ def test_files_come_from_arguments_or_the_environment(tmp_path: Path, monkeypatc
     assert pickle.loads(pickle.dumps(connect("https://a:1", ca="/my/ca"))).options.ca == "/my/ca"
     monkeypatch.setenv("RAFTFS_CERT", "")
     monkeypatch.setenv("RAFTFS_KEY", "/env/key")
-    with pytest.raises(ConfigError, match="key is given without cert"):
+    with pytest.raises(ConfigError, match="key requires cert"):
         connect("https://a:1")
 
 
