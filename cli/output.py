@@ -18,6 +18,7 @@ import typer
 
 from raftfs.client.environment import ENDPOINT_DEFAULT
 from raftfs.errors import ConfigError, RaftfsError
+from raftfs.wording import decoding_problem
 from raftfs_cli import exitcodes
 from raftfs_cli.names import printable as printable
 
@@ -230,10 +231,24 @@ def _explain(error: BaseException) -> tuple[int, dict[str, Any] | None]:
     if os.environ.get("RAFTFS_DEBUG", "").lower() not in ("", "0", "false", "no", "off"):
         traceback.print_exception(error)
     detail = (
-        f"internal error (a bug in raftfs): {type(error).__name__}: {error}; "
+        f"internal error (a bug in raftfs): {_describe_bug(error)}; "
         "run the command again with RAFTFS_DEBUG=1 and include the output in a bug report"
     )
     return exitcodes.FAILURE, {"title": "Internal error", "detail": detail, "code": "internal"}
+
+
+def _describe_bug(error: BaseException) -> str:
+    """Return an unexpected error in one line. Validation errors are described without the wording of their library."""
+    if "pydantic" in sys.modules:  # otherwise it cannot be the source, and importing it takes long
+        from pydantic import BaseModel, ValidationError
+
+        from raftfs.validation import wrong_fields
+
+        if isinstance(error, ValidationError):
+            return f"invalid {error.title}: {wrong_fields(error, BaseModel)}"
+    if type(error).__module__.startswith("msgspec"):
+        return f"invalid data: {decoding_problem(error)}"
+    return f"{type(error).__name__}: {error}"
 
 
 def _problem(error: RaftfsError) -> dict[str, Any]:

@@ -122,7 +122,7 @@ def _shown(value: object) -> str:
 
 def _suggest_field(name: str, model: type[BaseModel] | None) -> str:
     """Return a hint to the field that was probably meant, or else to all fields of ``model``."""
-    if model is None:
+    if model is None or model is BaseModel:
         return ""
     from difflib import get_close_matches  # imported only when there is a mistake
 

@@ -16,7 +16,7 @@ def plural(count: int, noun: str, nouns: str | None = None) -> str:
     return f"{count} {noun if count == 1 else nouns or noun + 's'}"
 
 
-def decoding_problem(error: Exception) -> str:
+def decoding_problem(error: BaseException) -> str:
     """Describe an error of msgspec without its notation, such as "Expected `int`, got `str` - at `$.x`"."""
     text, _, path = str(error).partition(" - at `")
     where = path.rstrip("`").rpartition("$")[2].lstrip(".")

@@ -255,8 +255,8 @@ def test_rearranging(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("a")
     (home / "b.txt").write_text("b")
     raftfs("put", "a.txt", "b.txt", top)
-    assert raftfs("mv", f"{top}/a.txt", f"{top}/new/dir/").out == f"now {top}/new/dir/a.txt\n"
-    assert raftfs("mv", f"{top}/new/dir", f"{top}/dir").out == f"now {top}/dir\n"
+    assert raftfs("mv", f"{top}/a.txt", f"{top}/new/dir/").out == f"moved to {top}/new/dir/a.txt\n"
+    assert raftfs("mv", f"{top}/new/dir", f"{top}/dir").out == f"moved to {top}/dir\n"
     assert raftfs("cp", f"{top}/dir/a.txt", f"{top}/b.txt", f"{top}/copies").code == 0
     assert raftfs("cat", f"{top}/copies/a.txt", f"{top}/copies/b.txt").out == "ab"
     assert raftfs("mv", f"{top}/copies/a.txt", f"{top}/b.txt").code == 0

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from pydantic import ValidationError
 
+from raftfs.models import Bookmark
 from raftfs.testing import LocalCluster
 from raftfs_cli import exitcodes, output
 
@@ -29,13 +31,16 @@ MISTAKES = {
         "foo: unknown field; valid fields: history_age_s, history_versions",
     ),
     "cluster settings foo": (exitcodes.USAGE, "is not of the form NAME=NUMBER, such as history_age_s=86400"),
-    "cluster add n9 --peer x --url http://127.0.0.1:1": (exitcodes.USAGE, "not a member: address 'x' is not host:port"),
+    "cluster add n9 --peer x --url http://127.0.0.1:1": (
+        exitcodes.USAGE,
+        "invalid member: address 'x' is not host:port",
+    ),
     "cluster transfer n9": (exitcodes.NOT_FOUND, "members are n1, n2, n3"),
     "frontend run --listen 127.0.0.1:1 --node y": (exitcodes.USAGE, "raftfs: url 'y' must start with http://"),
     "token create x nonsense": (exitcodes.USAGE, "such as writer:/builds"),
     "snapshot delete never": (exitcodes.NOT_FOUND, "it was deleted, has expired, or never existed"),
     "append /there/f x": (exitcodes.NOT_FOUND, "the first argument is the local file to append"),
-    "-e http://127.0.0.1:1 --timeout 1 ls /": (exitcodes.UNAVAILABLE, "127.0.0.1:1: Connection refused (`"),
+    "-e http://127.0.0.1:1 --timeout 1 ls /": (exitcodes.UNAVAILABLE, "127.0.0.1:1: Connection refused (check"),
     "--token @/no ls /": (exitcodes.USAGE, "the token cannot be read from /no: No such file or directory"),
     "snapshot create s --revision -1": (exitcodes.USAGE, "--revision: must be at least 0, but is -1"),
     "token create x --rate 99999999999999999999": (exitcodes.USAGE, "--rate: must be at most "),
@@ -61,6 +66,13 @@ def test_a_mistake_is_told_with_the_next_step(raftfs: Raftfs, there: None, line:
     assert "Value error" not in done.err
     assert "answered 4" not in done.err
     assert done.code == code
+
+
+def test_an_uncaught_validation_error_is_translated(capfd: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(ValidationError) as caught:
+        Bookmark.model_validate({"revision": "x"})
+    assert output.report(caught.value) == exitcodes.FAILURE
+    assert "invalid Bookmark: revision: must be an integer, but is 'x'; " in capfd.readouterr().err
 
 
 @pytest.mark.parametrize(("value", "lines"), [("1", 2), ("0", 1), ("", 1)])
