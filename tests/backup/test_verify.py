@@ -152,7 +152,7 @@ async def test_what_is_missing_damaged_or_extra_is_named(whole: Path) -> None:
         ("extra", "backups/half"),
     }
     needed = next(one.detail for one in verify(target).findings if one.kind == "missing")
-    assert needed.startswith("/")
+    assert needed.startswith("required by /")
 
 
 async def test_objects_of_no_backup_are_a_note(whole: Path) -> None:

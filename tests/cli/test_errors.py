@@ -64,7 +64,7 @@ def test_a_mistake_is_told_with_the_next_step(raftfs: Raftfs, there: None, line:
     assert step in done.err
     assert len(done.err.splitlines()) == 1
     assert "Value error" not in done.err
-    assert "answered 4" not in done.err
+    assert "returned HTTP 4" not in done.err
     assert done.code == code
 
 

@@ -54,7 +54,7 @@ TREE = [
     ("get_tree('AT/f', '/no/folder')", "AT/f is a file; use get to download a file"),
     ("put('/', 'AT/new')", "[Errno 21] Is a directory; use put_tree to upload a directory: '/'"),
     ("put_tree('/dev/null', 'AT/d')", "[Errno 20] Not a directory; use put to upload a file: '/dev/null'"),
-    ("sync_copy('AT/d', '/d', to='http://a')", "to is a client, such as raftfs.connect(url), not 'http://a'"),
+    ("sync_copy('AT/d', '/d', to='http://a')", "`to` must be a client, such as raftfs.connect(url), not 'http://a'"),
     ("list('AT/f')", "AT/f is a file; use stat for a file"),
     (
         "write('AT/f', b'', metadata={'n': 5})",

@@ -41,7 +41,7 @@ def test_blocks_keep_their_line_numbers_and_generated_parts_are_left_out() -> No
 
 @pytest.mark.cluster
 def test_all_python_examples_pass_strict_type_checking(tmp_path: Path) -> None:
-    pages = {}
+    pages: dict[str, str] = {}
     for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
         if source := python_of(page.read_text(encoding="utf-8")):
             module = f"page_{len(pages)}.py"

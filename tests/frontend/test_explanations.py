@@ -80,4 +80,4 @@ async def test_a_response_to_head_has_the_reason_too(tmp_path: Path, http: aioht
         async with http.head(f"{cluster.urls[0]}/v1/files/a", headers={"Raftfs-Timeout": "0.2"}) as answer:
             error = error_of(answer.status, answer.headers, b"", str(answer.url))
         assert "quorum" in error.detail
-        assert "answered 503" not in error.detail
+        assert "returned HTTP 503" not in error.detail

@@ -75,7 +75,7 @@ def test_what_windows_cannot_do_says_so(line: str, says: str) -> None:
 
 def test_windows_has_the_library_without_servers() -> None:
     program = "import raftfs; raftfs.Client, raftfs.AsyncClient, raftfs.errors; raftfs.LocalCluster"
-    assert "raftfs.LocalCluster needs Linux or macOS" in as_on("win32", "-c", program).stderr.splitlines()[-1]
+    assert "raftfs.LocalCluster requires Linux or macOS" in as_on("win32", "-c", program).stderr.splitlines()[-1]
 
 
 def test_the_help_of_windows_has_all_commands() -> None:
