@@ -1,42 +1,83 @@
-"""The constants of raftfs/limits.py, under the comment that heads their group."""
+"""The limits that users can encounter, with their values from raftfs/limits.py."""
 
 from __future__ import annotations
 
-import ast
-import inspect
 from typing import Any
 
-from docs.references.markdown import join, table, text
+from docs.references.markdown import join, table
 from raftfs import limits as constants
 
 SCALES = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"), (1024, "KiB"))
 
+SECTIONS = {
+    "Files": {
+        "FILE_BYTES_MAX": "File size",
+        "PATH_BYTES_MAX": "Path length, in UTF-8",
+        "COMPONENT_BYTES_MAX": "File name length, in UTF-8",
+        "METADATA_BYTES_MAX": "Total size of a file's metadata",
+        "METADATA_KEYS_MAX": "Metadata keys per file",
+        "CONTENT_TYPE_BYTES_MAX": "Length of a content type",
+        "APPEND_BYTES_MAX": "Size of one append",
+        "COMPOSE_PARTS_MAX": "Parts of a composed file",
+        "COPY_ENTRIES_MAX": "Files and directories in one server-side copy",
+    },
+    "Requests": {
+        "TRANSACTION_OPERATIONS_MAX": "Operations in a transaction",
+        "TRANSACTION_BODY_BYTES_MAX": "JSON body of a transaction; the library uploads larger contents separately",
+        "JSON_BODY_BYTES_MAX": "JSON body of other requests",
+        "PAGE_ENTRIES_MAX": "Entries per page of a listing",
+        "GLOB_BYTES_MAX": "Length of a wildcard pattern",
+        "IDEMPOTENCY_KEY_BYTES_MAX": "Length of an idempotency key",
+        "REQUEST_DEADLINE_S_DEFAULT": "Server-side request timeout (default)",
+        "REQUEST_DEADLINE_S_MAX": "Longest timeout that a request can ask for",
+        "BODY_IDLE_S_MAX": "Time that an upload may send nothing",
+        "UPLOAD_EXPIRY_S_DEFAULT": "Lifetime of an unfinished upload (default)",
+        "ARCHIVE_ENTRIES_MAX": "Files in a ZIP download",
+        "THUMBNAIL_PICTURE_BYTES_MAX": "Size of an image that gets a thumbnail",
+    },
+    "Per node": {
+        "HTTP_CONNECTIONS_MAX": "HTTP connections, but at most half of the process's open file limit",
+        "UPLOADS_AT_ONCE_MAX": "Concurrent uploads of large files",
+        "WATCHERS_MAX": "Concurrent watches",
+        "ARCHIVES_MAX": "Concurrent ZIP downloads",
+    },
+    "Per cluster": {
+        "MEMBERS_MAX": "Members",
+        "TOKENS_MAX": "Access tokens",
+        "TOKEN_GRANTS_MAX": "Grants per access token",
+        "SHARES_MAX": "Share links and public paths",
+        "SHARE_S_MAX": "Lifetime of a share link",
+        "SNAPSHOTS_MAX": "Snapshots",
+        "QUOTAS_MAX": "Directories with a quota",
+        "LEASES_MAX": "Leases",
+        "LEASE_MS_MAX": "Duration of a lease between renewals",
+        "FOLLOWED_PATHS_MAX": "Paths that a standby cluster replicates",
+    },
+    "Retention": {
+        "HISTORY_AGE_S_DEFAULT": "Age of old versions and deleted files (default)",
+        "HISTORY_VERSIONS_DEFAULT": "Versions per file (default)",
+        "EVENT_AGE_MS_MAX": "Age of the events from which watches and replication can resume",
+        "EVENTS_MAX": "Number of these events",
+    },
+    "S3": {
+        "S3_PARTS_MAX": "Parts of a multipart upload",
+        "S3_KEYS_MAX": "Keys per page of a listing",
+        "S3_OBJECTS_DELETED_MAX": "Objects per DeleteObjects request",
+        "S3_TAGS_MAX": "Tags per object",
+        "S3_BUCKET_TAGS_MAX": "Tags per bucket",
+        "S3_CORS_RULES_MAX": "CORS rules per bucket",
+    },
+}
+
 
 def limits() -> str:
-    """Return a section for each group. The first sentence of its comment is the heading."""
-    return join(*(_section(title, rows) for title, rows in groups(inspect.getsource(constants))))
+    """Return a table for each section."""
+    return join(*(_section(title, rows) for title, rows in SECTIONS.items()))
 
 
-def _section(title: str, rows: list[tuple[str, str, str]]) -> str:
-    heading, _, more = title.partition(". ")
-    cells = [(f"`{name}`", value, text(remark)) for name, value, remark in rows]
-    return join(f"## {text(heading)}", text(f"{more}." if more else ""), table(("limit", "value", "remark"), cells))
-
-
-def groups(source: str) -> list[tuple[str, list[tuple[str, str, str]]]]:
-    """Return (group, [(name, value with unit, remark)]) in the order of the file."""
-    lines = source.splitlines()
-    found: list[tuple[str, list[tuple[str, str, str]]]] = []
-    for node in ast.parse(source).body:
-        if not isinstance(node, ast.AnnAssign) or not isinstance(node.target, ast.Name):
-            continue
-        heading = lines[node.lineno - 2].strip()
-        if heading.startswith("#") or not found:
-            found.append((heading.lstrip("# ").rstrip("."), []))
-        name = node.target.id
-        _, _, remark = lines[(node.end_lineno or node.lineno) - 1].partition("#")
-        found[-1][1].append((name, readable(name, getattr(constants, name)), remark.strip()))
-    return found
+def _section(title: str, rows: dict[str, str]) -> str:
+    cells = [(description, readable(name, getattr(constants, name))) for name, description in rows.items()]
+    return join(f"## {title}", table(("limit", "value"), cells))
 
 
 def readable(name: str, value: Any) -> str:
