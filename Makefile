@@ -65,7 +65,7 @@ test-deep:  ## long searches, planted faults, power cuts, machines that boot, ot
 	@$(ENVIRONMENT) test deploy tox
 	@scripts/deep.sh $(PARTS)
 
-test-deploy:  ## the playbooks on machines that boot (root; docs/design/deploy-test.md)
+test-deploy:  ## the playbooks on machines that boot (root; docs/design/fault-injection.md)
 	@$(ENVIRONMENT) test deploy
 	@$(BIN)/python -m tests.deploy $(DEPLOY)
 

@@ -125,7 +125,7 @@ def _run(name: str, options: argparse.Namespace, machine: dict[str, str], comman
         seconds = time.monotonic() - begun
     about = inspect.getdoc(_SETS[name]) or name
     result = report.Result(name, about, command, machine, seconds, found)
-    print(f"\n{name}, {seconds:.0f} s:\n\n{result.markdown()}", flush=True)
+    print(f"\n{name}, {seconds:.0f} s:\n\n{result.markdown(with_targets=True)}", flush=True)
     return result
 
 

@@ -28,7 +28,7 @@ def describe() -> dict[str, str]:
     """Return some facts about the machine, and how busy it is."""
     return {
         "cores": str(os.cpu_count()),
-        "Python": f"{platform.python_version()} ({turn_ns():.0f} ns for a turn of a plain loop)",
+        "Python": f"{platform.python_version()} ({turn_ns():.0f} ns per iteration of an empty loop)",
         "Linux": platform.release(),
         "load": ", ".join(f"{one:.1f}" for one in os.getloadavg()),
     }

@@ -73,9 +73,9 @@ def operations(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
 
 
 def mixed(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
-    """Small files, written and read at the same time.
+    """Mixed reads and writes.
 
-    Half of the clients put new files of 4 KiB, the others get one that is there.
+    Half of the clients write new files of 4 KiB, while the others read an existing one.
     """
     turns, clients = Turns(), max(1, options.clients // 2)
 
@@ -95,7 +95,7 @@ def mixed(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
                 run("etcd ", etcd, load.etcd_put(SMALL_BYTES), load.etcd_get("there"))
             run("", cluster.url_of(cluster.leader()), load.put(SMALL_BYTES), load.get("there"))
     for kind, other in (("put", "get"), ("get", "put")):
-        yield Figure(f"{kind} of 4 KiB, {clients} clients, beside {clients} that {other}", "/s", turns[kind],
+        yield Figure(f"{kind} of 4 KiB, {clients} clients, while {clients} others {other}", "/s", turns[kind],
                      "etcd, HTTP gateway", turns[f"etcd {kind}"])  # fmt: skip
 
 

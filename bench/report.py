@@ -7,13 +7,13 @@ import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from bench import figures, plots
 from bench.figures import Figure
 from bench.plots import Plot
 
-_PICTURE: Final = "How much of each target is reached"
+_MACHINE = ("cores", "Python", "Linux")
 
 
 @dataclass(frozen=True)
@@ -35,17 +35,16 @@ class Result:
     def plots(self) -> list[Plot]:
         return [one for one in self.found if isinstance(one, Plot)]
 
-    def markdown(self) -> str:
+    def markdown(self, *, with_targets: bool = False) -> str:
         """Return the tables."""
-        table = [figures.markdown(self.figures)] if self.figures else []
+        table = [figures.markdown(self.figures, with_targets=with_targets)] if self.figures else []
         return "\n".join([*table, *(f"{one.title}:\n\n{plots.markdown(one)}" for one in self.plots)])
 
     def page(self, folder: str) -> str:
         """Return the part of the documentation about this set. Its pictures are in ``folder``."""
         title, _, more = self.about.partition("\n\n")
         picture = [f"![{title.rstrip('.')}]({folder}/{self.name}.svg)"] if self.plots else []
-        said = ", ".join(f"{name} {value}" for name, value in self.machine.items())
-        by = f"By `{self.command}` in {self.seconds:.0f} s; {said}."
+        by = f"Command: `{self.command}`."
         paragraphs = [f"### {title.rstrip('.')}", " ".join(more.split()), *picture, self.markdown().strip(), by]
         return "\n\n".join(paragraph for paragraph in paragraphs if paragraph) + "\n"
 
@@ -60,19 +59,13 @@ def save(new: Result, dir: Path, order: Sequence[str]) -> None:
     kept.write_text(json.dumps([_row(one) for one in ordered], indent=1) + "\n")
     if new.plots:
         (dir / f"{new.name}.svg").write_text(plots.svg(new.plots, new.about.partition("\n")[0]))
-    if reached := _reached(ordered):
-        (dir / "figures.svg").write_text(figures.svg(reached, _PICTURE))
 
 
 def page(dir: Path) -> str:
     """Return the results in ``dir`` as a part of a page beside it."""
     results = load(dir / "figures.json")
-    picture = [f"![{_PICTURE}]({dir.name}/figures.svg)\n"] if _reached(results) else []
-    return "\n".join([*picture, *(one.page(dir.name) for one in results)])
-
-
-def _reached(results: Sequence[Result]) -> list[Figure]:
-    return [one for result in results for one in result.figures if one.reached is not None]
+    machines = {", ".join(f"{name} {one.machine[name]}" for name in _MACHINE) for one in results}
+    return "\n".join([*(one.page(dir.name) for one in results), f"Machine: {'; '.join(sorted(machines))}.\n"])
 
 
 def load(path: Path) -> list[Result]:

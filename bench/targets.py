@@ -30,7 +30,7 @@ _BULK_FILES, _BULK_CLIENTS = 100, 8
 
 
 def small(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
-    """Small files, many clients."""
+    """Small-file throughput."""
     rates, costs, how = Turns(), Turns(), {"clients": options.clients, "seconds": options.seconds}
 
     def run_ours(name: str, url: str, request: load.Request, clients: int = options.clients) -> None:
@@ -71,16 +71,16 @@ def small(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
         yield Figure(
             f"{kind} of 4 KiB, {clients}, {through}", "/s", rates[work], "etcd, HTTP gateway",
             rates[f"etcd {kind}"], wanted=wanted,
-            note=f"{statistics.median(costs[work]):.2f} ms of a core each, all servers",
+            note=f"{statistics.median(costs[work]):.2f} ms of CPU time per request",
         )  # fmt: skip
     for kind in ("put", "get"):
         yield Figure(f"{kind} of 4 KiB, {clients}, at the leader, with tokens and TLS", "/s", rates[f"{kind}, guarded"],
-                     "the same without", rates[kind], wanted=0.8)  # fmt: skip
+                     "without tokens and TLS", rates[kind], wanted=0.8)  # fmt: skip
     yield Figure(f"files of 4 KiB, {_BULK_FILES} in a transaction, {_BULK_CLIENTS} clients", "/s",
-                 [rate * _BULK_FILES for rate in rates["bulk"]], "etcd, one by one", rates["etcd put"],
+                 [rate * _BULK_FILES for rate in rates["bulk"]], "etcd, single puts", rates["etcd put"],
                  wanted=5.0)  # fmt: skip
-    yield Figure(f"put of 4 KiB, {clients}, to the leader, beside no store at all", "/s", rates["put"],
-                 "plain aiohttp server that keeps nothing", rates["echo"], wanted=0.1)  # fmt: skip
+    yield Figure(f"put of 4 KiB, {clients}, to the leader, compared with HTTP alone", "/s", rates["put"],
+                 "aiohttp server that stores nothing", rates["echo"], wanted=0.1)  # fmt: skip
 
 
 def _with_token(request: load.Request, cluster: LocalCluster) -> load.Request:
@@ -90,7 +90,7 @@ def _with_token(request: load.Request, cluster: LocalCluster) -> load.Request:
 
 
 def alone(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
-    """One small put at a time, on an idle cluster."""
+    """Write latency."""
     ours, bounds = [], []
     with echo_server() as echo, LocalCluster(nodes=3, dir=dir / "cluster") as cluster:
         for number in range(options.rounds):
@@ -98,7 +98,7 @@ def alone(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
             # An echo holds the round trip over loopback, too.
             bounds.append(sync_ms + _latency_ms(echo, f"echo-{number}"))
             ours.append(_latency_ms(cluster.url_of(cluster.leader()), f"alone-{number}"))
-    yield Figure("put of 4 KiB on an idle cluster, median", "ms", ours, "one fdatasync and one echo by aiohttp", bounds,
+    yield Figure("put of 4 KiB on an idle cluster, median", "ms", ours, "one fdatasync plus one HTTP round trip", bounds,
                  wanted=3.0, least=True)  # fmt: skip
 
 
@@ -117,7 +117,7 @@ def _latency_ms(url: str, name: str) -> float:
 
 
 def large(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
-    """One large file."""
+    """Large-file throughput."""
     seconds: dict[str, list[float]] = {"put": [], "get": [], "dd": [], "nginx": [], "once": [], "relay": []}
     again, read = list[float](), list[float]()
     with ExitStack() as stack:
@@ -141,20 +141,20 @@ def large(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
             shutil.rmtree(dir / "cluster")
     rates = {name: [options.mib * MIB / MB / one for one in values] for name, values in seconds.items()}
     size = f"{options.mib} MiB, through the frontend"
-    yield Figure(f"put of {size}", "MB/s", rates["put"], "three dd with fdatasync at a time", rates["dd"], wanted=0.8)
+    yield Figure(f"put of {size}", "MB/s", rates["put"], "three parallel dd with fdatasync", rates["dd"], wanted=0.8)
     yield Figure(f"get of {size}", "MB/s", rates["get"], "nginx", rates["nginx"], wanted=0.5)
-    for peer, name, wanted in (("nginx", "nginx", 0.5), ("sendfile and splice alone, the ceiling", "relay", None)):
-        yield Figure('the same with verify = "once"', "MB/s", rates["once"], peer, rates[name], wanted=wanted)
+    for peer, name, wanted in (("nginx", "nginx", 0.5), ("a bare relay with sendfile and splice", "relay", None)):
+        yield Figure('large get with verify = "once"', "MB/s", rates["once"], peer, rates[name], wanted=wanted)
     yield Figure(f"put of {options.mib} MiB of which 1 MiB has changed, by the library", "s", again,
                  "reading and hashing the local file", read, wanted=2.0, least=True)  # fmt: skip
 
 
 def failover(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
-    """How long a write waits that begins when the leader fails."""
+    """Failover time."""
     with LocalCluster(nodes=3, dir=dir / "cluster") as cluster:
         killed = [fail_once(cluster, signal.SIGKILL, f"killed-{number}") for number in range(options.kills)]
         frozen = [fail_once(cluster, signal.SIGSTOP, f"frozen-{number}") for number in range(options.kills // 2)]
-    yield Figure("next write after kill -9 of the leader, median", "s", killed, target=0.15, least=True)
-    yield Figure("next write after kill -9 of the leader, worst", "s", [max(killed)], target=0.5, least=True)
+    yield Figure("write latency after the leader is killed, median", "s", killed, target=0.15, least=True)
+    yield Figure("write latency after the leader is killed, worst", "s", [max(killed)], target=0.5, least=True)
     if frozen:
-        yield Figure("next write after the leader froze, worst", "s", [max(frozen)], target=1.0, least=True)
+        yield Figure("write latency after the leader freezes, worst", "s", [max(frozen)], target=1.0, least=True)

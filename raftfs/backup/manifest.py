@@ -1,5 +1,5 @@
 """The manifest of a backup: a text file with a line of JSON for each directory and file, in path order.
-``docs/design/backup.md`` explains the format. Reader and writer need little memory, whatever the number of files."""
+``docs/design/clients.md`` explains the format. Reader and writer need little memory, whatever the number of files."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@ directory, so the mount acts then: it takes the directory's *token*, a lock of t
 token, a helper process holds the local ``flock``, so that programs here find the directory locked.
 
 Programs that list a directory open it with O_DIRECTORY or O_NONBLOCK. They take no token, or every listing would be a
-write. See docs/design/locks.md."""
+write. See docs/design/mount.md."""
 
 from __future__ import annotations
 

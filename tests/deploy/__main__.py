@@ -1,4 +1,4 @@
-"""``python -m tests.deploy``: the deploy test (docs/design/deploy-test.md). Needs root, and Debian's packages.
+"""``python -m tests.deploy``: the deploy test (docs/design/fault-injection.md). Needs root, and Debian's packages.
 
 Exit codes: 0 passed; 1 failed; 2 it cannot run here.
 """

@@ -1,7 +1,7 @@
 """``python -m tests.follow.nemesis``: two sites of three nodes under the nemesis, and a broken network between them.
 
 The second site follows the first one, and is promoted while the link is cut and clients go on writing. Then the first
-site goes back, and the same happens the other way. It needs root (docs/design/follow.md).
+site goes back, and the same happens the other way. It needs root (docs/design/replication.md).
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Everything that parses bytes from outside, given damaged ones. See docs/design/fuzzing.md."""
+"""Everything that parses bytes from outside, given damaged ones. See docs/design/fault-injection.md."""

@@ -21,7 +21,8 @@ def bench(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 def test_a_set_replaces_its_own_figures_and_leaves_those_of_others(bench: Any, tmp_path: Path) -> None:
     def save(name: str, day: str, *found: object) -> None:
-        result = bench.report.Result(name, f"About {name}.\n\nMore.", f"measure {name}", {"date": day}, 3.0, found)
+        machine = {"date": day, "cores": "2", "Python": "3.11", "Linux": "6.1"}
+        result = bench.report.Result(name, f"About {name}.\n\nMore.", f"measure {name}", machine, 3.0, found)
         bench.report.save(result, tmp_path, ["one", "two"])
 
     figure = bench.figures.Figure("a write", "/s", [5.0, 7.0, 6.0], "another store", [3.0])
@@ -33,11 +34,9 @@ def test_a_set_replaces_its_own_figures_and_leaves_those_of_others(bench: Any, t
     assert [(one.name, one.machine["date"]) for one in kept] == [("one", "Friday"), ("two", "Monday")]
     assert kept[1].figures == [figure]
     page = bench.report.page(tmp_path)
-    assert "Tuesday" not in page
-    assert (
-        page.index("### About one") < page.index("By `measure one` in 3 s; date Friday.") < page.index("### About two")
-    )
-    assert "| a write | 6 /s (5 to 7) | another store: 3 /s | 2.00 | at least 3 /s | 200% |" in page
+    assert page.index("### About one") < page.index("Command: `measure one`.") < page.index("### About two")
+    assert page.endswith("Machine: cores 2, Python 3.11, Linux 6.1.\n")
+    assert "| a write | 6 /s (5 to 7) | another store: 3 /s | 2.00 |\n" in page
     assert f"({tmp_path.name}/two.svg)" in page
 
 

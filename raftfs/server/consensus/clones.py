@@ -3,7 +3,7 @@
 Each process has a random instance id, which every greeting carries. All connections with a member belong to one
 instance: the one that answers at the member's address. Every member dials that address, so all keep the same process.
 A second instance is either a restart or a clone. It is a clone if the first one still responds.
-docs/design/rollback.md has the design.
+docs/design/membership.md has the design.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The log position that each data directory is known to have reached, by which a rollback is detected.
 
 Term and log of a member only advance. A member that is behind a position which it had reported therefore runs on an
-older copy of its data directory. docs/design/rollback.md has the argument. Sans-IO.
+older copy of its data directory. docs/design/membership.md has the argument. Sans-IO.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 """Rollback detection: the leader distributes the position that each member has acknowledged, and each member compares
-its own log with what the others know about it. docs/design/rollback.md has the design. Sans-IO."""
+its own log with what the others know about it. docs/design/membership.md has the design. Sans-IO."""
 
 from __future__ import annotations
 

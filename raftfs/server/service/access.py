@@ -6,7 +6,7 @@ to date checks the rights to its path. Every command is looked up in ``Access._n
 there needs an administrator. Work without a caller is the node's own and may do everything.
 
 The rights of a token never change. Whether the token is still valid is checked where the answer is exact
-(docs/design/access.md).
+(docs/design/security.md).
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@ majority gets the majority's state.
 
 Each member judges only itself. If a majority has another state, the member stops serving reads and writes, and fetches
 a copy of the majority's state. Where no majority agrees, all members go on, and none may copy a state, as it may be the
-wrong one. docs/design/agreement.md says why that is safe.
+wrong one. docs/design/integrity.md says why that is safe.
 """
 
 from __future__ import annotations

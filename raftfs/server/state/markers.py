@@ -1,4 +1,4 @@
-"""The data about a second site, as commands carry them and the state stores them (docs/design/follow.md)."""
+"""The data about a second site, as commands carry them and the state stores them (docs/design/replication.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Faults in what raftfs does with chunks, for ``planted``: each leaves out a rule of docs/design/chunks.md."""
+"""Faults in what raftfs does with chunks, for ``planted``: each leaves out a rule of docs/design/storage.md."""
 
 from __future__ import annotations
 
