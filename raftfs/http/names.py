@@ -21,7 +21,6 @@ OUTCOME: Final = "Raftfs-Outcome"
 ENTRY_TYPE: Final = "Raftfs-Type"
 APPEND: Final = "Raftfs-Append"
 OFFSET: Final = "Raftfs-Offset"
-TRANSFERRING: Final = "Raftfs-Transferring"  # from /readyz: requests wait for chunks that are moving between members
 LAST_EVENT_ID: Final = "Last-Event-ID"
 LEASE: Final = "Raftfs-Lease"
 META_PREFIX: Final = "Raftfs-Meta-"

@@ -19,6 +19,7 @@ from multidict import CIMultiDict
 from raftfs.errors import RaftfsError
 from raftfs.http import names
 from raftfs.net.fileparts import LocalPart, SocketPart
+from raftfs.net.headers import TRANSFERRING
 
 PROBLEM_TYPE: Final = "application/problem+json"
 http_date: Final = lru_cache(1024)(partial(formatdate, usegmt=True))
@@ -94,13 +95,13 @@ def problem_response(
 def health_response(checks: Sequence[tuple[str, bool, str]], *, verbose: bool, transferring: bool = False) -> Response:
     """Return the response of ``/livez`` and ``/readyz``: 200 if every check (name, passed, explanation) has passed,
     otherwise 503 with the failed ones. ``verbose``: show all checks, for people. ``transferring``: see
-    ``names.TRANSFERRING``."""
+    ``TRANSFERRING``."""
     ok = all(good for _, good, _ in checks)
     lines = [f"[{'+' if good else '-'}] {name}: {text}" for name, good, text in checks if verbose or not good]
     lines.append("ok" if ok else "not ok")
     headers = {"Cache-Control": "no-store"} if ok else {"Cache-Control": "no-store", "Retry-After": "1"}
     if transferring:
-        headers[names.TRANSFERRING] = "true"
+        headers[TRANSFERRING] = "true"
     return Response(
         ("\n".join(lines) + "\n").encode(), status=200 if ok else 503, headers=headers,
         content_type="text/plain; charset=utf-8",

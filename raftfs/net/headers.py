@@ -1,8 +1,4 @@
-"""The headers in which an answer about a single file or directory carries those fields of an entry for which HTTP has
-no header.
-
-All values are whole numbers. Answers of older servers may lack the last two.
-"""
+"""Header names that clients share with servers, without importing the HTTP server."""
 
 from __future__ import annotations
 
@@ -12,3 +8,6 @@ ENTRY_HEADERS: Final = {
     "created_ms": "Raftfs-Created-Ms", "modified_ms": "Raftfs-Modified-Ms", "inode": "Raftfs-Inode",
     "contents_revision": "Raftfs-Contents-Revision",
 }  # fmt: skip
+"""The fields of an entry for which HTTP has no header. All values are integers; older servers omit the last two."""
+
+TRANSFERRING: Final = "Raftfs-Transferring"  # from /readyz: requests wait for chunks that are moving between members

@@ -18,7 +18,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from raftfs.errors import RaftfsError
-from raftfs.http import names
+from raftfs.net.headers import TRANSFERRING
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, Answer, read_body
 
 PROBE_TARGET: Final = "/readyz"
@@ -55,7 +55,7 @@ async def _health(answer: Answer) -> Health:
     # A node with a full disk is not ready, but still serves reads.
     if not all(line.startswith(b"[-] disk:") for line in lines[:-1]):
         return Health.RUNNING
-    return Health.TRANSFERRING if names.TRANSFERRING in answer.headers else Health.READY
+    return Health.TRANSFERRING if TRANSFERRING in answer.headers else Health.READY
 
 
 class Liveness:

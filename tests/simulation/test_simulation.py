@@ -26,7 +26,7 @@ HANDS_OVER = 10
 FRESH = 20
 """Drawn anew each time. One that fails has found something: its message says how to see it again."""
 QUICK = range(8)
-WITH_LARGE_FILES = (24, 47)
+WITH_LARGE_FILES = (24, 46)
 
 
 def test_a_few_seeds_keep_every_promise() -> None:
