@@ -1,5 +1,5 @@
 # Three nodes and a frontend on one host, for evaluation and development. This setup does not survive the loss of the
-# host or its disk. See README.md in this directory for the commands that create the certificates in ./certs.
+# host or its disk. docs/operations/containers.md shows how to create the certificates in ./certs.
 name: raftfs
 
 x-server: &server
@@ -71,7 +71,8 @@ services:
       - ./certs/frontend.crt:/etc/raftfs/tls/frontend.crt:ro
       - ./certs/frontend.key:/etc/raftfs/tls/frontend.key:ro
 
-  # Optional S3 gateway. Create its token (see README.md), then run: docker compose --profile s3 up --detach
+  # Optional S3 gateway. Create its token (see docs/operations/containers.md), then run:
+  #   docker compose --profile s3 up --detach
   s3:
     <<: *server
     profiles: [s3]

@@ -27,7 +27,7 @@ async def power_off(trial: Trial) -> None:
         raise Wrong(f"{leader}, whose machine has no power, is said to lead")
     looked = await site.play("doctor.yml", refused=True)
     copies.expect_said(looked, f"{leader} is unreachable over SSH")
-    copies.expect_said(looked, "raftfs doctor found something")
+    copies.expect_said(looked, "raftfs doctor found problems")
     await asyncio.to_thread(trial.fleet.boot, [site.places[leader]])
     await site.settled()
 
