@@ -232,7 +232,7 @@ async def _follow(trial: Trial) -> None:
 
 def _expect_refused(recap: Recap, what: str, reason: str) -> None:
     """Raises Wrong if a run was not refused for this reason, or changed something before."""
-    if reason not in recap.said:
+    if reason not in " ".join(recap.said.split()):  # Ansible wraps long messages
         raise Wrong(f"{what} was refused, but not because of {reason!r}:\n{recap.said[-2000:]}")
     if recap.touched:
         raise Wrong(f"{what} was refused after something was changed: {recap.touched}")
