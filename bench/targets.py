@@ -98,8 +98,8 @@ def alone(options: argparse.Namespace, dir: Path) -> Iterator[Figure]:
             # An echo holds the round trip over loopback, too.
             bounds.append(sync_ms + _latency_ms(echo, f"echo-{number}"))
             ours.append(_latency_ms(cluster.url_of(cluster.leader()), f"alone-{number}"))
-    yield Figure("put of 4 KiB on an idle cluster, median", "ms", ours, "one fdatasync plus one HTTP round trip", bounds,
-                 wanted=3.0, least=True)  # fmt: skip
+    yield Figure("put of 4 KiB on an idle cluster, median", "ms", ours, "one fdatasync plus one HTTP round trip",
+                 bounds, wanted=3.0, least=True)  # fmt: skip
 
 
 def _latency_ms(url: str, name: str) -> float:

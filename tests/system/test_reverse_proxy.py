@@ -1,4 +1,5 @@
-"""The configurations of docs/operations/reverse-proxy.md in the real nginx and Caddy, before a frontend and before a node."""
+"""The configurations of docs/operations/reverse-proxy.md in the real nginx and Caddy, before a frontend and
+before a node."""
 
 from __future__ import annotations
 
