@@ -1,5 +1,9 @@
 """Creates backups: reads the tree at one revision, page by page, while the cluster goes on, and fetches only missing
-data."""
+data.
+
+The revision of the previous backup is only a hint, which tells the node which small files to include in its pages.
+Digests decide what is fetched.
+"""
 
 from __future__ import annotations
 

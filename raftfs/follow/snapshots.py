@@ -1,4 +1,8 @@
-"""Snapshots that travel: the target gets one of the same name, which shows the same files at a revision of its own."""
+"""Snapshots that travel: the target gets one of the same name, which shows the same files at a revision of its own.
+
+The source's snapshots are listed after each group of events, so the list includes every snapshot taken between those
+events, and a batch can end at its revision.
+"""
 
 from __future__ import annotations
 

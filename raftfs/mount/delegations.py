@@ -2,7 +2,10 @@
 
 The mount asks for a delegation with a file's first lock, and gives it back, with the locks that programs have then,
 when another client asks or no program has for two seconds. From the moment at which it begins to give one back, it
-decides nothing under it any more, whatever becomes of the request."""
+decides nothing under it any more, whatever becomes of the request.
+
+After a recall, the mount requests no delegation of that file for ten seconds, since another client is using it too.
+"""
 
 from __future__ import annotations
 

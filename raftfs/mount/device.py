@@ -1,7 +1,9 @@
 """Mounting and unmounting a directory with ``fusermount3`` of libfuse, which works for every user.
 
 A mount stays when its process dies, and every call there fails with ENOTCONN until it is unmounted or mounted again. If
-it ended with the process, programs would go on in the local directory below it."""
+it ended with the process, programs would go on in the local directory below it. For that reason, the ``auto_unmount``
+option of ``fusermount3`` is not used.
+"""
 
 from __future__ import annotations
 

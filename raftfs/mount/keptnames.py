@@ -7,7 +7,9 @@ kernel looks up the whole path again, once.
 
 The mount cannot tell such a call from one by the new name, a directory descriptor or the working directory. So it may
 answer ESTALE only where the kernel retries. It does not retry the lookup of a name that ``mkdir``, ``mknod``, ``link``,
-``symlink`` or ``bind`` is about to create."""
+``symlink`` or ``bind`` is about to create. A failed lookup therefore gets ESTALE only if the name exists under the old
+path and ``/proc/TID/syscall`` shows none of these calls.
+"""
 
 from __future__ import annotations
 

@@ -9,7 +9,10 @@ If the store refuses a file, the others are saved all the same. The refused one 
 copy until it is saved.
 
 Without the option, only a journal of SQLite waits here, until it is synced or closed (``Locks.lease_of_journal``). It
-is saved under the lease of its database's locks or not at all, and replaces nothing."""
+is saved under the lease of its database's locks or not at all, and replaces nothing.
+
+Until a file is saved, it has an inode number chosen by the mount, which it keeps until the kernel forgets the file.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The operations on the ACLs of buckets and objects, of which there are two, see ``access``."""
+"""The operations on the ACLs of buckets and objects, of which there are two, see ``access``.
+
+``GetBucketAcl`` asks the nodes as an anonymous client would, so it cannot report anything other than the access that
+actually applies.
+"""
 
 from __future__ import annotations
 

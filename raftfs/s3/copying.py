@@ -1,6 +1,8 @@
 """Copies of objects. The store composes the new file from the chunks of the source, so no bytes are sent.
 
 The source is read only if the copy needs a checksum that the source does not have.
+
+Because a copy is composed, copying an object onto itself also creates a new version.
 """
 
 from __future__ import annotations

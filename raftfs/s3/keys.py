@@ -1,4 +1,8 @@
-"""Access keys: their secrets, and for each key a client of the store with the token that belongs to it."""
+"""Access keys: their secrets, and for each key a client of the store with the token that belongs to it.
+
+A cached secret is read again when a signature does not match. Without access control, every request waits for a
+linearizable read of the secret that was sent after the request arrived; concurrent requests share that read.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""An HTTP request as one of S3: with its bucket, its key and its query, in which names may have no value."""
+"""An HTTP request as one of S3: with its bucket, its key and its query, in which names may have no value.
+
+Text is kept exactly as it was sent. Whitespace is trimmed only from keywords and numbers that S3 defines.
+"""
 
 from __future__ import annotations
 

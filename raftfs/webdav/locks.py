@@ -3,7 +3,7 @@
 The lease of a lock on ``/a/b`` is named ``/a/b/webdav-lock-UUID``. A client that may write at a path may therefore lock
 it, and the name never conflicts with leases for other purposes. As each lock has its own lease, two requests can get
 leases for the same path at the same time. Then the lease with the smaller fencing token counts, so that both requests
-come to the same result.
+come to the same result. Until that is decided, a new lease has only a short lifetime.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Added properties are stored as metadata with the name ``{namespace}local``, so that they are visible through all
 protocols. Plain text is stored as it is. Values with elements or a language are stored as XML, which begins with ``<``.
+
+Changing a property leaves the ETag unchanged. davfs2 relies on this: it sets a property between two PUTs, and sends the
+ETag of the first with the second.
 """
 
 from __future__ import annotations

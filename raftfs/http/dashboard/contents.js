@@ -1,5 +1,7 @@
 // The contents of a file as an element. The page reads text itself, and shows it as text. Other files are loaded from their own
 // address, with a sandbox, so that nothing in them can run with the page's rights.
+//
+// Loading by URL lets the browser fetch a video in ranges.
 
 import {encodePath, request} from "./api.js";
 import {make} from "./dom.js";

@@ -1,5 +1,8 @@
 // Dialogs, and what else covers the page. Back closes the open one and leaves the page as it is: while there is one, the browser's
 // history has one more entry, with the same address.
+//
+// Going back is asynchronous, and the address can change meanwhile, for example through a rename. The page therefore
+// corrects the address afterwards, without reloading anything.
 
 import {at, make} from "./dom.js";
 

@@ -2,6 +2,9 @@
 //
 // A link can send no Authorization header. When a link is followed, the token is therefore put into a cookie for the path of
 // that one file, for a minute. The server accepts the cookie only for reading that file.
+//
+// Reading the file in the page would keep it in memory, and a service worker is available only over TLS. The cookie is
+// SameSite=Strict and accepted only for GET and HEAD, so another site cannot use it to change anything.
 
 import {encodePath, pause, Problem, request, token} from "./api.js";
 import {make} from "./dom.js";

@@ -1,4 +1,7 @@
 // The text of a line of Markdown: emphasis, code, links and pictures.
+//
+// A file can come from anyone, so parsing must take linear time: a failed search is never repeated, and nesting is
+// limited.
 
 import {encodePath} from "./api.js";
 import {make} from "./dom.js";

@@ -1,4 +1,7 @@
 // The entries of a directory, or the results of a search: read page by page, sorted, and kept current by the events.
+//
+// Each page reports its revision, which shows which events are newer. The list is reloaded only if the directory itself
+// has disappeared or the event stream has a gap. Events carry no metadata, so preserved times are fetched afterwards.
 
 import {encodePath, pause, Problem, read, request} from "./api.js";
 import {preservedTime, preservedTimeOf} from "./attributes.js";

@@ -1,4 +1,7 @@
 // Asks the user before a present file or directory is replaced by an older one.
+//
+// The comparison is repeated after the user responds, because others may have added files. If either side exceeds one
+// page of /v1/export, nothing is compared and every present entry counts as deleted or changed.
 
 import {read} from "./api.js";
 import {showDialog} from "./dialogs.js";

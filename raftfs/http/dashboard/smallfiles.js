@@ -1,5 +1,8 @@
 // Sends many small files in one request, a transaction, as the library does for a tree. It succeeds as a whole or not at all;
 // if one file is refused, the others are sent again without it.
+//
+// Each file is written only if its path is free. After a conflict, the page finds out which files exist and asks the
+// user about them.
 
 import {request} from "./api.js";
 import {ANYTHING, NOTHING} from "./upload.js";

@@ -1,4 +1,7 @@
 // Thumbnails of pictures. Each is loaded when it comes into sight; if it leaves sooner, its request ends.
+//
+// Thumbnails are fetched and drawn on a canvas, because an image URL would need a cookie for each one. SVG files are
+// the exception: the browser scales them better than the server could.
 
 import {encodePath, request} from "./api.js";
 import {at, icon, make} from "./dom.js";

@@ -1,4 +1,6 @@
 // Shows files over the whole window, one after the other. The address of the page is then that of the file, and Back closes it.
+//
+// Stepping to another file replaces the history entry instead of adding one, so that Back always returns to the list.
 
 import {actionsFor} from "./actions.js";
 import {choose} from "./choose.js";

@@ -1,4 +1,8 @@
-"""The position of a receiver: a file in the store that says up to which change all was taken."""
+"""The position of a receiver: a file in the store that says up to which change all was taken.
+
+It includes the last path within an event, so that the notifications for a large directory do not start over. Saves are
+rate-limited, and a change to a position file never triggers one.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""``/v1/thumbnails``: small pictures of stored pictures."""
+"""``/v1/thumbnails``: small pictures of stored pictures.
+
+Thumbnails have their own route, not a parameter of ``/v1/files``, because their content type, ETag and errors differ
+and they do not support ranges.
+"""
 
 from __future__ import annotations
 

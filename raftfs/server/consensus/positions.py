@@ -2,6 +2,9 @@
 
 Term and log of a member only advance. A member that is behind a position which it had reported therefore runs on an
 older copy of its data directory. docs/design/membership.md has the argument. Sans-IO.
+
+Positions are optional fields in messages, and add no field to ``rejoin.json``. Older releases therefore ignore them,
+and a node can be downgraded while it rejoins.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ If the other members cannot form a majority without those that were rolled back,
 Once such a member has heard every voter, it therefore takes part with a *vote floor*: it supports only candidates whose
 log is at least as new as the newest one of all voters.
 
-docs/design/membership.md and rollback.md explain why this is safe. Sans-IO.
+docs/design/membership.md explains why this is safe. Sans-IO.
 """
 
 from __future__ import annotations

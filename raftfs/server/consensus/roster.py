@@ -8,6 +8,9 @@ just added) is bound to the first directory that is seen under it.
 A node without data cannot know if it had some before. It votes only if its log has a configuration, or if it is a
 founder: it has heard all members of its bootstrap configuration, and none of them had data either.
 docs/design/membership.md has the reasons. Sans-IO.
+
+A disconnected learner's name can pass to an empty directory, and back again: the learner may merely have been started
+before its disk was mounted.
 """
 
 from __future__ import annotations

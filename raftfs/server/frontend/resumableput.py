@@ -2,6 +2,8 @@
 
 It is sent as an upload with a name, in parts, and each answer says how many bytes are durable. The next leader gets the
 bytes after those. Only bytes that may not be durable yet are kept in memory.
+
+Parts are large because the disks are idle between two of them.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 directory of a stopped node.
 
 The survivor keeps its whole log. It gets a new term with its own vote, an entry that makes it the only member, and a
-new UUID, so that no node of the old cluster can take part; docs/design/consensus.md has the whole argument. The
+new UUID, so that no node of the old cluster can take part; docs/design/membership.md has the whole argument. The
 decision is first stored durably (``recovery.json``), and every step may be repeated: if the process is interrupted, the
 node's next start completes the recovery.
 """

@@ -1,5 +1,9 @@
 """The leader's part of erasure: it removes what rows still have of forgotten versions, in batches, and seals each batch
-in the log. Each member then wipes its own files (``wiping``). What one leader leaves undone, the next one does."""
+in the log. Each member then wipes its own files (``wiping``). What one leader leaves undone, the next one does.
+
+The log must always keep one entry, so on an idle cluster the leader appends an empty ``Erase``. That lets the members
+delete the segments that contain the erased data.
+"""
 
 from __future__ import annotations
 

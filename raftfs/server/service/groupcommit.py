@@ -1,6 +1,9 @@
 """The way of new chunks to this node's disk. Those of long bodies are written as they arrive, and synced in groups.
 
 To make names durable takes a disk about as long for many as for one, and it does so while more bytes arrive.
+
+With a placement table, the leader ends a group explicitly (``chunk.end``). Otherwise the group would wait for chunks
+that went to other members.
 """
 
 from __future__ import annotations

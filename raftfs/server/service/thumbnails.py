@@ -1,6 +1,7 @@
 """Thumbnails: small pictures of stored pictures, made on request and kept in memory.
 
-A process of its own decodes each picture (``drawthumbnail``), so that no stored file can harm the node.
+A process of its own decodes each picture (``drawthumbnail``), so that no stored file can harm the node. Such a process
+starts quickly, so none is kept alive between two images.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Transactions: several changes that are made together or not at all."""
+"""Transactions: several changes that are made together or not at all.
+
+If a transaction is too large for one command, each of its small files becomes a chunk of its own, because the state
+cannot refer to an arbitrary part of a chunk.
+"""
 
 from __future__ import annotations
 

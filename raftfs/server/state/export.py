@@ -3,6 +3,9 @@
 Order and cursor are those of a recursive list (see ``listing``), but the exported directory itself comes first. A file
 with more chunks than fit on a page is continued on the next page. A page also ends when the node would have to hash
 too many bytes for it.
+
+A chunk with patches has no stored digest, so the node has to hash it. It caches these digests, so that copies of the
+file and later exports need no hashing.
 """
 
 from __future__ import annotations
