@@ -61,7 +61,7 @@ async def test_a_lost_lease_is_told(fs: AsyncClient, folder: str) -> None:
                 fs.copy(folder, "/x", lease=lease), fs.set_metadata(folder, {}, lease=lease),
                 fs.rmdir(folder, lease=lease), fs.commit(asked, lease=lease), leave(fs.open("/x", "wb", lease=lease)),
             ):  # fmt: skip
-                with pytest.raises(LeaseLost, match="has expired or was released"):
+                with pytest.raises(LeaseLost, match="is no longer held"):
                     await change
             if error is not None:
                 raise error

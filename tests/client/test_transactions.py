@@ -82,7 +82,7 @@ async def test_too_many_changes_are_refused_before_anything_is_sent(scripted: Sc
                 tx.mkdir(f"/{number}")
 
     async with AsyncClient(scripted.url) as client:
-        with pytest.raises(errors.InvalidRequest, match=r"at most 1000 items.*not 1001"):
+        with pytest.raises(errors.InvalidRequest, match=r"at most 1000 items, but has 1001"):
             await many(client)
     assert scripted.seen == []
 

@@ -87,6 +87,7 @@ async def test_a_successor_of_a_process_that_does_not_respond_is_no_clone(
     members = {"a": free_address(), "b": free_address()}
     gone, b = await start("a", members), await start("b", members)
     await connect(b, "a")
+    await until(lambda: len(gone._peers["b"].incoming) == 3)  # asyncio leaks a connection that races with close()
     # Like a machine that has lost power: it accepts and sends nothing more, and its connections stay open.
     gone._server.close()  # type: ignore[union-attr]
     for task in gone._peers["b"].tasks:

@@ -298,7 +298,7 @@ def test_nothing_is_told_while_the_position_cannot_be_saved(
     [
         (["a:b=http://127.0.0.1:1"], "takes NAME=URL"),
         (["a=127.0.0.1"], "must begin with http://"),
-        (["a=http://127.0.0.1:1", "--notify", "a=http://127.0.0.1:2"], "has a twice"),
+        (["a=http://127.0.0.1:1", "--notify", "a=http://127.0.0.1:2"], "the name a more than once"),
     ],
 )
 def test_wrong_receivers_are_refused_at_the_start(

@@ -174,6 +174,7 @@ class PeerTransport:
         self._configured = {name: split_address(address) for name, address in (configured or {}).items()}
         self._peers: dict[str, _Peer] = {}  # the other members of the roster, by id
         self._server: asyncio.Server | TlsListener | None = None
+        self._is_stopped = False
         self._incoming: set[Connection] = set()  # all open connections that this node accepted
         self._refusals: dict[str, str] = {}
         """name → why its last greeting was refused here; only the latest names, the newest at the end"""
@@ -234,6 +235,7 @@ class PeerTransport:
 
     async def stop(self) -> None:
         """Stop listening and close all connections. Bulk requests under way fail with Unavailable."""
+        self._is_stopped = True
         self._roster.on_change = lambda: None
         for peer in list(self._peers.values()):
             for task in peer.tasks:
@@ -328,6 +330,9 @@ class PeerTransport:
         return connection
 
     def _incoming_made(self, connection: Connection) -> None:
+        if self._is_stopped:  # it was accepted just before the listener was closed
+            connection.abort()
+            return
         self._incoming.add(connection)
         self._ungreeted.append(connection)
         if len(self._ungreeted) > PEER_CONNECTIONS_MAX:
