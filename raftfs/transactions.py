@@ -83,7 +83,10 @@ class FilePart(_Request):
         if [self.path, self.upload, self.data, self.text].count(None) != 3:
             raise ValueError("specify exactly one of path, upload, data and text")
         if self.path is None and (self.offset, self.length, self.revision) != (0, None, None):
-            raise ValueError("offset, length and revision can be used only with path")
+            raise ValueError(
+                "in a part of a composed file, the fields offset, length and revision can be used only with path, "
+                "because they select data from the existing file that path names"
+            )
         return self
 
 

@@ -74,7 +74,7 @@ def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_hist
     CorruptData, OSError.
     """
     if max(policy.last, policy.daily, policy.weekly, policy.monthly) < 1:
-        raise InvalidRequest("specify how many backups to keep")
+        raise InvalidRequest("cannot prune backups: specify how many backups to keep")
     with closing(BackupDirectory(directory, exclusive=True)) as target, closing(References()) as references:
         infos = target.infos()
         groups: dict[str, list[Info]] = {}

@@ -37,7 +37,8 @@ class WatchCalls(ListingCalls):
         except NoSuchRoute:
             if after is not None and after.timeline is not None:
                 raise UpgradeUnfinished(
-                    "this server runs an older release, which cannot verify a bookmark; upgrade all nodes and frontends"
+                    "this server runs an older release, which cannot verify a bookmark (a saved position in the "
+                    "history); upgrade all nodes and frontends"
                 ) from None
         revision = await self.revision(timeout=timeout)
         if after is not None and after.revision > revision:

@@ -18,7 +18,10 @@ def remembering(kind: str, *identity: str) -> Iterator[Path]:
     """Give the path of the file for ``identity`` in the folder ``kind``. The file is missing before the first run. Only
     one process can have it; Conflict for others. Raises ConfigError if this machine cannot keep it."""
     if sys.platform == "win32":
-        raise ConfigError("this feature requires POSIX file locks, which are available only on Linux and macOS")
+        raise ConfigError(
+            "cannot save state for the next run: this feature requires POSIX file locks, "
+            "which are available only on Linux and macOS"
+        )
     import fcntl
 
     try:
@@ -34,7 +37,11 @@ def remembering(kind: str, *identity: str) -> Iterator[Path]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            raise Conflict("another process is already running the same operation", outcome="not_applied") from None
+            raise Conflict(
+                "another process is already running the same operation "
+                "(a two-way sync of the same directories, or a watch of the same path with the same command or URL)",
+                outcome="not_applied",
+            ) from None
         yield path
     finally:
         os.close(lock)

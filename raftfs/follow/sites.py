@@ -152,6 +152,7 @@ async def _require_admin(site: AsyncClient) -> bool:
     me = await site.whoami()
     if not any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in me.grants):
         raise Forbidden(
+            "cannot change the replication state: "
             f"this requires the permission admin:/ at {site.options.endpoints[0]}, which {me.name} does not have"
         )
     return True

@@ -43,5 +43,5 @@ def number_of(error: Exception) -> int:
             if number in (errno.EIO, errno.ETIMEDOUT, errno.ENOSPC) or isinstance(error, errors.ConfigError):
                 log.warning("%s", error)
             return number
-    log.error("a request failed", exc_info=error)
+    log.error("a request failed with an unexpected error; the file system call returns EIO", exc_info=error)
     return errno.EIO

@@ -172,7 +172,9 @@ def test_a_command_that_was_cut_off_runs_again_and_the_others_do_not(home: Path)
                 words, env=environment, cwd=home, capture_output=True, text=True, timeout=30, check=False
             )
             assert (other.returncode, other.stderr) == (
-                exitcodes.CONFLICT, "raftfs: another process is already running the same operation\n"
+                exitcodes.CONFLICT,
+                "raftfs: another process is already running the same operation (a two-way sync of the same "
+                "directories, or a watch of the same path with the same command or URL)\n",
             )  # fmt: skip
             process.send_signal(signal.SIGTERM)
             assert process.wait(30) == -signal.SIGTERM

@@ -57,7 +57,11 @@ class Notifier:
         while True:
             try:
                 position = await self.file.open()
-                log.info("this gateway is now notifying webhook %s of changes after r%d", self.name, position.revision)
+                log.info(
+                    "this gateway is now notifying webhook %s of changes after revision %d",
+                    self.name,
+                    position.revision,
+                )
                 is_waiting = False
                 await _Delivery(self, lease, position).run()
             except errors.Forbidden as error:  # as at a second site, whose changes the first one has told
@@ -112,7 +116,7 @@ class _Delivery:
                 await self._save()
             for message in messages:
                 self._lease.check()
-                await hook.post(message.id, message.body, f"r{event.revision} for {name}", log.warning)
+                await hook.post(message.id, message.body, f"revision {event.revision} for {name}", log.warning)
             self._position = replace(self._position, after=path)
             self._save_within(limits.S3_NOTIFY_SAVE_S)
         self._position = Position(self._position.cluster, event.revision, timeline=event.timeline)
@@ -126,8 +130,8 @@ class _Delivery:
         self._position = Position(old.cluster, now.revision, timeline=now.timeline)
         await self._save()
         log.error(
-            "NOTIFICATIONS ARE LOST: webhook %s will not be notified of the changes from r%d to r%d, because the "
-            "oldest of them are no longer in the history. List the buckets to get their current contents",
+            "NOTIFICATIONS ARE LOST: webhook %s will not be notified of the changes from revision %d to revision %d, "
+            "because the oldest of them are no longer in the history. List the buckets to get their current contents",
             self._notifier.name,
             old.revision + 1,
             now.revision,

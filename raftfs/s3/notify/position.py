@@ -72,7 +72,7 @@ class PositionFile:
                 if version is not None:
                     log.warning(
                         "the delivery position saved in %s is not part of this cluster's history; notifications "
-                        "resume after r%d",
+                        "resume after revision %d",
                         self._path,
                         now.revision,
                     )

@@ -70,8 +70,8 @@ class Records:
                             yield change.path, found
             except errors.Pruned as error:
                 log.error(
-                    "NOTIFICATIONS ARE LOST: webhook %s will not be notified of all changes that r%d made to the "
-                    "objects in %s: %s",
+                    "NOTIFICATIONS ARE LOST: webhook %s will not be notified of some or all of the changes that "
+                    "revision %d made to the objects in %s: %s",
                     self._name,
                     event.revision,
                     place.path,
@@ -92,7 +92,8 @@ class Records:
                 entry = await self._store.stat(f"/{name}", revision=revision)
             except errors.Pruned:
                 log.warning(
-                    "the notification rules of bucket %s at r%d are no longer in the history; using its current rules",
+                    "the notification rules of bucket %s at revision %d are no longer in the history; "
+                    "using its current rules",
                     name,
                     revision,
                 )

@@ -11,6 +11,7 @@ import msgspec
 
 from raftfs.s3.errors import S3Error, not_implemented
 from raftfs.s3.xml import Element, Value
+from raftfs.wording import decoding_problem
 
 PUT: Final = "ObjectCreated:Put"
 """The event of every new object. A watch does not show whether a form, a copy or parts have made it."""
@@ -98,7 +99,7 @@ def load(text: str) -> list[Rule]:
     try:
         return msgspec.json.decode(text or "[]", type=list[Rule])
     except msgspec.MsgspecError as error:
-        raise ValueError(str(error)) from None
+        raise ValueError(decoding_problem(error)) from None
 
 
 def elements(rules: Sequence[Rule]) -> Value:

@@ -79,7 +79,7 @@ async def archive_response(files: Files, path: str, names: str | None, read: Rea
 def _below(path: str, name: str) -> str:
     """Return the path of ``name`` below ``path``. Raises InvalidPath."""
     if not name:
-        raise errors.InvalidPath("one of the names is empty")
+        raise errors.InvalidPath("cannot create the ZIP download: one of the names is empty")
     return paths.normalize(f"{'' if path == paths.ROOT else path}/{name}")
 
 

@@ -55,7 +55,10 @@ class Authenticator:
                 caller.require("admin", ROOT)
                 await self._access.require_valid_caller(request.remaining_s())
             if need is Need.RIGHTS and not caller.grants:
-                raise Forbidden(f"this request requires a permission on at least one path, and {caller.name} has none")
+                raise Forbidden(
+                    f"permission denied: this request requires a permission on at least one path, and {caller.name} "
+                    "has none (its token or certificate grants no role, such as reader, on any path)"
+                )
             response = await answer(request)
         if need is Need.PATHS and not caller.touched and not request.relayed and response.status < 400:
             raise RaftfsError(f"internal server error: {request.method} {request.route} did not check permissions")
@@ -133,8 +136,9 @@ class Authenticator:
             return None
         if not believed:
             raise Unauthorized(
-                "the request has no access token, and the server that forwarded it is not trusted to vouch for client "
-                "certificates: its own certificate names neither a member nor a frontend listed in [auth] frontends"
+                "the request has no access token, and the server that forwarded it is not trusted to verify client "
+                "certificates on this node's behalf: "
+                "that server's own certificate names neither a member nor a frontend listed in [auth] frontends"
             )
         request.client.certificate = name
         return name if members and name in self._access.members else None

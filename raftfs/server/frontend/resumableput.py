@@ -107,7 +107,10 @@ class ResumablePut(NamedUpload):
         while at < end:
             async with self._reading:  # an attempt that is being cancelled may still read
                 if (begin := at - self.offset) < 0:
-                    raise IncompleteBody("this attempt was abandoned, and a later attempt has already sent more data")
+                    raise IncompleteBody(
+                        "cannot forward the upload: "
+                        "this attempt was abandoned, and a later attempt has already sent more data"
+                    )
                 piece = bytes(self._kept[begin : begin + limits.CLIENT_BLOCK_BYTES])
                 if not piece and not body.complete:
                     piece = await body.pull()

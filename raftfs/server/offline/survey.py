@@ -310,7 +310,10 @@ def choose(surveys: Sequence[Survey]) -> Survey:
             )
     for kind in ("id", "uuid"):
         if len({getattr(survey, kind) for survey in surveys}) < len(surveys):
-            raise ConfigError(f"two of the surveys being compared have the same {kind}")
+            raise ConfigError(
+                f"two of the surveys being compared have the same {kind}: "
+                "each survey (the output of `raftfs recover --dry-run --json`) must come from a different node"
+            )
     able = [survey for survey in surveys if all(map(survey.has_applied, surveys))]
     best = max(able, key=lambda survey: (survey.rank, -survey.missing_bytes))
     bound = {member.uuid for member in best.members if member.voter}

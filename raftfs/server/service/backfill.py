@@ -308,7 +308,7 @@ class Backfill:
                 break
         if len(self._still_missing) < before:
             _log.info(
-                "backfill: fetched %d chunks, %d are still missing",
+                "backfill: fetched %d chunks, %d are still missing on this node",
                 before - len(self._still_missing),
                 len(self._still_missing),
             )

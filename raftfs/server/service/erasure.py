@@ -111,7 +111,7 @@ class Eraser:
             for content in patched:
                 await self._folder.fold(content, limits.ERASURE_FOLD_S_MAX)
         else:
-            raise Unavailable("their patches could not be compacted")
+            raise Unavailable("the files' patches (small writes stored separately) could not be compacted into chunks")
         after: tuple[int, int] | None = (0, 0)
         while after is not None:
             pieces, after = await self._find(remnants.find_partial_chunks, after)

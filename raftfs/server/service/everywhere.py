@@ -55,7 +55,9 @@ class Everywhere:
                     await self._pause(behind, ends_s, limits.MEMBERS_POLL_S)
         except errors.Pruned:  # a repetition that comes very late
             raise errors.Unavailable(
-                "the write was applied, but too long ago to check that every member has its chunks", outcome="applied"
+                "cannot confirm ack=all: "
+                "the write was applied, but too long ago to check that every member has its chunks",
+                outcome="applied",
             ) from None
 
     def _lacking_entries(self, index: int) -> list[str]:

@@ -115,6 +115,7 @@ class _Filler:
         self._written += len(data)
         if self._written > self._written_max:
             raise TooLarge(
+                "cannot compose the file: "
                 f"more than {self._written_max} bytes of the sources are in small pieces that would have to be "
                 "rewritten: compose fewer files at once",
                 outcome="not_applied",

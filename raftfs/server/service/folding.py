@@ -70,7 +70,8 @@ class Folder:
         folding = self._start(patched)
         if not (await asyncio.wait([folding], timeout=timeout_s))[0]:
             raise DeadlineExceeded(
-                "earlier patches of the file are still being compacted into its chunks: try again",
+                "earlier patches of the file (small writes stored separately) are still being compacted into its "
+                "chunks: try again",
                 outcome="not_applied",
             )
         if isinstance(error := folding.exception(), UnknownOutcome):
@@ -94,7 +95,11 @@ class Folder:
                 await self._sender.wait_for_copies([upload])
                 await self._proposer.propose(FoldPatches(patched.content, upload))
         except RaftfsError as error:
-            _log.info("could not compact %d bytes of patches yet: %s", patched.bytes, error.detail)
+            _log.info(
+                "could not compact %d bytes of patches (small writes stored separately) yet: %s",
+                patched.bytes,
+                error.detail,
+            )
             self._failed_s = self._clock.monotonic()
             if upload is not None:
                 self._uploads.abort(upload)

@@ -61,7 +61,9 @@ class GarbageCollector:
         await self._consensus.barrier(timeout_s=self._timeout_s)
         answers = await self._cluster.ask_all()
         if answers.get(self._consensus.leader_id or "") is None:
-            raise Unavailable("the leader did not report its grace period (chunk_grace_s)")
+            raise Unavailable(
+                "cannot delete unreferenced chunks: the leader did not report its grace period (chunk_grace_s)"
+            )
         due_s = began_s - max(answer.chunk_grace_s for answer in answers.values() if answer is not None)
         if self._consensus.rejoining is not None:
             raise Unavailable(

@@ -104,7 +104,7 @@ class Members:
             raise _other_directory(record, meant)
         rest = self._consensus.configuration.without(name)
         if not rest.voters:
-            raise Conflict(f"{name} is the only voting member", outcome="not_applied")
+            raise Conflict(f"cannot remove the member: {name} is the only voting member", outcome="not_applied")
         has_data = bool(record.uuid or record.voter)
         if has_data and not force:
             await self._catch_up(ends_s)
@@ -112,7 +112,11 @@ class Members:
         if name == self._cluster.node_id:
             await self._consensus.transfer(timeout_s=_remaining_s(ends_s))
             self._proposer.require_leader()
-            raise Unavailable("no other member can take over the leadership", outcome="not_applied", retry_after_s=1.0)
+            raise Unavailable(
+                "cannot remove the leader: no other member can take over the leadership",
+                outcome="not_applied",
+                retry_after_s=1.0,
+            )
         checked = await self._require_chunks(name, force, ends_s, drained=True) if has_data else None
         await self._change(name, record, None, ends_s, checked)
         log.info("removed member %s", name)
@@ -146,7 +150,10 @@ class Members:
             raise _other_directory(old, meant)
         if alive:
             # A busy member may not answer in time. To replace it would exclude its data directory for good.
-            raise Conflict(f"{name} is still running; stop it first, or remove it", outcome="not_applied")
+            raise Conflict(
+                f"cannot replace the member: {name} is still running; stop it first, or remove it",
+                outcome="not_applied",
+            )
         checked = None
         if old.uuid or old.voter:
             await self._catch_up(ends_s)
@@ -189,7 +196,9 @@ class Members:
         """Raise Conflict if another member has one of these addresses."""
         for member in self._consensus.configuration.members:
             if member.id != new.id and (member.peer == new.peer or member.url == new.url):
-                raise Conflict(f"member {member.id} already uses that address", outcome="not_applied")
+                raise Conflict(
+                    f"member {member.id} already uses that address (the peer address or the URL)", outcome="not_applied"
+                )
 
     async def transfer(self, to: str | None = None, *, timeout_s: float | None = None) -> None:
         """Transfer the leadership to the member ``to``, or to the one with the newest log. Raises NotFound, Conflict,
@@ -200,7 +209,7 @@ class Members:
         if to is not None and not self._get_member(to).voter:
             raise Conflict(f"{to} is not a voter yet, so it cannot become the leader", outcome="not_applied")
         if not self._consensus.configuration.voters - {self._cluster.node_id}:
-            raise Conflict("there is no other voting member", outcome="not_applied")
+            raise Conflict("cannot transfer leadership: there is no other voting member", outcome="not_applied")
         if not await self._consensus.transfer(timeout_s=self._proposer.timeout_s(timeout_s), to=to):
             raise Unavailable(
                 f"the leadership transfer to {to or 'another member'} timed out",

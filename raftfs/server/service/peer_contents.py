@@ -101,7 +101,7 @@ class PeerContents:
         except UNDECODABLE as error:
             raise InvalidRequest(f"invalid request for file contents: {error}") from None
         if sum(request.lengths.values()) > limits.REPAIR_BATCH_BYTES + PLACE_BYTES_MAX:
-            raise InvalidRequest("too many contents were requested at once")
+            raise InvalidRequest("cannot send file data for a repair: too many contents were requested at once")
         here = dict(self._hashes())
         if any(here.get(index, theirs) != theirs for index, theirs in request.hashes):
             raise Unavailable(f"the state databases of {self._me} and {peer} differ")

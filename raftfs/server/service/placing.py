@@ -57,6 +57,7 @@ class Placing:
         table, used, answers = self._reader.placement(), await self._used_bytes(), await self._cluster.ask_all()
         if present not in (None, table.number):
             raise PreconditionFailed(
+                f"cannot apply the new placement, because "
                 f"the placement table has changed: its number is now {table.number}, not {present}"
             )
         sizes = _disk_sizes(table, used, answers)
@@ -70,7 +71,10 @@ class Placing:
         """Return the table that a wish leads to. Raises InvalidRequest for members that do not exist, Unavailable if a
         member does not say how large its disk is, and Conflict if the disks have no room for all copies."""
         if self._reader.applied().version < PLACEMENT_SINCE:
-            raise Conflict("not all members run a release that supports placement; see `raftfs cluster status`")
+            raise Conflict(
+                "cannot change the placement of replicas: "
+                "at least one member is not yet running a release that supports placement; see `raftfs cluster status`"
+            )
         copies = wish.copies if wish.copies is not None else table.copies or limits.COPIES_DEFAULT
         leaving = _leaving(wish, table, sizes.keys())
         if copies == 1:

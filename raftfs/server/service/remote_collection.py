@@ -56,7 +56,9 @@ class RemoteCollector:
     async def _on_referenced(self, _peer: str, payload: memoryview) -> bytes:
         """Return the referenced digests that begin with the given byte."""
         if len(payload) != 1:
-            raise InvalidRequest("the request must contain the first byte of the digests")
+            raise InvalidRequest(
+                "cannot list referenced chunks: the request must contain the first byte of the digests"
+            )
         first = payload[0]
         await self._consensus.barrier(timeout_s=self._timeout_s)
         digests = await self._thread.call(lambda reader: b"".join(reader.chunks_under(first)))

@@ -105,7 +105,9 @@ class Locks:
         for lock in locks or ():
             _check_place(lock.owner, lock.start, lock.stop)
         if len({(lock.owner, lock.start) for lock in locks or ()}) != len(locks or ()):
-            raise Refused(Code.INVALID, "two locks of one owner begin at the same byte")
+            raise Refused(
+                Code.INVALID, "cannot return the lock delegation: two locks have the same owner and start offset"
+            )
         token = self._leases.check(command.lease).token
         found = find_delegation(self._db, [key], self._meta.clock_ms)
         if found is not None and (found.token, found.number) == (token, command.number):

@@ -43,7 +43,8 @@ class Patching:
         if patched is not None and not patched.goes_on(source.size):
             raise Refused(
                 Code.SOURCE_CHANGED,
-                f"{file.sources[0].path} accepts no more patches until the existing ones have been compacted",
+                f"{file.sources[0].path} accepts no more patches until the existing ones have been compacted "
+                "(patches are small writes that are stored separately from the file's chunks)",
             )
         series = self._begin_series(source.content) if patched is None else patched.series
         return self._tree.commit(file, resolved, self._add_content(series, command.patches, file.size))

@@ -44,6 +44,7 @@ class Places:
         if command.present != present:
             raise Refused(
                 Code.PRECONDITION_FAILED,
+                f"cannot apply the new placement, because "
                 f"the placement table has changed: its number is now {present}, not {command.present}",
             )
         if command.copies or command.slots or command.leaving:

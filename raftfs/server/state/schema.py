@@ -202,7 +202,7 @@ def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> M
         " state_hash, user_version FROM meta, pragma_user_version"
     ).fetchone()
     if row is None:
-        raise sqlite3.DatabaseError("the row of counters is missing")
+        raise sqlite3.DatabaseError("the row of counters is missing from the table meta of the state database")
     return Meta(formats, *row)
 
 
