@@ -107,6 +107,19 @@ def test_raftfs_leader_without_a_majority_steps_down_within_an_election_timeout(
     assert not cluster.is_leader("a")
 
 
+def test_raftfs_leader_stays_only_while_entries_move_to_a_majority(guarded: GuardedMaker) -> None:
+    cluster = guarded("abcde")
+    cluster.elect("a")
+    cluster.run(0.2, step_s=0.05)
+    for moving, leads in (("bc", True), ("b", False)):
+        for _ in range(cluster.times.election_timeout_ms_max // 50 + 2):
+            for peer in moving:
+                cluster.nodes["a"].raft.alive(peer)
+            cluster.clock.advance(0.05)
+            cluster.tick("a")  # no message is delivered
+        assert cluster.is_leader("a") == leads
+
+
 def test_raftfs_replaces_a_dead_leader_long_before_the_election_timeout(guarded: GuardedMaker) -> None:
     cluster = guarded()
     cluster.elect("a")

@@ -141,7 +141,13 @@ class LeadsWithoutQuorum(Raft):
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self._engine._raft._SyncObj__conf.leaderFallbackTimeout = 3e8
+        self._tick_engine = self._engine.tick
+        self._engine.tick = self._tick_as_if_all_answered  # type: ignore[method-assign]
+
+    def _tick_as_if_all_answered(self) -> None:
+        for peer in self.state.peers:
+            self._engine.heard(peer)
+        self._tick_engine()
 
 
 class AppliesBeforeDurable(Raft):
