@@ -28,6 +28,8 @@ from raftfs.server.consensus.rpc import Handler
 from raftfs.testing.invariants import Violation
 from raftfs.testing.simulation.loop import Process, ProcessEnded, VirtualLoop
 
+IN_FLIGHT_BYTES = 1024
+"""A leader sends entries to a follower while fewer bytes than this are unacknowledged."""
 _REDIAL_S = (0.02, 0.5)
 _REFUSED_REDIAL_S = 1.0
 _TICK_S = 1e-6  # minimum time between two messages on one connection, so that their order is certain
@@ -47,7 +49,8 @@ Trace = Callable[..., None]
 
 
 class _Frame(bytes):
-    """An encoded message. ``size``: its bytes without the members' positions, which flow control does not cover."""
+    """An encoded message. ``size``: its bytes as far as flow control covers them. That excludes the members'
+    positions, and the part of an entry that exceeds the window: an entry is a batch of commands, and is never split."""
 
     size: int
 
@@ -55,8 +58,10 @@ class _Frame(bytes):
     def of(cls, message: m.Message) -> _Frame:
         frame = cls(m.encode(message))
         frame.size = len(frame)
-        if isinstance(message, m.Append) and message.positions:
-            frame.size -= len(msgspec.msgpack.encode(message.positions))
+        if isinstance(message, m.Append):
+            frame.size -= sum(max(0, len(entry.data) - IN_FLIGHT_BYTES) for entry in message.entries)
+            if message.positions:
+                frame.size -= len(msgspec.msgpack.encode(message.positions))
         return frame
 
 

@@ -42,7 +42,7 @@ from raftfs.testing.simulation.largefiles import large_path, read_back
 from raftfs.testing.simulation.locker import LockingClient
 from raftfs.testing.simulation.loop import VirtualLoop
 from raftfs.testing.simulation.names import ForgetsNames
-from raftfs.testing.simulation.network import Network
+from raftfs.testing.simulation.network import IN_FLIGHT_BYTES, Network
 from raftfs.testing.simulation.node import Flows, Machine, NoChunks, Node
 from raftfs.testing.simulation.operator import Operator, member
 from raftfs.testing.simulation.placer import Placer
@@ -80,7 +80,6 @@ _TAIL_BYTES: Final = 2048
 _APPEND_BYTES: Final = (100, 600, 2**20)
 """Limits for the entries in one message. They are so low that a leader often needs several messages, as with large
 entries."""
-_IN_FLIGHT_BYTES: Final = 1024
 _CONVERGED_S_MAX: Final = 300.0
 
 
@@ -245,9 +244,9 @@ class Simulation:
         members = [member(name) for name in self._names]
         sizes, flows = (
             rng.choice(_LOG_SIZES),
-            Flows(self._plant.append_bytes or rng.choice(_APPEND_BYTES), _IN_FLIGHT_BYTES),
+            Flows(self._plant.append_bytes or rng.choice(_APPEND_BYTES), IN_FLIGHT_BYTES),
         )
-        self._network.in_flight_bytes_max = 3 * _IN_FLIGHT_BYTES + self._uploads * APPENDED_BYTES_MAX
+        self._network.in_flight_bytes_max = 3 * IN_FLIGHT_BYTES + self._uploads * APPENDED_BYTES_MAX
         parts = _on_simulated_disks(self._plant.parts)
 
         def make(name: str, members: list[MemberConfig], rng: random.Random) -> Node:
