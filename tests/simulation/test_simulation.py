@@ -17,10 +17,11 @@ from raftfs.testing.simulation.coverage import KINDS, total
 from raftfs.testing.simulation.planted import PLANTS
 from raftfs.testing.simulation.simulation import Plant
 
-FIXED = (*range(80), 205, 300885, 401322, 167509855)
-"""205: members that are drained of their chunks and removed. 300885: a machine that is emptied and added again while
-its old process was heard a moment ago. 401322: one that is hundreds of large entries behind when the faults end.
-167509855: power that goes while pages get their checksums."""
+FIXED = (*range(80), 157, 205, 360, 300885, 401322, 167509855)
+"""157, 205, 360: members change while chunks are placed, and in some of these the removal of a drained member is
+requested. 300885: a machine that is emptied and added again while its old process was heard a moment ago. 401322: one
+that is hundreds of large entries behind when the faults end. 167509855: power that goes while pages get their
+checksums."""
 HANDS_OVER = 10
 """A leader with a bad disk chooses its successor among equals: once, the order of a set decided."""
 FRESH = 20
