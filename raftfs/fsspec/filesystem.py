@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import os
 import re
+import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from datetime import UTC, datetime
@@ -49,6 +50,7 @@ from raftfs.models import Entry
 SCHEME: Final = "raftfs://"
 PORT_DEFAULT: Final = 7400
 _MISSING: Final = (NotFound, NotADirectory)
+_STARTED_S: Final = time.time()  # reported for the root directory, whose stored times are 0
 _VARIABLES: Final = (
     variables.ENDPOINTS_VARIABLE,
     variables.CA_VARIABLE,
@@ -579,8 +581,8 @@ def _as_info(entry: Entry) -> dict[str, Any]:
         "type": entry.type,
         "revision": entry.revision,
         "contents_revision": entry.contents_revision,
-        "created": entry.created_ms / 1000,
-        "mtime": entry.modified_ms / 1000,
+        "created": entry.created_ms / 1000 or _STARTED_S,
+        "mtime": entry.modified_ms / 1000 or _STARTED_S,
         "content_type": entry.content_type,
         "metadata": entry.metadata,
     }

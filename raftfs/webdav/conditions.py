@@ -63,7 +63,7 @@ def is_known(headers: Mapping[str, str], entry: Entry) -> bool:
     if (unwanted := headers.get("If-None-Match")) is not None:
         return matches(unwanted, entry)
     date = date_of(headers.get("If-Modified-Since"))
-    return date is not None and modified(entry) <= date
+    return date is not None and entry.modified_ms != 0 and modified(entry) <= date
 
 
 class Condition(NamedTuple):

@@ -54,8 +54,14 @@ def _of_room(show: Callable[[Room], int | None]) -> Callable[[Subject], str | No
     return text
 
 
-def _created(subject: Subject) -> str:
-    return datetime.fromtimestamp(subject.entry.created_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+def _created(subject: Subject) -> str | None:
+    created_ms = subject.entry.created_ms  # 0 for the root directory, which has no times
+    return datetime.fromtimestamp(created_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ") if created_ms else None
+
+
+def _modified(subject: Subject) -> str | None:
+    modified_ms = subject.entry.modified_ms
+    return formatdate(modified_ms // 1000, usegmt=True) if modified_ms else None
 
 
 _SCOPES: Final = "".join(
@@ -66,7 +72,7 @@ _KNOWN: Final[Mapping[str, Callable[[Subject], str | None]]] = {
     DAV + "getcontentlength": _of_file(lambda entry: str(entry.size)),
     DAV + "getcontenttype": _of_file(lambda entry: escape(entry.content_type or TYPE_DEFAULT)),
     DAV + "getetag": _of_file(lambda entry: escape(etag(entry))),
-    DAV + "getlastmodified": lambda subject: formatdate(subject.entry.modified_ms // 1000, usegmt=True),
+    DAV + "getlastmodified": _modified,
     DAV + "resourcetype": lambda subject: dav("collection") if subject.entry.type == "directory" else "",
     DAV + "supportedlock": lambda _: _SCOPES,
     DAV + "lockdiscovery": lambda subject: "".join(map(active, subject.locks.covering(subject.entry.path))),

@@ -80,7 +80,9 @@ async def head(call: Call) -> Response:
 
 
 def _describe(entry: Entry) -> dict[str, str]:
-    headers = {"Last-Modified": formatdate(entry.modified_ms // 1000, usegmt=True), **_SAFE}
+    headers = dict(_SAFE)
+    if entry.modified_ms:  # the root directory has no times
+        headers["Last-Modified"] = formatdate(entry.modified_ms // 1000, usegmt=True)
     if entry.type == "directory":
         return headers | {"Content-Type": _HTML_TYPE}
     content_type = entry.content_type or TYPE_DEFAULT

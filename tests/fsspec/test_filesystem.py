@@ -370,6 +370,11 @@ def test_a_reader_keeps_its_version_in_other_processes_too(
     assert fs.created(path) <= fs.modified(path)
 
 
+def test_the_root_directory_is_not_from_1970(fs: RaftfsFileSystem) -> None:
+    assert fs.created("/") == fs.modified("/")
+    assert fs.modified("/").year > 1970
+
+
 def test_progress_and_local_files(fs: RaftfsFileSystem, folder: str, tmp_path: Path) -> None:
     (tmp_path / "up").write_bytes(os.urandom(3_000_000))
     sent, fetched = Callback(), Callback()

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import time
 
 from raftfs import limits
 from raftfs.models import Entry
-from raftfs.mount.answers import Owner
+from raftfs.mount.answers import Owner, times
 from raftfs.mount.freshness import Freshness
 from raftfs.mount.nodes import Node
 from raftfs.mount.store import Seen, Store
@@ -20,6 +21,11 @@ def seen(path: str, revision: int, inode: int) -> Seen:
         created_ms=0, modified_ms=0, inode=inode,
     )  # fmt: skip
     return Seen(entry, revision)
+
+
+def test_the_root_directory_is_not_from_1970() -> None:
+    shown = times(Tree("/", seen("/", 1, 0)).root)
+    assert 0 < shown.atime_ns == shown.mtime_ns == shown.ctime_ns <= time.time_ns()
 
 
 def test_an_open_file_keeps_its_name_when_the_node_that_stands_for_it_is_forgotten() -> None:

@@ -78,6 +78,14 @@ def test_what_the_store_knows(drive: Drive, folder: str, cluster: Cluster) -> No
     assert b"<D:resourcetype><D:collection/></D:resourcetype>" in drive("PROPFIND", folder, Depth="0").body
 
 
+def test_the_root_directory_has_no_times(drive: Drive) -> None:
+    found = drive("PROPFIND", "/", Depth="0").properties()["/"]
+    assert DAV + "resourcetype" in found
+    assert not found.keys() & {DAV + "getlastmodified", DAV + "creationdate"}
+    answer = drive("HEAD", "/", If_Modified_Since="Thu, 01 Jan 2026 00:00:00 GMT")
+    assert (answer.status, answer.headers.get("Last-Modified")) == (200, None)
+
+
 def test_what_is_asked_for(drive: Drive, folder: str) -> None:
     drive("PUT", f"{folder}/f", "1")
     drive("PROPPATCH", f"{folder}/f", SET.format("<x:a>1</x:a>"))
