@@ -163,7 +163,7 @@ def test_no_figures_of_the_cluster_under_an_error(browser: Browser, cluster: Loc
     browser.one("#missing", "under-replicated")
     with failing(browser, "v1/cluster"):
         browser.one("#state", "blocked")
-        browser.one("#missing", "unknown")
+        browser.one("#missing", "status is unavailable")
         assert not browser.all("#members li")
     browser.one("#members li")
     assert not browser.complaints()
