@@ -132,7 +132,7 @@ def test_one_that_cannot_go_holds_up_no_other(
         (tmp_path / f"{number}.txt").write_text("x")
     log_in(browser, cluster, "/mixed")
     choose(browser, *tmp_path.glob("*.txt"))
-    browser.one("#uploads li.bad", "a folder with this name")
+    browser.one("#uploads li.bad", "is a directory")
     browser.one("#uploads h2", "1 file failed to upload")
     assert [entry.type for entry in client.list("/mixed")] == ["file", "directory", "file", "file", "file"]
     browser.click("#uploads li button", "Cancel")

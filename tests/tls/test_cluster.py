@@ -267,7 +267,8 @@ def test_a_removed_member_is_not_heard_any_more_although_its_certificate_is_good
         context = attacker(issued(ca, victim))
         assert greet(cluster.peer(other), hello, context) == "welcome"
         port = int(cluster.peer(victim).rsplit(":", 1)[1])
-        assert established(cluster, other, port)
+        # That greeting came from another process, so the connections with the member are opened again.
+        wait_until("it to be connected", lambda: established(cluster, other, port))
         with cluster.client() as client:
             client.cluster_remove(victim)
         wait_until("it to be heard no more", lambda: "is not a member" in greet(cluster.peer(other), hello, context))
