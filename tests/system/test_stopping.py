@@ -11,7 +11,7 @@ from .clusters import running, settle, wait_until
 from .ledger import Ledger, Writers, fetcher
 
 ROUNDS_MAX = 8
-_LEADS = re.compile(r"term \d+: (\w+) leads")
+_LEADS = re.compile(r"term \d+: (\w+) is the leader")
 
 
 def test_a_leader_that_is_stopped_hands_over_first() -> None:
