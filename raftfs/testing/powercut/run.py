@@ -242,7 +242,7 @@ class _Run(Trial):
         report.faults = {**dict(sorted(self._done.items())), "snapshots installed": snapshots}
         report.schedule.append(f"in all: {dict(sorted(self._open.items()))}")
         # Nodes can repair damage with the help of others, but a power cut must not cause any.
-        damage = self._logged(r"damage|rejoin")
+        damage = self._logged(r"damage|corrupt|rejoin")
         report.complaints += [f"a power cut was taken for damage: {line}" for line in damage[:_SHOWN_MAX]]
 
     def _logged(self, pattern: str) -> list[str]:
