@@ -48,11 +48,11 @@ run: dev  ## install into .venv and run three nodes and a frontend until Ctrl-C
 dev:  ## make .venv with raftfs in it, linked to this work tree
 	@$(ENVIRONMENT)
 
-test:  ## lint, types, import rules, quick tests and one real cluster: 4 minutes
+test:  ## lint, types, import rules, quick tests and one real cluster: 6 to 9 minutes
 	@$(ENVIRONMENT) test
 	@$(TOGETHER) check-style check-types check-imports pytest-quick
 
-test-cluster:  ## all else that needs real processes, playbook lint and the documentation: 17 minutes
+test-cluster:  ## all else that needs real processes, playbook lint and the documentation: 20 to 30 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
 	@$(TOGETHER) pytest-cluster check-more
 

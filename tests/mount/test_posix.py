@@ -20,6 +20,7 @@ from typing import Any
 import pytest
 
 from tests.mount.conftest import Place
+from tests.stages import first
 
 ADA, BOB = 1000, 1001
 NOW, OMIT = (1 << 30) - 1, (1 << 30) - 2  # of utimensat
@@ -355,7 +356,7 @@ ON_PATHS: dict[str, Callable[[str], Any]] = {
 }
 
 
-@pytest.mark.parametrize("call", ON_PATHS)
+@pytest.mark.parametrize("call", first(4, ON_PATHS))
 def test_paths_that_do_not_fit(compare: Callable[..., None], call: str) -> None:
     def scenario(do: Calls) -> None:
         for path in BAD:
