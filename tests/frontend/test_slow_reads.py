@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -20,6 +21,15 @@ from .conftest import Open
 from .scripted import Exchange, ScriptedNode
 
 TARGETS = ["/v1/dirs/", "/v1/history/?removed"]  # on a multiplexed connection, and by HTTP
+
+
+@pytest.fixture(autouse=True)
+def no_garbage_collection():
+    """A full collection of a test worker's heap can stall the event loop, which the nodes share, for longer than a
+    node may be silent."""
+    gc.disable()
+    yield
+    gc.enable()
 
 
 def counted(cluster: InProcessCluster, route: str) -> float:
