@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
 
 AT_VALUES: Final = 'a time (2h, "2 hours ago", "yesterday 14:00", 2026-12-01) or a snapshot name'
-"""What ``--at`` accepts, for its help."""
+"""The accepted values of ``--at``, for its help text."""
 
 At = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Like --revision, but takes {AT_VALUES}.")]
 """The option of a command that has a --revision of its own."""

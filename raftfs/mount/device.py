@@ -1,7 +1,7 @@
 """Mounting and unmounting a directory with ``fusermount3`` of libfuse, which works for every user.
 
 A mount stays when its process dies, and every call there fails with ENOTCONN until it is unmounted or mounted again. If
-it ended with the process, programs would go on in the local directory below it. For that reason, the ``auto_unmount``
+it ended with the process, programs would silently use the underlying local directory. Therefore the ``auto_unmount``
 option of ``fusermount3`` is not used.
 """
 

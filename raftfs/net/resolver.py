@@ -35,7 +35,7 @@ def _ask_system(host: str) -> list[str]:
 
 
 class _Name:
-    """What is known about one host name."""
+    """The cached addresses and the lookup state of one host name."""
 
     def __init__(self) -> None:
         self.addresses: list[str] = []

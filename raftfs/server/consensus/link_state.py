@@ -1,4 +1,4 @@
-"""What a member knows about its network path to another member: how data move on it, and why it cannot connect."""
+"""The state of the network path to another member: its transfer progress, and the cause of connection failures."""
 
 from __future__ import annotations
 
