@@ -125,6 +125,8 @@ def limits_name_their_unit(source: Source) -> Iterator[str]:
                 yield f"{source.name}:{node.lineno}: {node.target.id} names no unit"
 
 
+STATE_MACHINE = "raftfs/server/state/"
+
 READ_ONLY = {"export", "glob", "keyhistory", "listing", "pages", "quotalist", "reader"}
 READ_ONLY |= {"pack_wiping", "page_wiping", "remnants", "wiping"}
 """Modules of ``raftfs/server/state`` that no command runs through."""
@@ -163,8 +165,8 @@ DECIDES_NOTHING = {
 def the_active_format_says_what_is_judged_by(source: Source) -> Iterator[str]:
     """A number or a pattern that decides what the state machine answers belongs to a format (``state/rules.py``): nodes
     of two releases with two values would come to two states."""
-    folder, _, module = source.name.removesuffix(".py").rpartition("/")
-    if folder != "raftfs/server/state" or module in ("rules", *READ_ONLY):
+    module = source.name.removesuffix(".py").removeprefix(STATE_MACHINE)
+    if not source.name.startswith(STATE_MACHINE) or module in ("rules", *READ_ONLY):
         return
     found: list[tuple[int, str]] = []
     for node in ast.walk(source.tree):
@@ -243,6 +245,11 @@ def test_work_tree_keeps_every_rule() -> None:
     assert not complaints, "\n" + "\n".join(complaints)
 
 
+def test_every_exempt_module_of_the_state_machine_exists() -> None:
+    exempt = {"rules", *READ_ONLY, *DECIDES_NOTHING}
+    assert [module for module in exempt if not (ROOT / STATE_MACHINE / f"{module}.py").exists()] == []
+
+
 def _function(lines: int) -> str:
     return "def f():\n" + "    pass\n" * (lines - 1)
 
@@ -282,6 +289,7 @@ VIOLATIONS = [
         "raftfs/server/state/quotas.py",
         "from raftfs.limits import CHUNK_BYTES\n",
     ),
+    (the_active_format_says_what_is_judged_by, "raftfs/server/state/a/b/rules.py", "from raftfs.limits import X_MAX\n"),
     (the_active_format_says_what_is_judged_by, "raftfs/server/state/tree.py", "_MOST: Final = 2**53 - 1\n"),
     (the_active_format_says_what_is_judged_by, "raftfs/server/state/tree.py", "_NAME = re.compile('[a-z]+')\n"),
 ]
