@@ -3,8 +3,9 @@
 Field names follow the Raft paper (figure 2). ``seq`` numbers the appends of a process; a reset that answers an append
 older than the last reset is stale. Entries carry their term; their index follows from ``prev_index``.
 
-New fields go at the end, with a default, as older releases skip them. A new message, which older releases do not know,
-needs a higher ``raftfs.versions.PROTOCOL_VERSION``, and may be sent only to members whose greeting names that version.
+A message is encoded as an array that begins with its tag, which never changes. New fields go at the end, with a
+default, as older releases skip them. A new message needs a higher ``PROTOCOL_VERSION``, and may be sent only to members
+whose greeting names that version.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ class ProtocolViolation(Exception):
     """A peer sent a message that no correct member sends. Its connection is closed, and the message is not used."""
 
 
-class _Message(msgspec.Struct, frozen=True, array_like=True, tag=True):
+class _Message(msgspec.Struct, frozen=True, array_like=True):
     """Base class of the messages. ``term``: the sender's, unless the message says otherwise."""
 
     term: Count
@@ -47,7 +48,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
     committed: Count = 0
 
 
-class Append(_Message, frozen=True):
+class Append(_Message, frozen=True, tag="Append"):
     """AppendEntries, also the heartbeat if it has no entries. The first entry has index ``prev_index + 1``.
     ``time_ms``: the cluster's time in ms since 1970. ``positions``: those of all members, if they have advanced."""
 
@@ -67,7 +68,7 @@ class SnapshotRequired(_Message, frozen=True, tag="Behind"):
     first_index: Count
 
 
-class AppendAck(_Message, frozen=True):
+class AppendAck(_Message, frozen=True, tag="AppendAck"):
     """Answer to ``Append``: up to ``match_index``, the sender's log is durable and equals that of the leader of
     ``term``.
 
@@ -83,7 +84,7 @@ class AppendAck(_Message, frozen=True):
     clock_ms: Count | None = None
 
 
-class VoteRequest(_Message, frozen=True):
+class VoteRequest(_Message, frozen=True, tag="VoteRequest"):
     """RequestVote. ``transfer``: the leader itself asked for this election, so members that hear it may grant it."""
 
     last_log_index: Count
@@ -91,7 +92,7 @@ class VoteRequest(_Message, frozen=True):
     transfer: bool = False
 
 
-class PreVote(_Message, frozen=True):
+class PreVote(_Message, frozen=True, tag="PreVote"):
     """Asks if the receiver would vote for a member with this log in ``term``, which is one above the sender's. It
     changes neither side's term or vote."""
 
@@ -99,45 +100,45 @@ class PreVote(_Message, frozen=True):
     last_log_term: Count
 
 
-class PreVoteGrant(_Message, frozen=True):
+class PreVoteGrant(_Message, frozen=True, tag="PreVoteGrant"):
     """The sender would vote for the receiver in ``term``, the term that was asked for."""
 
 
-class TimeoutNow(_Message, frozen=True):
+class TimeoutNow(_Message, frozen=True, tag="TimeoutNow"):
     """The leader of ``term`` hands its leadership over: the receiver is to begin an election at once (Raft
     dissertation, section 3.10)."""
 
 
-class VoteGrant(_Message, frozen=True):
+class VoteGrant(_Message, frozen=True, tag="VoteGrant"):
     """The sender votes for the receiver in ``term``. ``clock_ms``: the sender's wall clock."""
 
     clock_ms: Count | None = None
 
 
-class StaleTerm(_Message, frozen=True):
+class StaleTerm(_Message, frozen=True, tag="StaleTerm"):
     """Answer to a message of an older term. ``term`` is the sender's current one, which the receiver adopts."""
 
 
-class Probe(_Message, frozen=True):
+class Probe(_Message, frozen=True, tag="Probe"):
     """ReadIndex: the leader of ``term`` asks if the receiver knows of no newer term. ``number`` comes back in the
     answer."""
 
     number: Count
 
 
-class ProbeAck(_Message, frozen=True):
+class ProbeAck(_Message, frozen=True, tag="ProbeAck"):
     """Answer to ``Probe``: the sender knows of no term newer than ``term``."""
 
     number: Count
 
 
-class ReadIndexRequest(_Message, frozen=True):
+class ReadIndexRequest(_Message, frozen=True, tag="ReadIndexRequest"):
     """A follower asks the leader for a read index. ``number`` comes back in the answer."""
 
     number: Count
 
 
-class ReadIndexAnswer(_Message, frozen=True):
+class ReadIndexAnswer(_Message, frozen=True, tag="ReadIndexAnswer"):
     """The answer to ``ReadIndexRequest``. ``index``: reads that wait until this entry is applied are linearizable. None
     if the sender does not lead (any more)."""
 
@@ -145,7 +146,7 @@ class ReadIndexAnswer(_Message, frozen=True):
     index: Count | None
 
 
-class RejoinQuestion(_Message, frozen=True):
+class RejoinQuestion(_Message, frozen=True, tag="RejoinQuestion"):
     """A member that rejoins asks for the receiver's term and, if the receiver leads, for the end of its log."""
 
     number: Count
@@ -163,7 +164,7 @@ class LogSummary(msgspec.Struct, frozen=True, array_like=True):
     rolled_back: bool
 
 
-class RejoinAnswer(_Message, frozen=True):
+class RejoinAnswer(_Message, frozen=True, tag="RejoinAnswer"):
     """Answer to ``RejoinQuestion``. ``term`` is the sender's current one; with ``sure``, the sender has never voted in
     a later one. ``last_index``: the end of the leader's log, None if the sender does not lead. ``commit_index``: the
     leader's, None as long as it has committed no entry of its own term, as it may be out of date until then."""

@@ -1,0 +1,24 @@
+"""The tags of commands are stored in the Raft log, and those of messages are sent to older releases."""
+
+from typing import get_args
+
+import pytest
+
+from raftfs.server.consensus.messages import Message
+from raftfs.server.state import Command
+
+COMMAND_TAGS = """
+    Append CommitFile Copy Delegate Erase FoldPatches Forget GiveBack LeaseAcquire LeaseRelease LeaseRenew LockSet
+    MakeDirectory NoteLag PatchFile Place Prune Remove Rename ReplaceChunk Seal SetClock SetMetadata SetQuota
+    SetSettings ShareCreate ShareRevoke SnapshotCreate SnapshotDelete SwitchVersion TokenCreate TokenRevoke
+    Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
+"""
+MESSAGE_TAGS = """
+    Append AppendAck Behind PreVote PreVoteGrant Probe ProbeAck ReadIndexAnswer ReadIndexRequest RejoinAnswer
+    RejoinQuestion StaleTerm TimeoutNow VoteGrant VoteRequest
+"""
+
+
+@pytest.mark.parametrize(("union", "tags"), [(Command, COMMAND_TAGS), (Message, MESSAGE_TAGS)], ids=["log", "peers"])
+def test_tags_never_change(union, tags):
+    assert sorted(str(kind.__struct_config__.tag) for kind in get_args(union)) == sorted(tags.split())
