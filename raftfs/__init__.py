@@ -14,7 +14,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from raftfs import errors
-from raftfs.moved import MovedModules
+from raftfs.moved import AliasFinder
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient as AsyncClient
@@ -104,7 +104,7 @@ _NAMES = {
 _HOMES = {name: module for module, names in _NAMES.items() for name in names.split()}
 __all__ = [*_HOMES, "errors"]
 
-sys.meta_path.insert(0, MovedModules())
+sys.meta_path.insert(0, AliasFinder())
 
 
 def __getattr__(name: str) -> Any:

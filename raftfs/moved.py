@@ -1,4 +1,4 @@
-"""Former places of modules: programs that import them by these names go on working."""
+"""Import aliases: the module names of earlier releases that programs may use resolve to the current modules."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from importlib import import_module
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Final
 
-_PLACES: Final = {
+ALIASES: Final = {
     "addresses": "net.addresses",
     "api": "server.api",
     "buffers": "net.buffers",
@@ -43,28 +43,31 @@ _PLACES: Final = {
     "tls": "net.tls",
     "tokens": "net.tokens",
 }
-"""Former names to today's, below ``raftfs``. What is below a package has moved with it, unless it stands here."""
+"""Former names and current names, below ``raftfs``. The alias of a package also applies to its modules."""
 
 
-def place_of(name: str) -> str | None:
-    """Today's name of the module that had this one, or None if it has not moved."""
+def current_name(name: str) -> str | None:
+    """Return the name of the module that an alias stands for, or None if ``name`` is not an alias."""
     package, *parts = name.split(".")
-    for number in range(len(parts), 0, -1) if package == "raftfs" else ():
-        place = _PLACES.get(".".join(parts[:number]))
-        if place is not None:
-            return ".".join([package, place, *parts[number:]])
+    for length in range(len(parts), 0, -1) if package == "raftfs" else ():
+        target = ALIASES.get(".".join(parts[:length]))
+        if target is not None:
+            return ".".join([package, target, *parts[length:]])
     return None
 
 
-class MovedModules(MetaPathFinder, Loader):
-    """Imports a module from its new place: both names lead to the same one."""
+class AliasFinder(MetaPathFinder, Loader):
+    """Imports the current module for an alias, so that both names refer to the same module object."""
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        return None if place_of(fullname) is None else ModuleSpec(fullname, self)
+        return None if current_name(fullname) is None else ModuleSpec(fullname, self)
 
     def exec_module(self, module: ModuleType) -> None:
-        place = place_of(module.__name__)
-        assert place is not None, "or find_spec had said so"
-        sys.modules[module.__name__] = import_module(place)
+        sys.modules[module.__name__] = import_module(str(current_name(module.__name__)))
+
+    def get_code(self, fullname: str) -> CodeType:
+        """Return the code that ``python -m ALIAS`` runs."""
+        source = f"import runpy; runpy.run_module({current_name(fullname)!r}, run_name='__main__', alter_sys=True)"
+        return compile(source, fullname, "exec")

@@ -8,12 +8,12 @@ from importlib import import_module
 
 import pytest
 
-from raftfs.moved import _PLACES, place_of
+from raftfs.moved import ALIASES, current_name
 
 
-@pytest.mark.parametrize("name", _PLACES)
+@pytest.mark.parametrize("name", ALIASES)
 def test_both_names_lead_to_one_module(name: str) -> None:
-    assert import_module(f"raftfs.{name}") is import_module(f"raftfs.{_PLACES[name]}")
+    assert import_module(f"raftfs.{name}") is import_module(f"raftfs.{ALIASES[name]}")
 
 
 def test_modules_in_a_package_that_has_moved() -> None:
@@ -25,6 +25,6 @@ def test_modules_in_a_package_that_has_moved() -> None:
 
 
 def test_what_never_was_there_is_not_found() -> None:
-    assert place_of("raftfs.client") is None
+    assert current_name("raftfs.client") is None
     with pytest.raises(ModuleNotFoundError):
         import_module("raftfs.state.nothing")
