@@ -101,9 +101,9 @@ check-types:
 	@$(BIN)/mypy -p raftfs -p raftfs_cli
 
 # The code for other systems: all of it for macOS, and what clients need for Windows.
-NOT_ON_WINDOWS := __init__ __main__ leases mount serving systemd
-WINDOWS := -p raftfs.client -p raftfs.fsspec -p raftfs.outgoing -m raftfs.net.sockets -m raftfs.disk.system \
-	$(patsubst cli/%.py,-m raftfs_cli.%,$(filter-out $(NOT_ON_WINDOWS:%=cli/%.py),$(wildcard cli/*.py)))
+NOT_ON_WINDOWS := %/__init__.py %/__main__.py %/leases.py %/mount.py %/serving.py %/systemd.py
+WINDOWS := -p raftfs.client -p raftfs.fsspec -p raftfs.outgoing -m raftfs.net.sockets -m raftfs.disk.portability \
+	$(subst /,.,$(patsubst cli/%.py,-m raftfs_cli.%,$(filter-out $(NOT_ON_WINDOWS),$(shell find cli -name '*.py'))))
 
 check-systems:
 	@$(BIN)/mypy --no-warn-unreachable --cache-dir .mypy_cache/darwin --platform darwin -p raftfs -p raftfs_cli

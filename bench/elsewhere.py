@@ -23,8 +23,8 @@ from bench import large_file
 from bench.figures import Figure
 from bench.machine import MB, MIB
 from bench.turns import connect
-from raftfs.testing.nemesis.machine import CannotRun, Claim, Tool, call, clean_up
-from raftfs.testing.nemesis.network import HUB, Network
+from raftfs.fault_injection.nemesis.machine import CannotRun, Claim, Tool, call, clean_up
+from raftfs.fault_injection.nemesis.network import HUB, Network
 from raftfs.testing.processes import raftfs_environment
 
 _TOOL: Final = Tool(Path("/run/raftfs-bench"), "rfb")

@@ -19,7 +19,7 @@ from bench.machine import MB, MIB, dd_seconds
 from bench.turns import SMALL_BYTES, fill, folder
 from raftfs import Client, limits
 from raftfs.client import AsyncClient, Slice
-from raftfs.follow.comparing import Side, differences
+from raftfs.follow.tree_comparison import Side, differences
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 

@@ -11,8 +11,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.state import CommitFile, Envelope, MakeDirectory, Reader, StateMachine, encode
-from raftfs.versions import FORMAT_VERSION
 
 BATCH = 100
 FILE_BYTES = 4096

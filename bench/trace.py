@@ -25,9 +25,9 @@ from bench.machine import print_header, scratch
 from raftfs.client import AsyncClient
 from raftfs.config import NodeConfig
 from raftfs.errors import RaftfsError
-from raftfs.http.lane import Call
-from raftfs.server.consensus.journal import Journal
-from raftfs.server.consensus.proposals import Proposals
+from raftfs.http.fast_path import Call
+from raftfs.server.consensus.core.proposals import Proposals
+from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.node import Node
 from raftfs.server.state import StateMachine
 from raftfs.testing import LocalCluster

@@ -13,63 +13,64 @@ from typing import Annotated, Any, Final
 import typer
 
 import raftfs
-from raftfs_cli import connection, exitcodes, helptext, output
+from raftfs_cli.arguments import connection
 from raftfs_cli.shell import run_shell
+from raftfs_cli.terminal import exit_codes, help_text, output
 
 _PANELS: Final = {
     "Files": {
-        "ls": "listing.ls",
-        "put": "transfer.put",
-        "get": "transfer.get",
-        "cat": "transfer.cat",
-        "cp": "files.cp",
-        "mv": "files.mv",
-        "rm": "files.rm",
-        "mkdir": "files.mkdir",
-        "sync": "sync.sync",
-        "edit": "edit.edit",
-        "find": "listing.find",
-        "du": "listing.du",
-        "tree": "listing.tree",
-        "stat": "listing.stat",
-        "diff": "diff.diff",
-        "share": "share.share",
+        "ls": "commands.files.listing.ls",
+        "put": "commands.files.transfer.put",
+        "get": "commands.files.transfer.get",
+        "cat": "commands.files.transfer.cat",
+        "cp": "commands.files.manage.cp",
+        "mv": "commands.files.manage.mv",
+        "rm": "commands.files.manage.rm",
+        "mkdir": "commands.files.manage.mkdir",
+        "sync": "commands.files.sync.sync",
+        "edit": "commands.files.edit.edit",
+        "find": "commands.files.listing.find",
+        "du": "commands.files.listing.du",
+        "tree": "commands.files.listing.tree",
+        "stat": "commands.files.listing.stat",
+        "diff": "commands.files.diff.diff",
+        "share": "commands.files.share.share",
     },
     "Advanced file operations": {
-        "append": "transfer.append",
-        "compose": "files.compose",
-        "meta": "changes.meta",
-        "quota": "changes.quota",
-        "tx": "changes.tx",
-        "watch": "watch.watch",
-        "lease": "leases.app",
+        "append": "commands.files.transfer.append",
+        "compose": "commands.files.manage.compose",
+        "meta": "commands.files.changes.meta",
+        "quota": "commands.files.changes.quota",
+        "tx": "commands.files.changes.tx",
+        "watch": "commands.watch.command.watch",
+        "lease": "commands.files.leases.app",
     },
     "History and backups": {
-        "history": "history.history",
-        "undelete": "history.undelete",
-        "snapshot": "history.snapshot_app",
-        "backup": "backup.app",
+        "history": "commands.files.history.history",
+        "undelete": "commands.files.history.undelete",
+        "snapshot": "commands.files.history.snapshot_app",
+        "backup": "commands.admin.backup.app",
     },
     "Cluster administration": {
-        "dev": "dev.app",
-        "cluster": "cluster.app",
-        "doctor": "doctor.doctor",
-        "follow": "follow.follow",
-        "token": "tokens.app",
-        "certs": "certs.app",
-        "fsck": "fsck.fsck",
-        "recover": "recover.recover",
-        "bench": "bench.bench",
+        "dev": "commands.servers.dev.app",
+        "cluster": "commands.admin.cluster.app",
+        "doctor": "commands.admin.doctor.doctor",
+        "follow": "commands.admin.follow.follow",
+        "token": "commands.admin.tokens.app",
+        "certs": "commands.admin.certs.app",
+        "fsck": "commands.admin.fsck.fsck",
+        "recover": "commands.admin.recover.recover",
+        "bench": "commands.admin.bench.bench",
     },
     "Other interfaces": {
-        "mount": "mount.mount",
+        "mount": "commands.servers.mount.mount",
         "shell": "dispatch.shell",
-        "s3": "s3.app",
-        "webdav": "webdav.app",
+        "s3": "commands.servers.s3.app",
+        "webdav": "commands.servers.webdav.app",
     },
     "Servers": {
-        "node": "server.node_app",
-        "frontend": "server.frontend_app",
+        "node": "commands.servers.node_and_frontend.node_app",
+        "frontend": "commands.servers.node_and_frontend.frontend_app",
     },
 }
 """The commands in the order of ``--help``, the most useful ones first, each with its module and its name there. A
@@ -86,16 +87,16 @@ class _Commands(Mapping[str, Any]):
 
     def __getitem__(self, word: str) -> Any:
         if word not in self._made:
-            module, name = _COMMANDS[word].split(".")
+            module, name = _COMMANDS[word].rsplit(".", 1)
             found = getattr(import_module(f"raftfs_cli.{module}"), name)
             alone = typer.Typer(rich_markup_mode=None)
             panel = next(panel for panel, words in _PANELS.items() if word in words)
             if isinstance(found, typer.Typer):
                 for command in found.registered_commands:
-                    command.cls, command.callback = helptext.Command, connection.accepting(command.callback)
-                alone.add_typer(found, name=word, cls=helptext.Group, rich_help_panel=panel, callback=connection.group)
+                    command.cls, command.callback = help_text.Command, connection.accepting(command.callback)
+                alone.add_typer(found, name=word, cls=help_text.Group, rich_help_panel=panel, callback=connection.group)
             else:
-                alone.command(word, cls=helptext.Command, rich_help_panel=panel)(connection.accepting(found))
+                alone.command(word, cls=help_text.Command, rich_help_panel=panel)(connection.accepting(found))
             self._made[word] = typer.main.get_group(alone).commands[word]
         return self._made[word]
 
@@ -106,7 +107,7 @@ class _Commands(Mapping[str, Any]):
         return len(_COMMANDS)
 
 
-class _Group(helptext.Group):
+class _Group(help_text.Group):
     def __init__(self, **settings: Any) -> None:
         super().__init__(**{**settings, "commands": _Commands()})
 
@@ -125,9 +126,9 @@ class _Group(helptext.Group):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if args[0] not in self.commands and not args[0].startswith("-") and not ctx.resilient_parsing:
-            from raftfs_cli import habits
+            from raftfs_cli.terminal import suggestions
 
-            ctx.fail(habits.explain(args[0], list(self.commands)))
+            ctx.fail(suggestions.explain(args[0], list(self.commands)))
         return super().resolve_command(ctx, args)
 
 
@@ -190,4 +191,4 @@ def run(arguments: list[str]) -> int:
         code = app(args=arguments, prog_name="raftfs", standalone_mode=False)
     except Exception as error:
         return output.report(error)
-    return code if isinstance(code, int) else exitcodes.OK
+    return code if isinstance(code, int) else exit_codes.OK

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from raftfs import paths
-from raftfs.client import plain
+from raftfs.client.http import one_shot
 from raftfs.errors import InvalidPath
-from raftfs_cli.names import in_store, printable, shown_name
-from raftfs_cli.starting import own_process
+from raftfs_cli.process.startup import own_process
+from raftfs_cli.terminal.file_names import in_store, printable, shown_name
 
 
 def main() -> None:
@@ -31,7 +31,7 @@ def main() -> None:
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")  # names that the terminal cannot show are escaped
     if "COMP_WORDS" in os.environ:
-        from raftfs_cli import completion
+        from raftfs_cli.arguments import completion
 
         completion.join_words()
     sys.exit(run(sys.argv[1:]))
@@ -41,7 +41,8 @@ def run(arguments: list[str]) -> int:
     """Run one command line and return its exit code. Errors are printed on standard error."""
     code = _run_quickly(arguments)
     if code is None:
-        from raftfs_cli import dispatch, termination
+        from raftfs_cli import dispatch
+        from raftfs_cli.process import termination
 
         with termination.in_order():
             code = dispatch.run(arguments)
@@ -73,7 +74,7 @@ def _run_quickly(arguments: list[str]) -> int | None:
 
 
 def _serve(server: str, config: str, exit_with_stdin: bool) -> int:
-    from raftfs_cli import launch
+    from raftfs_cli.process import launch
 
     try:
         run = launch.run_node if server == "node" else launch.run_frontend
@@ -92,7 +93,7 @@ def _without_endpoint(arguments: list[str]) -> tuple[list[str], str | None]:
 
 
 def _cat(path: str, endpoints: str | None) -> bool:
-    content = plain.read(path, endpoints)
+    content = one_shot.read(path, endpoints)
     if content is None:
         return False
     left = memoryview(content)
@@ -103,7 +104,7 @@ def _cat(path: str, endpoints: str | None) -> bool:
 
 
 def _ls(path: str, endpoints: str | None) -> bool:
-    entries = plain.entries(path, endpoints)
+    entries = one_shot.entries(path, endpoints)
     if entries is None:
         return False
     top = paths.normalize(path)
@@ -113,7 +114,7 @@ def _ls(path: str, endpoints: str | None) -> bool:
 
 
 def _report_error(command: str, error: BaseException) -> int:
-    from raftfs_cli import output  # imports typer, but errors must look the same for all commands
+    from raftfs_cli.terminal import output  # imports typer, but errors must look the same for all commands
 
     return output.cut_short(command, error)
 

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from raftfs.disk import system
-from raftfs_cli.completion import local_paths, remote_paths
+from raftfs.disk import portability
+from raftfs_cli.arguments.completion import local_paths, remote_paths
 
 assert sys.platform != "win32"  # whose console edits lines itself
 
@@ -60,7 +60,7 @@ def _matches(before: Sequence[str], text: str, words: Sequence[str], connect: Ca
 def _history_file() -> Path:
     """Return the history file, and create it, readable by its owner alone, if it is missing. Raises OSError, and
     RuntimeError without a home directory."""
-    folder = system.state_folder() / "raftfs"
+    folder = portability.state_folder() / "raftfs"
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     file = folder / "shell_history"
     file.touch(mode=0o600)

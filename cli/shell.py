@@ -13,9 +13,10 @@ import sys
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
-from raftfs.disk import textfiles
+from raftfs.disk import text_files
 from raftfs.errors import InvalidRequest
-from raftfs_cli import connection, exitcodes, habits, output
+from raftfs_cli.arguments import connection
+from raftfs_cli.terminal import exit_codes, output, suggestions
 
 PROMPT = "raftfs> "
 HELP = """\
@@ -56,7 +57,7 @@ class Shell:
             "help": self._help,
             "?": self._help,
         }
-        self.code = exitcodes.OK  # the exit code of the session: that of the first command that failed
+        self.code = exit_codes.OK  # the exit code of the session: that of the first command that failed
 
     def loop(self, prompt: str) -> int:
         """Run commands until QUIT or the end of the input, and return the exit code of the session. ``prompt`` is empty
@@ -76,7 +77,7 @@ class Shell:
                 break
             code = self.execute(words)
             self._note_code(code)
-            if code == exitcodes.INTERRUPTED and not prompt:
+            if code == exit_codes.INTERRUPTED and not prompt:
                 break  # Ctrl-C ends only the command on a terminal, but a whole script
         return self.code
 
@@ -87,7 +88,7 @@ class Shell:
             if word in self._words:
                 return self._words[word](arguments)
             if word not in self._commands:
-                raise InvalidRequest(f"{habits.explain(words[0], self._commands)}. Type HELP to list the commands")
+                raise InvalidRequest(f"{suggestions.explain(words[0], self._commands)}. Type HELP to list the commands")
             if word in _TAKES_STDIN and "-" in arguments:
                 raise InvalidRequest(f"{word}: cannot read data from standard input in the shell; specify a file")
             return self._run_command([word, *arguments])
@@ -95,7 +96,7 @@ class Shell:
             return output.report(error)
 
     def _note_code(self, code: int) -> None:
-        if self.code == exitcodes.OK:
+        if self.code == exit_codes.OK:
             self.code = code
 
     def _run_command(self, arguments: list[str]) -> int:
@@ -118,7 +119,7 @@ class Shell:
             address = ":".join(arguments)
             self._endpoints = [address if "://" in address else f"http://{address}"]
         code = self._run_command(["cluster", "status"])
-        if code != exitcodes.OK:
+        if code != exit_codes.OK:
             self._endpoints = before
         return code
 
@@ -138,12 +139,12 @@ class Shell:
             return self._run_command(["rm", "--", name])
         if answer in ("no", "n"):
             output.emit(f"{name} was not deleted")
-            return exitcodes.OK
+            return exit_codes.OK
         raise InvalidRequest(f"DELF expects Yes or No on the next line, not {answer!r}; {name} was not deleted")
 
     def _help(self, arguments: list[str]) -> int:
         output.emit(*HELP.splitlines(), " ".join(self._commands))
-        return exitcodes.OK
+        return exit_codes.OK
 
     @property
     def words(self) -> list[str]:
@@ -186,7 +187,7 @@ def ask_terminal(prompt: str) -> str | None:
 def run_shell(run: Runner, commands: Collection[str], endpoints: list[str], options: Sequence[str]) -> int:
     """Run a session on standard input, and return its exit code."""
     if not sys.stdin.isatty():
-        textfiles.recode(sys.stdin)
+        text_files.recode(sys.stdin)
         return Shell(run, ask_pipe, commands, endpoints, options).loop("")
     shell = Shell(run, ask_terminal, commands, endpoints, options)
     if sys.platform == "win32":

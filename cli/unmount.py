@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 
 _WAITS_S: Final = 10.0
 
@@ -16,7 +16,7 @@ _WAITS_S: Final = 10.0
 def run(words: list[str]) -> int:
     """Unmount a directory. ``words`` are the directory and options of ``umount``. Returns the exit code of ``umount``,
     or 1 if a file is not saved."""
-    from raftfs.mount.unsaved import default_folder, unsaved_in, wait_for_end
+    from raftfs.mount.content.unsaved_files import default_folder, unsaved_in, wait_for_end
 
     if "-t" in words:  # the type of the mount, which is always fuse.raftfs
         at = words.index("-t")
@@ -31,4 +31,4 @@ def run(words: list[str]) -> int:
         unsaved.append(f"{mount} still has unsaved files; see `raftfs mount --status`")
     for line in unsaved:
         print(f"umount: {line}", file=sys.stderr)
-    return exitcodes.FAILURE if unsaved else exitcodes.OK
+    return exit_codes.FAILURE if unsaved else exit_codes.OK

@@ -14,7 +14,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from raftfs import errors
-from raftfs.moved import AliasFinder
+from raftfs.compatibility.import_aliases import AliasFinder
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient as AsyncClient
@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from raftfs.client import WritableFile as WritableFile
     from raftfs.client import WritableTextFile as WritableTextFile
     from raftfs.client import connect as connect
-    from raftfs.client.body import Source as Source
-    from raftfs.client.calls import Ack as Ack
+    from raftfs.client.api.files import Ack as Ack
+    from raftfs.client.http.body import Source as Source
     from raftfs.config import NodeConfig as NodeConfig
     from raftfs.models import Bookmark as Bookmark
     from raftfs.models import CertificateReport as CertificateReport
@@ -72,11 +72,11 @@ if TYPE_CHECKING:
     from raftfs.models import VersionList as VersionList
     from raftfs.models import WatchEvent as WatchEvent
     from raftfs.models import Whoami as Whoami
+    from raftfs.models.transactions import OperationResult as OperationResult
+    from raftfs.models.transactions import TransactionResult as TransactionResult
     from raftfs.paths import StorePath as StorePath
     from raftfs.server.node import Node as Node
     from raftfs.testing import LocalCluster as LocalCluster
-    from raftfs.transactions import OperationResult as OperationResult
-    from raftfs.transactions import TransactionResult as TransactionResult
 
 __version__ = "0.2.0"
 
@@ -85,8 +85,8 @@ _NAMES = {
         AsyncClient AsyncReader AsyncTextReader AsyncTextWriter AsyncWriter BothSummary Client Held HeldLease
         Options Progress Slice SyncSummary Transaction TreeSummary WritableFile WritableTextFile connect
     """,
-    "raftfs.client.body": "Source",
-    "raftfs.client.calls": "Ack",
+    "raftfs.client.http.body": "Source",
+    "raftfs.client.api.files": "Ack",
     "raftfs.config": "NodeConfig",
     "raftfs.models": """
         Bookmark CertificateReport Change Check ClusterStatus Consistency Damage Entry EntryList EntryType
@@ -97,7 +97,7 @@ _NAMES = {
     "raftfs.paths": "StorePath",
     "raftfs.server.node": "Node",
     "raftfs.testing": "LocalCluster",
-    "raftfs.transactions": "OperationResult TransactionResult",
+    "raftfs.models.transactions": "OperationResult TransactionResult",
 }
 """The public names, by the module that has them."""
 

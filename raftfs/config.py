@@ -26,6 +26,7 @@ from pydantic import (
 )
 
 from raftfs.errors import ConfigError as ConfigError
+from raftfs.models.validation import wrong_fields
 from raftfs.net.addresses import in_the_clear as in_the_clear
 from raftfs.net.addresses import is_loopback as is_loopback
 from raftfs.net.addresses import split_address as split_address
@@ -37,7 +38,6 @@ from raftfs.settings import MemberConfig as MemberConfig
 from raftfs.settings import NodesTLS as NodesTLS
 from raftfs.settings import PeerTLS as PeerTLS
 from raftfs.settings import RaftTimes as RaftTimes
-from raftfs.validation import wrong_fields
 
 T = TypeVar("T", bound=Table)
 

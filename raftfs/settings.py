@@ -19,7 +19,7 @@ from msgspec import Meta, MsgspecError, Struct, convert
 from msgspec.structs import asdict
 
 from raftfs import limits
-from raftfs.disk import textfiles
+from raftfs.disk import text_files
 from raftfs.errors import ConfigError
 from raftfs.net.addresses import (
     NEEDS_BRACKETS,
@@ -68,7 +68,7 @@ class Table(Struct, frozen=True, forbid_unknown_fields=True):
     def load(cls, path: Path) -> Self:
         """Return the table in a TOML file. Raises ConfigError that names the file, the key and the mistake."""
         try:
-            values = tomllib.loads(textfiles.read(path))
+            values = tomllib.loads(text_files.read(path))
         except OSError as error:
             raise ConfigError(f"cannot read configuration {path}: {error.strerror}") from error
         except ValueError as error:

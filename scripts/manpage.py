@@ -11,8 +11,9 @@ from typing import Any
 import typer
 
 import raftfs
-from raftfs_cli import connection, helptext
+from raftfs_cli.arguments import connection
 from raftfs_cli.main import app
+from raftfs_cli.terminal import help_text
 
 _ESCAPES = {"\\": r"\e", "-": r"\-", "'": r"\(aq", "`": r"\(ga", '"': r"\(dq", "~": r"\(ti", "^": r"\(ha"}
 
@@ -28,7 +29,7 @@ def page() -> str:
         ".SH NAME",
         r"raftfs \- replicated, strongly consistent file store",
         ".SH SYNOPSIS",
-        _text(f"`raftfs` {' '.join(helptext.usage(program))}"),
+        _text(f"`raftfs` {' '.join(help_text.usage(program))}"),
         ".SH DESCRIPTION",
         *_paragraphs(inspect.cleandoc(program.help or "")),
         *_paragraphs(program.epilog or ""),
@@ -54,7 +55,7 @@ def _commands(group: Any, above: str) -> Iterator[str]:
             continue
         name = f"{above} {word}"
         yield f".SS {_escape(name)}"
-        yield _text(f"`{name}` {' '.join(helptext.usage(command))}")
+        yield _text(f"`{name}` {' '.join(help_text.usage(command))}")
         yield from _paragraphs(inspect.cleandoc(command.help or ""))
         yield from _parameters(command, hidden=connection.GROUP)
         yield from _paragraphs(command.epilog or "")
@@ -62,7 +63,7 @@ def _commands(group: Any, above: str) -> Iterator[str]:
 
 
 def _parameters(command: Any, *, hidden: str) -> Iterator[str]:
-    for part in helptext.parts(command):
+    for part in help_text.parts(command):
         if part.meaning and part.heading != hidden:
             yield from (".TP", _text(f"`{part.name}`"), _text(part.meaning))
 

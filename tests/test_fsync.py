@@ -14,9 +14,9 @@ import pytest
 
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk import fsync
+from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.node import Node
-from raftfs.server.state.schema import translate
-from raftfs.testing.fakes import WatchedKernel
+from raftfs.server.state.storage.schema import translate
 from raftfs.testing.ports import free_ports
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.http.routes import ROUTES
-from raftfs.server.api.operations import operations
+from raftfs.server.api.protocol.operations import operations
 
 ROOT = Path(__file__).parents[1]
 PRODUCT = ("raftfs", "cli")
@@ -127,37 +127,46 @@ def limits_name_their_unit(source: Source) -> Iterator[str]:
 
 STATE_MACHINE = "raftfs/server/state/"
 
-READ_ONLY = {"export", "glob", "keyhistory", "listing", "pages", "quotalist", "reader"}
-READ_ONLY |= {"pack_wiping", "page_wiping", "remnants", "wiping"}
+READ_ONLY = {
+    "queries/export",
+    "queries/glob",
+    "queries/key_history",
+    "queries/listing",
+    "storage/page_checksums",
+    "files/quota_list",
+    "reader",
+}
+READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "wiping"}
 """Modules of ``raftfs/server/state`` that no command runs through."""
 
 DECIDES_NOTHING = {
-    "defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
-    "events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},
+    "storage/defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
+    "queries/events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},
     "machine": {
         "STATE_ENTRY_CALM_BYTES", "STATE_WAL_CALM_BYTES", "STATE_WAL_BYTES", "STATE_HASH_ENTRIES", "STATE_HASHES_MAX",
         "RECLAIM_FREE_PARTS", "RECLAIM_STEP_BYTES", "RECLAIM_STEP_ROWS",
     },
-    "minutes": {"_MINUTE_MS"},  # always as long
-    "namesahead": {"_NAMES_AT_ONCE", "_NAMES_FEW", "_NAMES_MIN"},
-    "newrows": {"_ROWS_AT_ONCE"},
-    "namespace": {"PRUNED_INODE"},  # a number that stands in the tables, like ROOT_INODE
-    "packing": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},  # results do not depend on packs
-    "packs": {"_ALIGNED", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
-    "pathhistory": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_AT_ONCE"},
-    "pieces": {"CHUNK_BYTES"},
-    "removed": {"PAGE_SCAN_ENTRIES_MAX"},
-    "repacking": {
+    "storage/time_index": {"_MINUTE_MS"},  # always as long
+    "storage/name_prefetch": {"_NAMES_AT_ONCE", "_NAMES_FEW", "_NAMES_MIN"},
+    "storage/batch_insert": {"_ROWS_AT_ONCE"},
+    "storage/namespace": {"PRUNED_INODE"},  # a number that stands in the tables, like ROOT_INODE
+    # Results do not depend on packs.
+    "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
+    "storage/packs": {"_ALIGNED", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
+    "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_AT_ONCE"},
+    "storage/pieces": {"CHUNK_BYTES"},
+    "queries/deleted_entries": {"PAGE_SCAN_ENTRIES_MAX"},
+    "storage/repacking": {
         "REPACK_LOW_DEAD_PERCENTS", "REPACK_FULL_DEAD_PERCENTS", "_DEAD_PERCENTS",
         "REPACK_URGENT_PACK_PARTS", "REPACK_SCANNED_ROWS_MAX", "REPACK_FOUND_ROWS_MAX",
         "REPACK_PLANNED_ROWS_MAX", "REPACK_DAMAGED_ROUNDS", "PLACE_BYTES_MAX",
     },
-    "schema": {
+    "storage/schema": {
         "STATE_READER_CACHE_BYTES", "STATE_SPARE_BYTES", "STATE_WAL_BYTES",
         "STATE_WRITER_CACHE_BYTES", "ROOT_INODE", "INTEGER_MAX", "_APPLICATION_ID", "_BUSY_S", "_STATEMENTS_CACHED",
     },
-    "timelines": {"_ID_BYTES", "_ENDED"},  # the layout of its table
-    "tree": {"_DIRECTORIES_CACHED_MAX"},
+    "storage/timelines": {"_ID_BYTES", "_ENDED"},  # the layout of its table
+    "files/tree": {"_DIRECTORIES_CACHED_MAX"},
 }  # fmt: skip
 """Of the others, module to the limits and constants that only its reads, its caches and its file need."""
 
@@ -258,7 +267,7 @@ VIOLATIONS = [
     (one_module_owns_fsync, "raftfs/server/chunks/store.py", "import os\nos.fsync(3)\n"),
     (one_module_owns_fsync, "cli/main.py", "import os\nsync = os.fdatasync\n"),
     (one_module_owns_fsync, "raftfs/server/state/machine.py", "from os import fsync as f\n"),
-    (nothing_is_pickled, "raftfs/server/consensus/engine.py", "import pickle\n"),
+    (nothing_is_pickled, "raftfs/server/consensus/core/engine.py", "import pickle\n"),
     (nothing_is_pickled, "raftfs/client/core.py", "def f():\n    from pickle import loads\n"),
     (sql_names_what_it_repeats, "raftfs/server/state/x.py", "db.execute(f'SELECT {x} FROM y WHERE z = ?1', (1,))\n"),
     (own_code_is_not_patched, "tests/x.py", "from unittest.mock import patch\n"),
@@ -280,18 +289,22 @@ VIOLATIONS = [
     (limits_name_their_unit, "raftfs/limits.py", "WAIT_S_MAX = 3\n"),
     (
         the_active_format_says_what_is_judged_by,
-        "raftfs/server/state/tree.py",
+        "raftfs/server/state/files/tree.py",
         "def f(n):\n    return n > limits.X_MAX\n",
     ),
-    (the_active_format_says_what_is_judged_by, "raftfs/server/state/tree.py", "from raftfs.limits import X_MAX\n"),
     (
         the_active_format_says_what_is_judged_by,
-        "raftfs/server/state/quotas.py",
+        "raftfs/server/state/files/tree.py",
+        "from raftfs.limits import X_MAX\n",
+    ),
+    (
+        the_active_format_says_what_is_judged_by,
+        "raftfs/server/state/files/quotas.py",
         "from raftfs.limits import CHUNK_BYTES\n",
     ),
     (the_active_format_says_what_is_judged_by, "raftfs/server/state/a/b/rules.py", "from raftfs.limits import X_MAX\n"),
-    (the_active_format_says_what_is_judged_by, "raftfs/server/state/tree.py", "_MOST: Final = 2**53 - 1\n"),
-    (the_active_format_says_what_is_judged_by, "raftfs/server/state/tree.py", "_NAME = re.compile('[a-z]+')\n"),
+    (the_active_format_says_what_is_judged_by, "raftfs/server/state/files/tree.py", "_MOST: Final = 2**53 - 1\n"),
+    (the_active_format_says_what_is_judged_by, "raftfs/server/state/files/tree.py", "_NAME = re.compile('[a-z]+')\n"),
 ]
 
 NEIGHBOURS = [
@@ -315,10 +328,14 @@ NEIGHBOURS = [
     (limits_name_their_unit, "raftfs/limits.py", "WAIT_S_MAX: Final = 3.0\nUPLOADS_AT_ONCE_MAX: Final = 8\n"),
     (
         the_active_format_says_what_is_judged_by,
-        "raftfs/server/state/pieces.py",
+        "raftfs/server/state/storage/pieces.py",
         "from raftfs.limits import CHUNK_BYTES\n",
     ),
-    (the_active_format_says_what_is_judged_by, "raftfs/server/state/tree.py", "_ALL = 'SELECT 1'\nPAIR = (1, 'a')\n"),
+    (
+        the_active_format_says_what_is_judged_by,
+        "raftfs/server/state/files/tree.py",
+        "_ALL = 'SELECT 1'\nPAIR = (1, 'a')\n",
+    ),
     (the_active_format_says_what_is_judged_by, "raftfs/server/state/rules.py", "from raftfs.limits import X_MAX\n"),
     (the_active_format_says_what_is_judged_by, "raftfs/server/service/x.py", "from raftfs.limits import X_MAX\n"),
 ]
@@ -345,5 +362,5 @@ def test_every_route_says_what_it_does() -> None:
     assert not missing, (
         f"nobody says what {', '.join(missing)} does. Write above the handler: @operation('METHOD /v1/path', "
         "'What it does.', query=..., body=Model, answers={200: Answer('What comes back.', Model)}, refuses=(...)). "
-        "raftfs/server/api/operations.py explains it, its neighbours show it, and tests/api/test_openapi.py checks it"
+        "raftfs/server/api/protocol/operations.py explains it"
     )

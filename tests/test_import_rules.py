@@ -39,7 +39,7 @@ FORBIDDEN = [
     ("raftfs/s3/x.py", "from raftfs.server.service import Files", "client"),
     ("raftfs/webdav/x.py", "from raftfs.server.service import Files", "client"),
     ("raftfs/server/frontend/x.py", "import raftfs.server.state", "frontend"),
-    ("raftfs/server/frontend/x.py", "import raftfs.server.datadir", "frontend"),
+    ("raftfs/server/frontend/x.py", "import raftfs.server.data_directory", "frontend"),
     ("cli/x.py", "from raftfs.server.service import Files", "command-line"),
     ("cli/x.py", "import raftfs.server.state", "command-line"),
     ("cli/x.py", "import raftfs.server.consensus", "command-line"),
@@ -55,7 +55,7 @@ LAWFUL = [
     ("raftfs/backup/x.py", "import raftfs.client, raftfs.disk.fsync, sqlite3"),
     ("cli/x.py", "from raftfs.server.node import Node"),
     ("cli/x.py", "from raftfs.server.offline.recovery import survivor"),
-    ("cli/x.py", "from raftfs.server.datadir import lock"),
+    ("cli/x.py", "from raftfs.server.data_directory import lock"),
 ]
 
 
@@ -65,8 +65,8 @@ def skeleton(tmp_path: Path) -> Path:
     for name in ("cli/__init__.py", *(found.relative_to(ROOT) for found in (ROOT / "raftfs").rglob("*.py"))):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
-    (tmp_path / "raftfs/models.py").write_text("import pydantic\n")
-    (tmp_path / "raftfs/server/consensus/engine.py").write_text("import pysyncobj\n")
+    (tmp_path / "raftfs/models/__init__.py").write_text("import pydantic\n")
+    (tmp_path / "raftfs/server/consensus/core/engine.py").write_text("import pysyncobj\n")
     (tmp_path / "raftfs/fsspec/x.py").write_text("import fsspec\n")
     (tmp_path / "raftfs_cli").symlink_to("cli")
     return tmp_path

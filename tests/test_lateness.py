@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from raftfs.lateness import Lateness
 from raftfs.limits import LATE_S_MIN, LATE_WAITS_MAX
+from raftfs.net.overload import Lateness
 
 
 def test_a_calm_machine_waits_as_long_as_it_is_told_to() -> None:

@@ -1,6 +1,4 @@
-"""Modules that have moved can still be imported by the names that they had in released versions."""
-
-from __future__ import annotations
+"""The module names that earlier releases documented can still be imported and run."""
 
 import subprocess
 import sys
@@ -8,23 +6,26 @@ from importlib import import_module
 
 import pytest
 
-from raftfs.moved import ALIASES, current_name
+from raftfs.compatibility.import_aliases import ALIASES, current_name
 
 
-@pytest.mark.parametrize("name", ALIASES)
-def test_both_names_lead_to_one_module(name: str) -> None:
-    assert import_module(f"raftfs.{name}") is import_module(f"raftfs.{ALIASES[name]}")
+def test_an_alias_and_its_target_are_the_same_module():
+    for alias, target in ALIASES.items():
+        assert import_module(f"raftfs.{alias}") is import_module(f"raftfs.{target}")
 
 
-def test_modules_in_a_package_that_has_moved() -> None:
-    done = subprocess.run(
-        [sys.executable, "-c", "from raftfs.state.tree import Tree; from raftfs.server.state import tree; "
-         "assert tree.Tree is Tree; import raftfs.service.node as node; assert node.Node"], check=False,
-    )  # fmt: skip
-    assert done.returncode == 0
+def test_the_alias_of_a_package_applies_to_its_modules():
+    program = "from raftfs.api.openapi import document as a; from raftfs.server.api.openapi import document as b"
+    subprocess.run([sys.executable, "-c", f"{program}; assert a is b"], check=True)
 
 
-def test_what_never_was_there_is_not_found() -> None:
+@pytest.mark.parametrize("program", ["simulate", "powercut"])
+def test_a_program_runs_under_its_alias(program):
+    command = [sys.executable, "-m", f"raftfs.testing.{program}", "--help"]
+    assert "--seed" in subprocess.run(command, check=True, capture_output=True, text=True).stdout
+
+
+def test_an_unknown_module_is_not_found():
     assert current_name("raftfs.client") is None
     with pytest.raises(ModuleNotFoundError):
         import_module("raftfs.state.nothing")

@@ -13,9 +13,9 @@ import pytest
 
 from raftfs.disk.space import Space
 from raftfs.errors import StorageFull
+from raftfs.fault_injection.in_memory.fakes import FakeVolume
 from raftfs.limits import CHUNK_BYTES, RESERVE_BYTES_MAX, RESERVE_FILES, RESERVE_PIECE_BYTES
 from raftfs.server.chunks import ChunkStore, hash_chunk
-from raftfs.testing.fakes import FakeVolume
 from tests.hollow import hollow_disk
 from tests.system.machine import not_shown
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.disk import textfiles
+from raftfs.disk import text_files
 from raftfs.errors import ConfigError
 from raftfs.net.tokens import digest_of, keep_token, make_token, read_token
 from raftfs.settings import FrontendSettings
@@ -57,5 +57,5 @@ def test_standard_input_is_decoded_as_it_begins(encoding: str) -> None:
     with open(writing, "wb") as end:
         end.write("ls /größe\r\nquit\r\n".encode(encoding))
     with io.TextIOWrapper(open(reading, "rb"), encoding="ascii") as stream:
-        textfiles.recode(stream)
+        text_files.recode(stream)
         assert stream.read() == "ls /größe\nquit\n"

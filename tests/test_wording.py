@@ -10,7 +10,7 @@ import pytest
 from pydantic import BaseModel, ConfigDict, Field
 
 from raftfs.errors import InvalidRequest
-from raftfs.validation import made, parsed
+from raftfs.models.validation import made, parsed
 from raftfs.wording import decoding_problem, plural
 
 

@@ -9,8 +9,9 @@ from typing import Any
 import typer
 
 from docs.references.markdown import docstring, join, link, table, text
-from raftfs_cli import connection, helptext
+from raftfs_cli.arguments import connection
 from raftfs_cli.main import app
+from raftfs_cli.terminal import help_text
 
 
 def commands() -> str:
@@ -28,13 +29,13 @@ def _sections(group: Any, above: str, level: str) -> Iterator[str]:
 
 def _section(command: Any, name: str, level: str, *, hidden: str) -> str:
     """Return what is known of a command, without the options under the heading ``hidden``."""
-    shown = [part for part in helptext.parts(command) if part.heading != hidden]
-    arguments = [part for part in shown if part.heading == helptext.ARGUMENTS]
+    shown = [part for part in help_text.parts(command) if part.heading != hidden]
+    arguments = [part for part in shown if part.heading == help_text.ARGUMENTS]
     commands = {f"{name} {word}": inner for word, inner in getattr(command, "commands", {}).items() if not inner.hidden}
     return join(
         f"{level} `{name}`",
         docstring(inspect.cleandoc(command.help or "")),
-        f"```text\n{' '.join([name, *helptext.usage(command)])}\n```",
+        f"```text\n{' '.join([name, *help_text.usage(command)])}\n```",
         table(
             ("argument", "description"), [(f"`{part.name}`", text(part.meaning)) for part in arguments if part.meaning]
         ),
@@ -49,6 +50,6 @@ def _section(command: Any, name: str, level: str, *, hidden: str) -> str:
         docstring(command.epilog or ""),
         table(
             ("command", "description"),
-            [(link(each), text(helptext.summary(inner))) for each, inner in commands.items()],
+            [(link(each), text(help_text.summary(inner))) for each, inner in commands.items()],
         ),
     )

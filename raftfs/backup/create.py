@@ -19,18 +19,18 @@ from blake3 import blake3
 import raftfs
 from raftfs import limits
 from raftfs.backup import manifest
-from raftfs.backup.bundlecatalog import BundleCatalog
+from raftfs.backup.bundle_catalog import BundleCatalog
 from raftfs.backup.lineage import find_base, newest_heads
 from raftfs.backup.manifest import Chunk, Directory, File, Head, Info, Writer
 from raftfs.backup.pin import pinned_revision
 from raftfs.backup.store import BackupDirectory, writing
 from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
+from raftfs.client.api.transfer import each
+from raftfs.client.export_pages import TreeEntry, TreePage
 from raftfs.client.progress import Report, Tally
-from raftfs.client.transfer import each
-from raftfs.client.tree import TreeEntry, TreePage
 from raftfs.disk import fsync
-from raftfs.disk.privatefiles import open_private
+from raftfs.disk.private_files import open_private
 from raftfs.errors import AlreadyExists, BadAnswer, CorruptData, Diverged, InvalidRequest, NotFound, Pruned
 from raftfs.models import Bookmark
 

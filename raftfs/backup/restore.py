@@ -22,11 +22,11 @@ from raftfs.backup.manifest import Chunk, Directory, File, Info, Item, path_key
 from raftfs.backup.pin import pinned_revision
 from raftfs.backup.store import Source
 from raftfs.client import AsyncClient
-from raftfs.client.body import Body, BytesBody
+from raftfs.client.api.transfer import each
+from raftfs.client.export_pages import TreeEntry
+from raftfs.client.http.body import Body, BytesBody
 from raftfs.client.progress import Report, Tally
-from raftfs.client.transfer import each
-from raftfs.client.tree import TreeEntry
-from raftfs.disk.fileattributes import exact_changes
+from raftfs.disk.file_attributes import exact_changes
 from raftfs.errors import AlreadyExists, Conflict, CorruptData, Forbidden, InvalidRequest, NotFound, PreconditionFailed
 
 Existing = Literal["refuse", "replace", "skip"]

@@ -14,44 +14,44 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from raftfs.client.aiofile import AsyncReader as AsyncReader
-    from raftfs.client.aiofile import AsyncTextReader as AsyncTextReader
-    from raftfs.client.aiofile import AsyncTextWriter as AsyncTextWriter
-    from raftfs.client.aiofile import AsyncWriter as AsyncWriter
-    from raftfs.client.asyncclient import AsyncClient as AsyncClient
-    from raftfs.client.compose import Held as Held
-    from raftfs.client.compose import Slice as Slice
-    from raftfs.client.file import WritableFile as WritableFile
-    from raftfs.client.file import WritableTextFile as WritableTextFile
-    from raftfs.client.leases import HeldLease as HeldLease
+    from raftfs.client.api.compose import Held as Held
+    from raftfs.client.api.compose import Slice as Slice
+    from raftfs.client.api.leases import HeldLease as HeldLease
+    from raftfs.client.api.open_files import AsyncReader as AsyncReader
+    from raftfs.client.api.open_files import AsyncTextReader as AsyncTextReader
+    from raftfs.client.api.open_files import AsyncTextWriter as AsyncTextWriter
+    from raftfs.client.api.open_files import AsyncWriter as AsyncWriter
+    from raftfs.client.api.transactions import Transaction as Transaction
+    from raftfs.client.api.transfer import BothSummary as BothSummary
+    from raftfs.client.api.transfer import SyncSummary as SyncSummary
+    from raftfs.client.api.transfer import TreeSummary as TreeSummary
+    from raftfs.client.async_client import AsyncClient as AsyncClient
+    from raftfs.client.blocking.client import Client as Client
+    from raftfs.client.blocking.client import connect as connect
+    from raftfs.client.blocking.open_files import WritableFile as WritableFile
+    from raftfs.client.blocking.open_files import WritableTextFile as WritableTextFile
     from raftfs.client.options import Options as Options
     from raftfs.client.progress import Progress as Progress
-    from raftfs.client.sync import Client as Client
-    from raftfs.client.sync import connect as connect
-    from raftfs.client.transactions import Transaction as Transaction
-    from raftfs.client.transfer import BothSummary as BothSummary
-    from raftfs.client.transfer import SyncSummary as SyncSummary
-    from raftfs.client.transfer import TreeSummary as TreeSummary
 
 _MODULES = {
-    "AsyncClient": "asyncclient",
-    "AsyncReader": "aiofile",
-    "AsyncTextReader": "aiofile",
-    "AsyncTextWriter": "aiofile",
-    "AsyncWriter": "aiofile",
-    "BothSummary": "transfer",
-    "Client": "sync",
-    "Held": "compose",
-    "HeldLease": "leases",
+    "AsyncClient": "async_client",
+    "AsyncReader": "api.open_files",
+    "AsyncTextReader": "api.open_files",
+    "AsyncTextWriter": "api.open_files",
+    "AsyncWriter": "api.open_files",
+    "BothSummary": "api.transfer",
+    "Client": "blocking.client",
+    "Held": "api.compose",
+    "HeldLease": "api.leases",
     "Options": "options",
     "Progress": "progress",
-    "Slice": "compose",
-    "SyncSummary": "transfer",
-    "Transaction": "transactions",
-    "TreeSummary": "transfer",
-    "WritableFile": "file",
-    "WritableTextFile": "file",
-    "connect": "sync",
+    "Slice": "api.compose",
+    "SyncSummary": "api.transfer",
+    "Transaction": "api.transactions",
+    "TreeSummary": "api.transfer",
+    "WritableFile": "blocking.open_files",
+    "WritableTextFile": "blocking.open_files",
+    "connect": "blocking.client",
 }
 __all__ = [*_MODULES]
 
@@ -59,7 +59,7 @@ __all__ = [*_MODULES]
 def __getattr__(name: str) -> Any:
     if name in _MODULES:
         return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
-    # After `import raftfs.client`, programs may use `raftfs.client.transfer` without importing it.
+    # After `import raftfs.client`, programs may use `raftfs.client.options` without importing it.
     if name.startswith("_") or find_spec(f"{__name__}.{name}") is None:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return import_module(f"{__name__}.{name}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from raftfs.disk.fileattributes import S3_SUMS
+from raftfs.disk.file_attributes import S3_SUMS
 
 SUMS, PARTS, PART_SUMS, UPLOAD = S3_SUMS
 

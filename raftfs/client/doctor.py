@@ -18,16 +18,16 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 from urllib.parse import urlsplit
 
 from raftfs import limits
-from raftfs.client.request import Request
+from raftfs.client.http.request import Request
 from raftfs.errors import RaftfsError
-from raftfs.markers import FollowStatus
 from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport
+from raftfs.models.replication import FollowStatus
 from raftfs.net.addresses import split_address
 from raftfs.net.resolver import RESOLVER
 from raftfs.wording import plural
 
 if TYPE_CHECKING:
-    from raftfs.client.asyncclient import AsyncClient
+    from raftfs.client.async_client import AsyncClient
 
 Severity = Literal["critical", "warning"]
 

@@ -10,7 +10,7 @@ from typing import NamedTuple, Self
 from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, Diverged, StorageFull, Unavailable
-from raftfs.markers import FailedPath, FollowStatus, Marker
+from raftfs.models.replication import FailedPath, FollowStatus, Marker
 
 
 def _address(site: AsyncClient | str) -> str:

@@ -13,14 +13,14 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Held, Slice
-from raftfs.client.body import SeekableBody
-from raftfs.client.chunks import Chunk, locate_chunks
-from raftfs.client.staging import ContentStager, drop_upload
-from raftfs.client.transfer import each
-from raftfs.client.tree import TreeEntry
+from raftfs.client.api.staging import ContentStager, drop_upload
+from raftfs.client.api.transfer import each
+from raftfs.client.export_pages import TreeEntry
+from raftfs.client.http.body import SeekableBody
+from raftfs.client.synchronization.chunk_lists import Chunk, locate_chunks
 from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
-from raftfs.follow.comparing import Difference, Side
-from raftfs.follow.rate import Pace
+from raftfs.follow.bandwidth_limit import Pace
+from raftfs.follow.tree_comparison import Difference, Side
 from raftfs.follow.unreadable_chunks import DIGESTS_MAX, unreadable_chunks
 
 _RUN_CHUNKS_MIN: Final = 16  # that one upload has, so that several travel at the same time

@@ -16,7 +16,7 @@ from raftfs.follow.failures import FailureList
 from raftfs.follow.source_check import Evidence, names, shares_a_file, verify_source
 from raftfs.follow.step import undo_hidden
 from raftfs.follow.target import Target, read_status
-from raftfs.markers import FollowStatus, Marker
+from raftfs.models.replication import FollowStatus, Marker
 
 log = logging.getLogger(__name__)
 

@@ -17,8 +17,8 @@ from raftfs.client import AsyncClient
 from raftfs.errors import InvalidPath
 from raftfs.follow.batch import OF_ONE_ENTRY, changed_paths, is_followed
 from raftfs.follow.unreadable_chunks import unreadable_chunks
-from raftfs.markers import FailedPath
 from raftfs.models import Change
+from raftfs.models.replication import FailedPath
 
 log = logging.getLogger(__name__)
 

@@ -11,8 +11,8 @@ from typing import Final
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
 from raftfs.errors import Diverged, Pruned, Unavailable
-from raftfs.markers import Marker
 from raftfs.models import Bookmark, WatchEvent
+from raftfs.models.replication import Marker
 
 _AHEAD_MAX: Final = 10_000  # changes that are read while the replicator is busy
 

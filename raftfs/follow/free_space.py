@@ -7,14 +7,14 @@ from typing import Final
 
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import Transaction
-from raftfs.client.request import Request
-from raftfs.client.staging import drop_upload
-from raftfs.follow.comparing import Side, differences
+from raftfs.client.api.staging import drop_upload
+from raftfs.client.http.request import Request
 from raftfs.follow.failures import too_long
 from raftfs.follow.source_check import versions_at
 from raftfs.follow.target import Target
-from raftfs.markers import Marker
+from raftfs.follow.tree_comparison import Side, differences
 from raftfs.models import UploadList
+from raftfs.models.replication import Marker
 
 _REMOVALS_MAX: Final = 100  # in one transaction, so that the longest paths fit
 

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
-from raftfs.client.answers import read_answer
-from raftfs.client.request import Request, change
+from raftfs.client.http.request import Request, change
+from raftfs.client.http.responses import read_answer
 from raftfs.errors import Diverged, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
 from raftfs.follow import advice
 from raftfs.follow.batch import followed_changes
@@ -21,7 +21,7 @@ from raftfs.follow.enrollment import evidence_of
 from raftfs.follow.failures import count_files
 from raftfs.follow.source_check import verify_source
 from raftfs.follow.target import Target, read_status
-from raftfs.markers import FailedPath, Lag, LagRequest, Marker
+from raftfs.models.replication import FailedPath, Lag, LagRequest, Marker
 
 log = logging.getLogger(__name__)
 

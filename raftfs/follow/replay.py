@@ -11,19 +11,19 @@ from typing import Final
 from raftfs import limits, paths
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import Transaction
-from raftfs.client.answers import read_answer
-from raftfs.client.request import Request
-from raftfs.client.transfer import each
-from raftfs.client.tree import TreeEntry, decode_page
+from raftfs.client.api.transfer import each
+from raftfs.client.export_pages import TreeEntry, decode_page
+from raftfs.client.http.request import Request
+from raftfs.client.http.responses import read_answer
 from raftfs.errors import AlreadyExists, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned
 from raftfs.follow import feed
 from raftfs.follow.batch import Batch, Dirty, changed_paths, followed_changes, is_followed, is_worth_moving, outermost
-from raftfs.follow.comparing import Difference, Side, is_same
 from raftfs.follow.contents import UNREADABLE, Link
 from raftfs.follow.step import Step
 from raftfs.follow.target import Target
-from raftfs.markers import Marker
+from raftfs.follow.tree_comparison import Difference, Side, is_same
 from raftfs.models import Bookmark, Change
+from raftfs.models.replication import Marker
 
 REFUSED: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
 """The errors of a change that does not fit the target's tree."""

@@ -14,16 +14,16 @@ from raftfs.backup.pin import pinned_revision
 from raftfs.errors import Diverged, Forbidden, Pruned, SnapshotNotFound, StorageFull, Unavailable, UploadNotFound
 from raftfs.follow import advice, feed, free_space, replay, snapshots
 from raftfs.follow.batch import make_batches
-from raftfs.follow.comparing import Side
+from raftfs.follow.cluster_settings import Extras
 from raftfs.follow.contents import Link
 from raftfs.follow.enrollment import Enrollment
-from raftfs.follow.extras import Extras
+from raftfs.follow.failback_merge import Merge
 from raftfs.follow.failures import RetrySchedule
 from raftfs.follow.lag import report_lag, reporting
-from raftfs.follow.merging import Merge
 from raftfs.follow.source_check import names
 from raftfs.follow.step import undo_hidden
 from raftfs.follow.target import Target, read_status
+from raftfs.follow.tree_comparison import Side
 from raftfs.models import SnapshotEntry
 
 log = logging.getLogger(__name__)

@@ -15,10 +15,10 @@ from typing import Final
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
 from raftfs.errors import AlreadyExists, InvalidRequest, Pruned, SnapshotNotFound
-from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
 from raftfs.follow.step import Step, undo_hidden
 from raftfs.follow.target import Target
+from raftfs.follow.tree_comparison import Side
 from raftfs.models import SnapshotEntry
 from raftfs.net.tokens import HOLD_PREFIX
 

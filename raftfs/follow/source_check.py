@@ -12,12 +12,12 @@ from typing import Final
 
 from raftfs import paths
 from raftfs.client import AsyncClient
-from raftfs.client.tree import TreeEntry
+from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import Diverged, NotADirectory, Pruned
 from raftfs.follow import advice, feed
-from raftfs.follow.comparing import Side
 from raftfs.follow.target import read_status
-from raftfs.markers import FollowStatus, Marker
+from raftfs.follow.tree_comparison import Side
+from raftfs.models.replication import FollowStatus, Marker
 
 _SAMPLE_FILES: Final = 200
 

@@ -10,16 +10,16 @@ import msgspec
 
 from raftfs import limits
 from raftfs.client import Held, Slice, Transaction
-from raftfs.client.tree import TreeEntry
+from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import ChunkUnavailable, InvalidPath, RaftfsError
-from raftfs.follow.comparing import Difference, Side, differences
+from raftfs.follow.bandwidth_limit import Pace
 from raftfs.follow.contents import Content, Link, fetch
 from raftfs.follow.failures import too_long
-from raftfs.follow.rate import Pace
 from raftfs.follow.target import Target
-from raftfs.markers import Marker
+from raftfs.follow.tree_comparison import Difference, Side, differences
 from raftfs.models import Change
-from raftfs.transactions import RevertOperation, WriteOperation
+from raftfs.models.replication import Marker
+from raftfs.models.transactions import RevertOperation, WriteOperation
 
 _GROUP: Final = 250  # differences whose bytes are fetched at the same time
 _GROUP_BYTES: Final = 1024**3  # a step that takes several transactions anyway makes one after so many

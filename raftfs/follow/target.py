@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from typing import Self
 
 from raftfs.client import AsyncClient, Transaction
-from raftfs.client.request import Request
+from raftfs.client.http.request import Request
 from raftfs.errors import NoSuchRoute, NotFound, PreconditionFailed, UpgradeUnfinished
-from raftfs.follow.comparing import Side
 from raftfs.follow.failures import FailureList
-from raftfs.markers import Copied, FailedPath, FollowStatus, Marker, MarkerChange
+from raftfs.follow.tree_comparison import Side
+from raftfs.models.replication import Copied, FailedPath, FollowStatus, Marker, MarkerChange
 
 
 async def read_status(client: AsyncClient) -> FollowStatus:

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any
 from fsspec.asyn import sync
 from fsspec.spec import AbstractBufferedFile
 
-from raftfs.client.aiofile import AsyncWriter, check_mode, encoding_for_append
-from raftfs.client.moments import Moment
+from raftfs.client.api.open_files import AsyncWriter, check_mode, encoding_for_append
+from raftfs.client.time_parsing import Moment
 from raftfs.fsspec.transaction import SpooledFile
 from raftfs.models import Entry
 

@@ -25,12 +25,12 @@ from fsspec.utils import stringify_path, tokenize
 from raftfs import limits, paths
 from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress
 from raftfs.client import environment as variables
-from raftfs.client.aiofile import check_mode
-from raftfs.client.listing import pages
-from raftfs.client.localnames import local_path
-from raftfs.client.moments import Moment, is_time, to_datetime
+from raftfs.client.api.listing import pages
+from raftfs.client.api.open_files import check_mode
+from raftfs.client.api.transfer import each
+from raftfs.client.local.names import local_path
 from raftfs.client.options import Options
-from raftfs.client.transfer import each
+from raftfs.client.time_parsing import Moment, is_time, to_datetime
 from raftfs.errors import (
     ConfigError,
     DirectoryNotEmpty,

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final, Self
 from fsspec.asyn import sync
 
 from raftfs.client import Transaction
-from raftfs.client.aiofile import Kind
-from raftfs.client.answers import absence_required
+from raftfs.client.api.open_files import Kind
+from raftfs.client.http.responses import absence_required
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 from raftfs.models import Entry
 

@@ -10,7 +10,7 @@ import json
 import logging
 from typing import Final
 
-from raftfs.http import names
+from raftfs.http import header_names
 from raftfs.http.request import Request
 from raftfs.http.response import Response
 
@@ -34,15 +34,15 @@ def note(request: Request, response: Response) -> None:
     fields = {
         "caller": client.name or None,
         "address": client.address,
-        "hops": request.headers.get(names.FORWARDED),
+        "hops": request.headers.get(header_names.FORWARDED),
         "method": request.method,
         "route": request.route,
         "subject": request.subject or None,
         "paths": paths or None,
         "status": response.status,
-        "error": headers.get(names.ERROR),
-        "outcome": headers.get(names.OUTCOME),
-        "revision": headers.get(names.REVISION),
+        "error": headers.get(header_names.ERROR),
+        "outcome": headers.get(header_names.OUTCOME),
+        "revision": headers.get(header_names.REVISION),
     }
     known = {name: value for name, value in fields.items() if value is not None}
     line = " ".join([f"{name}={_quote(value)}" for name, value in known.items()])

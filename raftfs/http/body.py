@@ -15,7 +15,7 @@ from raftfs.errors import IncompleteBody, TooLarge
 from raftfs.limits import BODY_IDLE_S_MAX, BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, INLINE_BYTES_MAX
 
 if TYPE_CHECKING:
-    from raftfs.http.aiohttpserver import AiohttpResponseWriter
+    from raftfs.http.aiohttp_server import AiohttpResponseWriter
 
 
 class Total:

@@ -17,8 +17,8 @@ import msgspec
 from multidict import CIMultiDict
 
 from raftfs.errors import RaftfsError
-from raftfs.http import names
-from raftfs.net.fileparts import LocalPart, SocketPart
+from raftfs.http import header_names
+from raftfs.net.file_parts import LocalPart, SocketPart
 from raftfs.net.headers import TRANSFERRING
 
 PROBLEM_TYPE: Final = "application/problem+json"
@@ -79,16 +79,16 @@ def problem_response(
         "code": error.code,
     }
     # A response to HEAD has no body, so a header has the code, too.
-    all_headers = {names.ERROR: error.code, "Cache-Control": "no-store", **(headers or {})}
+    all_headers = {header_names.ERROR: error.code, "Cache-Control": "no-store", **(headers or {})}
     if write:
         guess = "not_applied" if status < 500 or status in (503, 507) else "unknown"
-        problem["outcome"] = all_headers[names.OUTCOME] = error.outcome or guess
+        problem["outcome"] = all_headers[header_names.OUTCOME] = error.outcome or guess
     if status == 401:
         all_headers["WWW-Authenticate"] = 'Bearer realm="raftfs"'
     if status in (429, 503):
         all_headers["Retry-After"] = str(max(1, math.ceil(error.retry_after_s or 1)))
         if error.retry_after_s is not None:
-            all_headers[names.RETRY_AFTER_MS] = str(round(error.retry_after_s * 1000))
+            all_headers[header_names.RETRY_AFTER_MS] = str(round(error.retry_after_s * 1000))
     return Response(_encode(problem), status=status, headers=all_headers, content_type=PROBLEM_TYPE)
 
 

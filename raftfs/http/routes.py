@@ -1,6 +1,6 @@
 """All routes: their paths, their methods, and the rights that a caller needs. Routing, nodes, frontends, metrics and
 the audit log use this table. Parameters and responses are declared above the handlers
-(``raftfs.server.api.operations``)."""
+(``raftfs.server.api.protocol.operations``)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from raftfs.errors import NoSuchRoute
-from raftfs.http.names import PAGE_PREFIX, UPLOAD_NAME
+from raftfs.http.header_names import PAGE_PREFIX, UPLOAD_NAME
 
 
 class Need(Enum):

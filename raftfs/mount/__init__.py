@@ -8,5 +8,5 @@ Three things may never happen here: ``close`` or ``fsync`` returns before a majo
 mixture of two versions that no program has written; a program that opens a file gets it as it was before another one
 closed it."""
 
-from raftfs.mount.answers import Owner as Owner
+from raftfs.mount.cache.replies import Owner as Owner
 from raftfs.mount.mount import Mount as Mount

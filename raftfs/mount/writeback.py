@@ -26,8 +26,8 @@ from typing import Final, NamedTuple
 
 from raftfs import limits, paths
 from raftfs.client import Transaction
-from raftfs.client.leases import HeldLease
-from raftfs.disk.fileattributes import CTIME, MTIME, time_text
+from raftfs.client.api.leases import HeldLease
+from raftfs.disk.file_attributes import CTIME, MTIME, time_text
 from raftfs.errors import (
     AlreadyExists,
     LeaseLost,
@@ -37,12 +37,12 @@ from raftfs.errors import (
     RaftfsError,
 )
 from raftfs.models import Entry, EntryType
-from raftfs.mount import errnos
-from raftfs.mount.channel import Refusal
-from raftfs.mount.nodes import IDENTITY, Node
-from raftfs.mount.store import LATER, Changes, Seen, with_changes
-from raftfs.mount.unsaved import Copy, UnsavedFiles
-from raftfs.mount.view import View
+from raftfs.mount.cache.inodes import IDENTITY, Node
+from raftfs.mount.cache.view import View
+from raftfs.mount.content.unsaved_files import Copy, UnsavedFiles
+from raftfs.mount.kernel import errnos
+from raftfs.mount.kernel.channel import Refusal
+from raftfs.mount.store_client import LATER, Changes, Seen, with_changes
 
 log = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from raftfs.errors import AlreadyExists, ConfigError
 from raftfs.limits import CA_DAYS_DEFAULT, CERTIFICATE_DAYS_DEFAULT, CERTIFICATE_DAYS_MAX, CERTIFICATE_SKEW_S
-from raftfs.net.pemfiles import find_fault, is_only_for_signing
+from raftfs.net.pem_files import find_fault, is_only_for_signing
 
 CA_NAME: Final = "ca"
 CA_SUBJECT: Final = "raftfs CA"

@@ -288,7 +288,7 @@ class Credentials:
 def name_fault(error: OSError, cert: Path | None, key: Path | None, ca: Path | None) -> str:
     """Return why certificate files cannot be used, in words for users. ``error`` is OpenSSL's error, which does not
     name the wrong file."""
-    from raftfs.net.pemfiles import find_fault  # slow to import, and only needed after a mistake
+    from raftfs.net.pem_files import find_fault  # slow to import, and only needed after a mistake
 
     try:
         if (fault := find_fault(cert, key, ca)) is not None:

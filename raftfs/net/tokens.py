@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftfs.disk import textfiles
+from raftfs.disk import text_files
 from raftfs.errors import ConfigError
 
 _PREFIX: Final = "raftfs_"  # by this prefix, secret scanners find tokens in repositories and logs
@@ -130,6 +130,6 @@ def read_token(given: str) -> str:
 
 def _saved(path: Path) -> str:
     try:
-        return textfiles.read(path).strip()
-    except textfiles.NotText as error:
+        return text_files.read(path).strip()
+    except text_files.NotText as error:
         raise ConfigError(f"the token cannot be read from {path}: {error}") from None

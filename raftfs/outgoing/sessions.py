@@ -12,7 +12,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from aiohttp.client_middlewares import ClientHandlerType
 
 from raftfs import limits
-from raftfs.net.fileparts import Descriptor, socket_of
+from raftfs.net.file_parts import Descriptor, socket_of
 from raftfs.net.resolver import RESOLVER
 from raftfs.net.tls import refused_by_server
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from aiohttp.tracing import Trace
 
     from raftfs.errors import RaftfsError
-    from raftfs.outgoing.links import WholeAnswer
+    from raftfs.outgoing.multiplexing import WholeAnswer
 
 Tls: TypeAlias = ssl.SSLContext | bool
 """a context, or True for the certificates that this machine trusts"""

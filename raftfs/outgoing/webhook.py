@@ -15,7 +15,7 @@ import aiohttp
 from yarl import URL
 
 from raftfs import limits
-from raftfs.disk import textfiles
+from raftfs.disk import text_files
 from raftfs.errors import ConfigError
 from raftfs.outgoing.sessions import CachingResolver
 
@@ -80,8 +80,8 @@ def _read_key(path: Path) -> bytes:
     The Standard Webhooks libraries decode a secret without the prefix, too. A second signature for them would break
     the existing receivers of such a secret that compare the whole header, so there is a warning instead."""
     try:
-        text = textfiles.read(path).strip()
-    except (OSError, textfiles.NotText) as error:
+        text = text_files.read(path).strip()
+    except (OSError, text_files.NotText) as error:
         raise ConfigError(f"cannot read the secret from {path}: {error}") from None
     key = _decode(text.removeprefix(_ENCODED)) if text.startswith(_ENCODED) else text.encode()
     if key is None:

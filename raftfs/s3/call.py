@@ -12,19 +12,19 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from raftfs import errors, limits, paths
-from raftfs.client.doorclient import DoorClient
+from raftfs.client.gateway_client import DoorClient
 from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.http import Response
 from raftfs.limits import COMPONENT_BYTES_MAX
 from raftfs.models import Entry
-from raftfs.s3 import checksums, xml
-from raftfs.s3.buckets import Buckets, BucketSettings
-from raftfs.s3.content import Content
-from raftfs.s3.documents import DOCUMENTS
-from raftfs.s3.errors import S3Error, from_store
+from raftfs.s3.auth.signature_v4 import Signer
+from raftfs.s3.body import Content
+from raftfs.s3.bucket_settings import Buckets, BucketSettings
 from raftfs.s3.notify.position import PositionFile
-from raftfs.s3.request import Request
-from raftfs.s3.signature import Signer
+from raftfs.s3.protocol import checksums, xml
+from raftfs.s3.protocol.documents import DOCUMENTS
+from raftfs.s3.protocol.errors import S3Error, from_store
+from raftfs.s3.protocol.request import Request
 
 OWNER: Final = "raftfs"
 """The id of the owner of all buckets and objects, as S3 answers need one."""

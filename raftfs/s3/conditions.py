@@ -15,9 +15,9 @@ from typing import Final, NamedTuple, TypeVar
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.http.proxies import Headers
 from raftfs.models import Entry
-from raftfs.s3 import attributes
 from raftfs.s3.call import Call
-from raftfs.s3.errors import S3Error, not_implemented
+from raftfs.s3.protocol import attributes
+from raftfs.s3.protocol.errors import S3Error, not_implemented
 
 _S = TypeVar("_S")
 _T = TypeVar("_T")

@@ -9,9 +9,9 @@ from typing import Any, Final, TypedDict
 
 from raftfs import limits
 from raftfs.http.request import is_digits
-from raftfs.s3.errors import S3Error
-from raftfs.s3.request import Request
-from raftfs.s3.xml import Element, Value
+from raftfs.s3.protocol.errors import S3Error
+from raftfs.s3.protocol.request import Request
+from raftfs.s3.protocol.xml import Element, Value
 
 _METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
 _RULES_MAX: Final = limits.S3_CORS_RULES_MAX

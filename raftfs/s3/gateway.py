@@ -10,20 +10,23 @@ from datetime import UTC, datetime
 from typing import Final, TypeVar
 
 from raftfs import http
-from raftfs.client.begunread import BegunRead
+from raftfs.client.http.pending_read import BegunRead
 from raftfs.errors import RaftfsError
 from raftfs.http import HttpMetrics, Response
-from raftfs.http.names import quote_detail
-from raftfs.s3 import cors, forms, oldsignature, signature, xml
-from raftfs.s3.buckets import Buckets
+from raftfs.http.header_names import quote_detail
+from raftfs.s3 import cors
+from raftfs.s3.auth import signature_v2, signature_v4
+from raftfs.s3.auth.access_keys import Keys
+from raftfs.s3.auth.signature_v4 import NOBODY, UNSIGNED, SecretOf, Signer
+from raftfs.s3.bucket_settings import Buckets
 from raftfs.s3.call import Call, Settings, bucket_path
-from raftfs.s3.errors import S3Error, from_store
-from raftfs.s3.keys import Keys
-from raftfs.s3.lane import ObjectLane
+from raftfs.s3.fast_path import ObjectLane
 from raftfs.s3.notify.position import PositionFile
-from raftfs.s3.operations import find
-from raftfs.s3.request import Request, new_id
-from raftfs.s3.signature import NOBODY, UNSIGNED, SecretOf, Signer
+from raftfs.s3.operations import post_forms
+from raftfs.s3.operations.table import find
+from raftfs.s3.protocol import xml
+from raftfs.s3.protocol.errors import S3Error, from_store
+from raftfs.s3.protocol.request import Request, new_id
 
 log = logging.getLogger(__name__)
 
@@ -81,10 +84,10 @@ class Gateway:
             return await self._answer_preflight(request)
         if request.method == "POST" and request.bucket and not request.key and _has_form(request):
             return await self._answer_form(request, now)
-        is_old = oldsignature.is_presigned(request)
+        is_old = signature_v2.is_presigned(request)
         if not is_old and not _is_signed(request) and request.method in ("GET", "HEAD"):
             return await self._answer_everybody(request)
-        how = oldsignature if is_old else signature
+        how = signature_v2 if is_old else signature_v4
         signer, payload = await self._authenticate(lambda secret_of: how.authenticate(request, secret_of, now))
         request.restore_headers()
         operation, call = find(request), self._call(request, signer, payload)
@@ -136,11 +139,13 @@ class Gateway:
         return Response(b"ok\n", content_type="text/plain; charset=utf-8")
 
     async def _answer_form(self, request: Request, now: datetime) -> Response:
-        form = forms.Form(request)
+        form = post_forms.Form(request)
         await form.read()
-        how = oldsignature if "awsaccesskeyid" in form.fields else signature
+        how = signature_v2 if "awsaccesskeyid" in form.fields else signature_v4
         signer = await self._authenticate(lambda secret_of: how.authenticate_form(form.fields, secret_of))
-        return await forms.post_object(self._call(forms.as_request(request, form), signer, UNSIGNED), form, now)
+        return await post_forms.post_object(
+            self._call(post_forms.as_request(request, form), signer, UNSIGNED), form, now
+        )
 
     async def _answer_preflight(self, request: Request) -> Response:
         if not await self._cors(request):

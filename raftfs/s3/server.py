@@ -8,13 +8,13 @@ from contextlib import AsyncExitStack
 from types import MappingProxyType
 from typing import NamedTuple
 
-from raftfs.http.gatewayserver import GatewayServer
+from raftfs.http.gateway_server import GatewayServer
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.tls import Credentials
 from raftfs.outgoing.webhook import Webhook
+from raftfs.s3.auth.access_keys import Keys
 from raftfs.s3.call import Settings
 from raftfs.s3.gateway import Gateway
-from raftfs.s3.keys import Keys
 from raftfs.s3.notify.notifier import Notifier
 
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from raftfs.testing.cluster import ClusterError, LocalCluster
 
 if TYPE_CHECKING:
-    from raftfs.testing.simulation import Simulation, SimulationFailed
+    from raftfs.fault_injection.simulation import Simulation, SimulationFailed
 
 __all__ = ["ClusterError", "LocalCluster", "Simulation", "SimulationFailed"]
 
@@ -24,4 +24,4 @@ __all__ = ["ClusterError", "LocalCluster", "Simulation", "SimulationFailed"]
 def __getattr__(name: str) -> Any:
     if name not in ("Simulation", "SimulationFailed"):
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module("raftfs.testing.simulation"), name)
+    return getattr(import_module("raftfs.fault_injection.simulation"), name)

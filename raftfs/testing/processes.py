@@ -21,7 +21,7 @@ from pathlib import Path
 import raftfs.errors
 from raftfs.client.environment import CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE, TOKEN_VARIABLE
 from raftfs.client.procfs import Stat, ask_ps
-from raftfs.disk.privatefiles import open_private
+from raftfs.disk.private_files import open_private
 from raftfs.net.tokens import anywhere
 
 _ROOT = Path(raftfs.errors.__file__).resolve().parents[1]

@@ -8,7 +8,7 @@ from typing import Final
 from xml.etree.ElementTree import Element
 
 from raftfs import http, paths
-from raftfs.client.doorclient import DoorClient
+from raftfs.client.gateway_client import DoorClient
 from raftfs.http.request import decode_path
 from raftfs.models import Entry
 from raftfs.webdav import conditions, view, xml

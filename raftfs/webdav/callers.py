@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from dataclasses import fields
 from typing import Any, Final
 
-from raftfs.client.doorclient import DoorClient
+from raftfs.client.gateway_client import DoorClient
 from raftfs.client.options import Options
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
 from raftfs.net.addresses import in_the_clear

@@ -8,10 +8,10 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs import http
-from raftfs.client.encoding import quoted
+from raftfs.client.http.encoding import quoted
 from raftfs.errors import RaftfsError
 from raftfs.http import Body, HttpMetrics, Response
-from raftfs.http.hostnames import HostNames
+from raftfs.http.host_names import HostNames
 from raftfs.webdav import locking, reading, writing, xml
 from raftfs.webdav.call import Call
 from raftfs.webdav.callers import Callers

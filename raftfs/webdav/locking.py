@@ -6,7 +6,7 @@ import re
 from typing import Final
 from xml.etree.ElementTree import Element
 
-from raftfs.client import encoding
+from raftfs.client.http import encoding
 from raftfs.errors import AlreadyExists, LeaseLost, NotADirectory, NotFound
 from raftfs.http import Response
 from raftfs.webdav import xml

@@ -16,7 +16,7 @@ from email.utils import formatdate
 from typing import Final, NamedTuple
 from xml.etree.ElementTree import Element
 
-from raftfs.client.encoding import quoted
+from raftfs.client.http.encoding import quoted
 from raftfs.limits import PROPERTIES_MAX
 from raftfs.models import Entry
 from raftfs.webdav import xml

@@ -19,7 +19,7 @@ from raftfs.webdav.conditions import etag
 from raftfs.webdav.errors import DavError
 from raftfs.webdav.locks import Locks
 from raftfs.webdav.properties import TYPE_DEFAULT, Subject, Wanted, href
-from raftfs.webdav.turns import in_turns
+from raftfs.webdav.yielding import in_turns
 
 METHODS: Final = (
     "OPTIONS", "GET", "HEAD", "PROPFIND", "PROPPATCH", "PUT", "MKCOL", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK",

@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 from typing import NamedTuple
 
-from raftfs.http.gatewayserver import GatewayServer
-from raftfs.http.hostnames import HostNames
+from raftfs.http.gateway_server import GatewayServer
+from raftfs.http.host_names import HostNames
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.tls import Credentials
 from raftfs.webdav.callers import Callers

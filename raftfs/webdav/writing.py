@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable
 from functools import wraps
 
 from raftfs import paths
-from raftfs.client import Transaction, encoding
+from raftfs.client import Transaction
+from raftfs.client.http import encoding
 from raftfs.errors import (
     AlreadyExists,
     Conflict,
@@ -25,8 +26,8 @@ from raftfs.errors import (
 from raftfs.http import Response
 from raftfs.http.request import is_digits
 from raftfs.models import Entry
+from raftfs.models.transactions import TransactionRequest, WriteOperation
 from raftfs.net.tokens import make_upload_name
-from raftfs.transactions import TransactionRequest, WriteOperation
 from raftfs.webdav import properties, view, xml
 from raftfs.webdav.call import Call
 from raftfs.webdav.digests import Digests

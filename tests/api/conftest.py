@@ -6,7 +6,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 
 from .calls import Api
 

@@ -10,9 +10,9 @@ import aiohttp
 import pytest
 
 from raftfs.errors import InvalidRequest, PreconditionFailed
-from raftfs.http.names import WRITES
-from raftfs.server.api.conditions import matches, parse_tags, write_if_match
-from raftfs.server.api.operations import operations
+from raftfs.http.header_names import WRITES
+from raftfs.server.api.protocol.conditions import matches, parse_tags, write_if_match
+from raftfs.server.api.protocol.operations import operations
 
 from .calls import Api
 

@@ -9,8 +9,8 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.errors import Conflict
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state import Place
-from raftfs.testing.inprocess import InProcessCluster
 
 
 async def _slots_short(client: AsyncClient, http: aiohttp.ClientSession, url: str) -> int:

@@ -13,9 +13,9 @@ from urllib.parse import quote
 import aiohttp
 import pytest
 
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import CHUNK_BYTES
 from raftfs.models import Entry, EntryList
-from raftfs.testing.inprocess import InProcessCluster
 
 from .calls import Api
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 
 from .calls import Api
 

@@ -14,9 +14,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpServer
-from raftfs.http.lane import VARIABLE, Call, Lane, Resume
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.http.fast_path import VARIABLE, Call, Lane, Resume
 
 from .raw import request
 

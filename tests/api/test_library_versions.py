@@ -11,7 +11,7 @@ import pytest
 
 from raftfs.config import FrontendConfig
 from raftfs.errors import ConfigError
-from raftfs.http.versions import OLDEST, numbers
+from raftfs.http.library_versions import OLDEST, numbers
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 

@@ -10,7 +10,7 @@ import pytest
 from raftfs.http import HttpMetrics, Request, Response
 from raftfs.http.routes import Need
 from raftfs.server.api.openapi import document
-from raftfs.server.api.operations import Operation, operation, operations
+from raftfs.server.api.protocol.operations import Operation, operation, operations
 
 from .calls import Api
 

@@ -9,9 +9,9 @@ import pytest
 
 from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, InvalidRequest, PreconditionFailed
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service import WriteOptions
 from raftfs.server.state import Place
-from raftfs.testing.inprocess import InProcessCluster
 
 BYTES = 3_000_000
 

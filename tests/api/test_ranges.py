@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from raftfs.errors import InvalidRequest, RangeNotSatisfiable
 from raftfs.limits import CHUNK_BYTES
-from raftfs.server.api.ranges import parse_range
+from raftfs.server.api.protocol.ranges import parse_range
 
 from .calls import Api
 

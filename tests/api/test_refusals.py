@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import KEEP_ALIVE_S
-from raftfs.testing.inprocess import InProcessCluster
 
 from .calls import Api
 from .raw import Answer, raw, read_answer, request

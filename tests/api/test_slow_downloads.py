@@ -15,10 +15,10 @@ from yarl import URL
 
 from raftfs import errors
 from raftfs.client import AsyncClient
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX
-from raftfs.server.service.access import Caller
-from raftfs.server.service.download_slots import DownloadSlots
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.server.service.authorization import Caller
+from raftfs.server.service.files.download_limit import DownloadSlots
 from tests.service.trio import until
 
 from .calls import Api

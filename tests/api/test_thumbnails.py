@@ -15,7 +15,7 @@ import pytest
 from PIL import Image, features
 
 from raftfs.limits import THUMBNAIL_PICTURE_BYTES_MAX, THUMBNAIL_SIDE_PIXELS, THUMBNAILS_WAITING_MAX
-from raftfs.server.service import drawthumbnail
+from raftfs.server.service.files import thumbnail_worker
 
 from .calls import Api
 from .raw import Answer
@@ -176,7 +176,7 @@ def test_every_documented_format_as_an_unprivileged_user(kind: str) -> None:
     if kind == "AVIF" and "avif" not in features.get_supported_modules():
         pytest.skip("this Pillow has no AVIF support")
     code = (
-        f"import sys; sys.path.insert(0, {str(Path(drawthumbnail.__file__).parent)!r}); import os, drawthumbnail\n"
+        f"import sys; sys.path.insert(0, {str(Path(thumbnail_worker.__file__).parent)!r}); import os, drawthumbnail\n"
         "if os.geteuid() == 0: os.setgid(65534); os.setuid(65534)\n"
         "drawthumbnail.main(100, 10**8, 2**30, 20)\n"
     )
@@ -190,7 +190,7 @@ def test_every_documented_format_as_an_unprivileged_user(kind: str) -> None:
 
 def test_the_process_can_open_nothing_while_it_decodes() -> None:
     """Whatever a picture makes a decoder do."""
-    folder = str(Path(drawthumbnail.__file__).parent)
+    folder = str(Path(thumbnail_worker.__file__).parent)
     code = (
         f"import sys; sys.path.insert(0, {folder!r}); import socket, os, drawthumbnail as program\n"
         "program.give_up_rights(2**30, 5)\n"

@@ -12,7 +12,7 @@ from urllib.parse import urljoin
 import pytest
 
 from raftfs import limits
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 
 from .calls import Api
 from .raw import Answer, raw, request

@@ -16,7 +16,7 @@ from stream_unzip import stream_unzip
 
 from raftfs.client import AsyncClient
 from raftfs.limits import CHUNK_BYTES, WRITE_SLICE_BYTES
-from raftfs.server.api.zip_writer import Entry, ZipWriter
+from raftfs.server.api.files.zip_writer import Entry, ZipWriter
 
 from .calls import Api
 

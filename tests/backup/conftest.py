@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.client import AsyncClient
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 
 
 @pytest.fixture

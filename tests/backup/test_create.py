@@ -14,11 +14,11 @@ import msgspec
 import pytest
 
 from raftfs import backup, errors
-from raftfs.backup.bundlecatalog import BundleCatalog, BundleIndex
+from raftfs.backup.bundle_catalog import BundleCatalog, BundleIndex
 from raftfs.backup.manifest import Reader
 from raftfs.backup.store import BACKUPS, UNFINISHED, BackupDirectory, writing
 from raftfs.client import AsyncClient, Progress
-from raftfs.client.tree import TreePage
+from raftfs.client.export_pages import TreePage
 from raftfs.server.chunks import hash_chunk
 
 from .making import CHUNK, files_of, plant, tree

@@ -14,7 +14,7 @@ from blake3 import blake3
 from raftfs import backup, errors
 from raftfs.backup.manifest import Head, Tail, encode_line
 from raftfs.client import AsyncClient
-from raftfs.client.tree import TreePage
+from raftfs.client.export_pages import TreePage
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ import pytest
 
 from raftfs import AsyncClient, LocalCluster
 from raftfs.backup import create, create_tar_file
-from raftfs.client.localfiles import find_target
+from raftfs.client.local.files import find_target
 from raftfs.server.state import StateMachine
 
 

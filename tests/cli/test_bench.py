@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from raftfs_cli import exitcodes
-from raftfs_cli.bench import _unique_content
+from raftfs_cli.commands.admin.bench import _unique_content
+from raftfs_cli.terminal import exit_codes
 
 from .conftest import Raftfs
 
@@ -30,7 +30,7 @@ def test_it_measures_and_leaves_nothing(raftfs: Raftfs, size: int, processes: in
 
 def test_nobody_answers(raftfs: Raftfs) -> None:
     done = raftfs("bench", "--endpoint", "http://127.0.0.1:9", "--timeout", "1")
-    assert (done.code, done.out) == (exitcodes.UNAVAILABLE, "")
+    assert (done.code, done.out) == (exit_codes.UNAVAILABLE, "")
     assert "RAFTFS_ENDPOINTS" in done.err
 
 

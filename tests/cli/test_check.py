@@ -12,12 +12,12 @@ import pytest
 import tomli_w
 import trustme
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import NodeConfig
-from raftfs.server.datadir import Identity, write_identity
+from raftfs.server.data_directory import Identity, write_identity
 from raftfs.server.state import StateMachine
-from raftfs.versions import FORMAT_VERSION
-from raftfs_cli import exitcodes
 from raftfs_cli.main import run
+from raftfs_cli.terminal import exit_codes
 
 from .conftest import Done
 
@@ -69,7 +69,7 @@ def test_a_good_configuration_needs_none_of_its_files(check: Check, tmp_path: Pa
 )
 def test_a_wrong_configuration_is_refused(check: Check, tmp_path: Path, changes: dict[str, object], word: str) -> None:
     done = check("node", "check", "--json", "--config", node(tmp_path, **changes))
-    assert (done.code, done.out) == (exitcodes.USAGE, "")
+    assert (done.code, done.out) == (exit_codes.USAGE, "")
     problem = json.loads(done.err)
     assert problem["code"] == "config_error"
     assert word in problem["detail"]
@@ -94,7 +94,7 @@ def test_what_is_accepted_and_hardly_meant_is_refused(
     config.write_text(config.read_text().replace(f'"{old}"', f'"{new}"'))
     assert NodeConfig.load(config).id == "n1"
     done = check("node", "check", "--config", config)
-    assert (done.code, done.out) == (exitcodes.USAGE, "")
+    assert (done.code, done.out) == (exit_codes.USAGE, "")
     assert word in done.err
 
 
@@ -136,12 +136,12 @@ def test_a_refusal_names_the_cause(check: Check, tmp_path: Path, change: Callabl
     config = node(tmp_path)
     config.write_bytes(change(config.read_text()))
     done = check("node", "check", "--config", config)
-    assert done.code == exitcodes.USAGE
+    assert done.code == exit_codes.USAGE
     assert word in done.err
 
 
 def test_a_file_that_is_not_there_is_refused(check: Check, tmp_path: Path) -> None:
-    assert check("node", "check", "--config", tmp_path / "absent").code == exitcodes.USAGE
+    assert check("node", "check", "--config", tmp_path / "absent").code == exit_codes.USAGE
 
 
 def test_certificates_are_loaded_when_asked_for(check: Check, tmp_path: Path) -> None:
@@ -152,12 +152,12 @@ def test_certificates_are_loaded_when_asked_for(check: Check, tmp_path: Path) ->
     tls = {key: str(tmp_path / key) for key in ("cert", "key", "ca")}
     config = node(tmp_path, peer_tls=tls)
     refused = check("node", "check", "--files", "--config", config)
-    assert refused.code == exitcodes.USAGE
+    assert refused.code == exit_codes.USAGE
     assert "peer_tls" in refused.err
     certificate.private_key_pem.write_to_path(tmp_path / "key")
     assert check("node", "check", "--files", "--config", config).code == 0
     authority.issue_cert("n1").private_key_pem.write_to_path(tmp_path / "key")  # of another certificate
-    assert check("node", "check", "--files", "--config", config).code == exitcodes.USAGE
+    assert check("node", "check", "--files", "--config", config).code == exit_codes.USAGE
 
 
 def test_the_data_directory_is_looked_at_and_left_as_it_is(check: Check, tmp_path: Path) -> None:
@@ -173,20 +173,20 @@ def test_data_of_another_member_are_refused(check: Check, tmp_path: Path) -> Non
     data = with_data(tmp_path)
     write_identity(data, Identity(str(uuid.uuid4()), "n2", "c"))
     done = check("node", "check", "--files", "--config", node(tmp_path))
-    assert done.code == exitcodes.USAGE
+    assert done.code == exit_codes.USAGE
     assert "'n2'" in done.err
 
 
 def test_damaged_data_have_their_own_code(check: Check, tmp_path: Path) -> None:
     data = with_data(tmp_path)
     (data / "node.json").write_bytes(b"{}")
-    assert check("node", "check", "--files", "--config", node(tmp_path)).code == exitcodes.DAMAGED
+    assert check("node", "check", "--files", "--config", node(tmp_path)).code == exit_codes.DAMAGED
     assert check("node", "check", "--config", node(tmp_path)).code == 0
 
 
 def test_a_database_that_is_none_is_damage(check: Check, tmp_path: Path) -> None:
     (with_data(tmp_path) / "state.db").write_bytes(b"\0" * 8192)
-    assert check("node", "check", "--files", "--config", node(tmp_path)).code == exitcodes.DAMAGED
+    assert check("node", "check", "--files", "--config", node(tmp_path)).code == exit_codes.DAMAGED
 
 
 def test_data_of_a_newer_release_have_their_own_code(check: Check, tmp_path: Path) -> None:
@@ -195,7 +195,7 @@ def test_data_of_a_newer_release_have_their_own_code(check: Check, tmp_path: Pat
     assert int.from_bytes(data[60:64], "big") == FORMAT_VERSION
     data[60:64] = (FORMAT_VERSION + 1).to_bytes(4, "big")
     path.write_bytes(data)
-    assert check("node", "check", "--files", "--config", node(tmp_path)).code == exitcodes.OTHER_VERSION
+    assert check("node", "check", "--files", "--config", node(tmp_path)).code == exit_codes.OTHER_VERSION
 
 
 def test_a_frontend_is_checked_too(check: Check, tmp_path: Path) -> None:
@@ -204,15 +204,15 @@ def test_a_frontend_is_checked_too(check: Check, tmp_path: Path) -> None:
     found = json.loads(check("frontend", "check", "--json", "--config", config).out)
     assert (found["ok"], found["kind"], found["listen"]) == (True, "frontend", "127.0.0.1:7400")
     config.write_text('listen = "10.0.0.1:7400"\nnodes = ["http://127.0.0.1:7401"]\n')
-    assert check("frontend", "check", "--config", config).code == exitcodes.USAGE
+    assert check("frontend", "check", "--config", config).code == exit_codes.USAGE
 
 
 def test_codes_that_are_not_to_be_restarted_on_differ() -> None:
-    assert len(set(exitcodes.NOT_TO_RESTART)) == 4
-    assert exitcodes.FAILURE not in exitcodes.NOT_TO_RESTART  # whatever may pass is tried again
+    assert len(set(exit_codes.NOT_TO_RESTART)) == 4
+    assert exit_codes.FAILURE not in exit_codes.NOT_TO_RESTART  # whatever may pass is tried again
 
 
 def test_the_documented_unit_names_all_of_them() -> None:
     text = (Path(__file__).parents[2] / "docs" / "operations" / "first-cluster.md").read_text(encoding="utf-8")
     [codes] = re.findall(r"^RestartPreventExitStatus=([\d ]+)$", text, re.M)
-    assert sorted(map(int, codes.split())) == sorted(exitcodes.NOT_TO_RESTART)
+    assert sorted(map(int, codes.split())) == sorted(exit_codes.NOT_TO_RESTART)

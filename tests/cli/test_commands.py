@@ -15,7 +15,7 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 
 from .conftest import Done, Raftfs
 
@@ -101,7 +101,7 @@ def test_what_cannot_be_sent_is_named_and_the_rest_is_sent(raftfs: Raftfs, home:
     (home / "tree" / "link").symlink_to("gone")
     (home / "broken").symlink_to("gone")
     done = raftfs("put", "-r", "broken", "tree", f"{top}/")
-    assert (done.code, done.out) == (exitcodes.FAILURE, f"sent {top}/tree/a\n")
+    assert (done.code, done.out) == (exit_codes.FAILURE, f"sent {top}/tree/a\n")
     assert done.err.splitlines() == [
         "raftfs: not sent: broken: No such file or directory",
         "raftfs: not sent: tree/link: No such file or directory",
@@ -109,20 +109,20 @@ def test_what_cannot_be_sent_is_named_and_the_rest_is_sent(raftfs: Raftfs, home:
     ]
     done = raftfs("put", "-r", "--json", "tree", top)
     assert [skipped["local"] for skipped in json.loads(done.out)["skipped"]] == ["tree/link"]
-    assert (done.code, json.loads(done.err)["code"]) == (exitcodes.FAILURE, "not_all_sent")
-    assert raftfs("put", "-r", "tree", "misspelt", f"{top}/more/").code == exitcodes.NOT_FOUND
-    assert raftfs("ls", f"{top}/more").code == exitcodes.NOT_FOUND
+    assert (done.code, json.loads(done.err)["code"]) == (exit_codes.FAILURE, "not_all_sent")
+    assert raftfs("put", "-r", "tree", "misspelt", f"{top}/more/").code == exit_codes.NOT_FOUND
+    assert raftfs("ls", f"{top}/more").code == exit_codes.NOT_FOUND
 
 
 def test_a_directory_needs_the_option(raftfs: Raftfs, home: Path, top: str) -> None:
     _make_tree(home / "tree")
     done = raftfs("put", "tree", top)
-    assert done == Done(exitcodes.CONFLICT, "", "raftfs: tree is a directory (use -r to copy directories)\n")
+    assert done == Done(exit_codes.CONFLICT, "", "raftfs: tree is a directory (use -r to copy directories)\n")
     raftfs("mkdir", top)
     done = raftfs("get", top, "out")
-    assert done == Done(exitcodes.CONFLICT, "", f"raftfs: {top} is a directory (use -r to copy directories)\n")
+    assert done == Done(exit_codes.CONFLICT, "", f"raftfs: {top} is a directory (use -r to copy directories)\n")
     done = raftfs("rm", top)
-    assert (done.code, done.out) == (exitcodes.CONFLICT, "")
+    assert (done.code, done.out) == (exit_codes.CONFLICT, "")
     assert "use -r to delete it and its contents" in done.err
 
 
@@ -139,7 +139,7 @@ def test_listing(raftfs: Raftfs, home: Path, top: str) -> None:
     line = raftfs("ls", "-l", f"{top}/b.csv").out.split()
     assert (line[0], line[1], line[-1]) == ("-", "5", "b.csv")
     assert raftfs("tree", top).out == f"{top}\n├── b.csv\n├── sub/\n│   └── a.txt\n└── void/\n"
-    assert raftfs("ls", f"{top}/gone").code == exitcodes.NOT_FOUND
+    assert raftfs("ls", f"{top}/gone").code == exit_codes.NOT_FOUND
 
 
 def test_a_name_takes_one_line_whatever_is_in_it(raftfs: Raftfs, home: Path, top: str) -> None:
@@ -163,7 +163,7 @@ def test_names_end_with_nul_when_asked(raftfs: Raftfs, home: Path, top: str) -> 
     (home / "a\nb").write_text("x")
     raftfs("put", "a\nb", f"{top}/sub/a\nb")
     assert raftfs("ls", "-0", "-r", top).out == "sub/\0sub/a\nb\0"
-    assert raftfs("ls", "-0", "-l", top).code == exitcodes.USAGE
+    assert raftfs("ls", "-0", "-l", top).code == exit_codes.USAGE
 
 
 def test_moves_do_not_replace_what_they_have_just_moved(raftfs: Raftfs, home: Path, top: str) -> None:
@@ -173,7 +173,7 @@ def test_moves_do_not_replace_what_they_have_just_moved(raftfs: Raftfs, home: Pa
     for command in (["mv"], ["cp"], ["get"]):
         target = "." if command == ["get"] else f"{top}/"
         done = raftfs(*command, f"{top}/one/a", f"{top}/two/a", target)
-        assert done.code == exitcodes.USAGE, done
+        assert done.code == exit_codes.USAGE, done
     assert raftfs("ls", "-r", top).out.split() == ["one/", "one/a", "two/", "two/a"]
 
 
@@ -212,9 +212,9 @@ def test_json_has_the_shapes_of_the_api(raftfs: Raftfs, home: Path, top: str) ->
 def test_errors_as_json_are_problems(raftfs: Raftfs, top: str) -> None:
     done = raftfs("stat", "--json", top)
     problem = json.loads(done.err)
-    assert (done.code, problem["code"], problem["status"]) == (exitcodes.NOT_FOUND, "not_found", 404)
+    assert (done.code, problem["code"], problem["status"]) == (exit_codes.NOT_FOUND, "not_found", 404)
     done = raftfs("rm", "--json")
-    assert (done.code, json.loads(done.err)["code"]) == (exitcodes.USAGE, "usage")
+    assert (done.code, json.loads(done.err)["code"]) == (exit_codes.USAGE, "usage")
 
 
 def test_a_local_file_is_no_source_and_no_target_of_moves(raftfs: Raftfs, home: Path, top: str) -> None:
@@ -223,7 +223,7 @@ def test_a_local_file_is_no_source_and_no_target_of_moves(raftfs: Raftfs, home: 
     for command in ("mv", "cp"):
         for words in (["a.txt", f"{top}/b.txt"], [f"{top}/a.txt", "a.txt"]):
             done = raftfs(command, *words)
-            assert (done.code, done.out) == (exitcodes.USAGE, "")
+            assert (done.code, done.out) == (exit_codes.USAGE, "")
             assert "a.txt is a local path" in done.err
     assert raftfs("cp", f"{top}/a.txt"[1:], f"{top}/b.txt"[1:]).out == f"created {top}/b.txt\n"
 
@@ -235,20 +235,20 @@ def test_compose(raftfs: Raftfs, home: Path, top: str) -> None:
     parts = [f"{top}/a@2+3", f"{top}/b@5@0", f"{top}/b@5@8", f"{top}/a"]
     assert raftfs("compose", f"{top}/made", *parts) == Done(0, f"created {top}/made\n", "")
     assert raftfs("cat", f"{top}/made").out == "234" + "0123456789" + "89" + "0123456789"
-    assert raftfs("compose", f"{top}/made", f"{top}/a@11").code == exitcodes.USAGE
-    assert raftfs("compose", f"{top}/made", f"{top}/b@5").code == exitcodes.NOT_FOUND
+    assert raftfs("compose", f"{top}/made", f"{top}/a@11").code == exit_codes.USAGE
+    assert raftfs("compose", f"{top}/made", f"{top}/b@5").code == exit_codes.NOT_FOUND
 
 
 def test_what_is_in_a_directory_is_copied_without_it(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a").write_text("new")
     raftfs("put", "a", f"{top}/site/css/a")
     raftfs("put", "a", f"{top}/site/b")
-    assert raftfs("cp", f"{top}/site/.", f"{top}/copy").code == exitcodes.CONFLICT
+    assert raftfs("cp", f"{top}/site/.", f"{top}/copy").code == exit_codes.CONFLICT
     assert raftfs("cp", "-r", f"{top}/site/.", f"{top}/copy") == Done(0, f"created {top}/copy\n", "")
     raftfs("mv", f"{top}/copy/css/a", f"{top}/copy/css/old")
     assert raftfs("cp", "-r", f"{top}/site/.", f"{top}/copy").code == 0
     assert raftfs("ls", "-r", f"{top}/copy").out.split() == ["b", "css/", "css/a", "css/old"]
-    assert raftfs("cp", "-r", f"{top}/site/b/.", f"{top}/c").code == exitcodes.CONFLICT
+    assert raftfs("cp", "-r", f"{top}/site/b/.", f"{top}/c").code == exit_codes.CONFLICT
 
 
 def test_rearranging(raftfs: Raftfs, home: Path, top: str) -> None:
@@ -261,13 +261,13 @@ def test_rearranging(raftfs: Raftfs, home: Path, top: str) -> None:
     assert raftfs("cat", f"{top}/copies/a.txt", f"{top}/copies/b.txt").out == "ab"
     assert raftfs("mv", f"{top}/copies/a.txt", f"{top}/b.txt").code == 0
     assert raftfs("cat", f"{top}/b.txt").out == "a"
-    assert raftfs("mv", "-n", f"{top}/copies/b.txt", f"{top}/b.txt").code == exitcodes.CONFLICT
-    assert raftfs("cp", f"{top}/dir", f"{top}/dir2").code == exitcodes.CONFLICT
+    assert raftfs("mv", "-n", f"{top}/copies/b.txt", f"{top}/b.txt").code == exit_codes.CONFLICT
+    assert raftfs("cp", f"{top}/dir", f"{top}/dir2").code == exit_codes.CONFLICT
     assert raftfs("cp", "-r", f"{top}/dir", f"{top}/dir2").code == 0
     assert raftfs("ls", f"{top}/dir2").out == "a.txt\n"
     assert raftfs("rm", f"{top}/b.txt", f"{top}/dir2/a.txt").out == f"removed {top}/b.txt\nremoved {top}/dir2/a.txt\n"
     assert raftfs("rm", "-r", top).code == 0
-    assert raftfs("rm", top).code == exitcodes.NOT_FOUND
+    assert raftfs("rm", top).code == exit_codes.NOT_FOUND
     assert raftfs("rm", "-f", top) == Done(0, "", "")
 
 
@@ -275,7 +275,7 @@ def test_appending(raftfs: Raftfs, process: Callable[..., Done], home: Path, top
     (home / "a.txt").write_text("one")
     assert raftfs("append", "a.txt", f"{top}/new/log") == Done(0, f"appended to {top}/new/log, now 3 bytes\n", "")
     assert process("append", "--offset", "3", "-", f"{top}/new/log", stdin="two").code == 0
-    assert raftfs("append", "--offset", "3", "a.txt", f"{top}/new/log").code == exitcodes.CONFLICT
+    assert raftfs("append", "--offset", "3", "a.txt", f"{top}/new/log").code == exit_codes.CONFLICT
     assert raftfs("cat", f"{top}/new/log").out == "onetwo"
     assert json.loads(raftfs("append", "--json", "a.txt", f"{top}/new/log").out)["size"] == 9
 
@@ -284,28 +284,28 @@ def test_what_was_done_before_an_error_is_printed(raftfs: Raftfs, home: Path, to
     raftfs("mkdir", "-p", f"{top}/d")
     (home / "d").write_text("a file")
     refused = f"raftfs: {top}/d is a directory (a file cannot replace a directory: specify a path inside it)\n"
-    assert raftfs("put", "d", f"{top}/") == Done(exitcodes.CONFLICT, "", refused)
+    assert raftfs("put", "d", f"{top}/") == Done(exit_codes.CONFLICT, "", refused)
     done = raftfs("mkdir", f"{top}/new", f"{top}/d")
-    assert (done.code, done.out) == (exitcodes.CONFLICT, f"created {top}/new\n")
+    assert (done.code, done.out) == (exit_codes.CONFLICT, f"created {top}/new\n")
     done = raftfs("--json", "rm", "-r", f"{top}/new", f"{top}/none", f"{top}/d")
-    assert (done.code, json.loads(done.out)) == (exitcodes.NOT_FOUND, {"removed": [f"{top}/new"]})
+    assert (done.code, json.loads(done.out)) == (exit_codes.NOT_FOUND, {"removed": [f"{top}/new"]})
 
 
 def test_directories_are_made(raftfs: Raftfs, top: str) -> None:
-    assert raftfs("mkdir", f"{top}/a/b").code == exitcodes.NOT_FOUND
+    assert raftfs("mkdir", f"{top}/a/b").code == exit_codes.NOT_FOUND
     assert raftfs("mkdir", "-p", f"{top}/a/b") == Done(0, f"created {top}/a/b\n", "")
-    assert raftfs("mkdir", f"{top}/a/b").code == exitcodes.CONFLICT
+    assert raftfs("mkdir", f"{top}/a/b").code == exit_codes.CONFLICT
     assert raftfs("mkdir", "-p", f"{top}/a/b").code == 0
 
 
 def test_preconditions(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("a")
     assert raftfs("put", "--if-absent", "a.txt", f"{top}/a").code == 0
-    assert raftfs("put", "--if-absent", "a.txt", f"{top}/a").code == exitcodes.CONFLICT
+    assert raftfs("put", "--if-absent", "a.txt", f"{top}/a").code == exit_codes.CONFLICT
     revision = json.loads(raftfs("stat", "--json", f"{top}/a").out)["revision"]
     assert raftfs("put", "--if-match", str(revision), "a.txt", f"{top}/a").code == 0
-    assert raftfs("put", "--if-match", str(revision), "a.txt", f"{top}/a").code == exitcodes.CONFLICT
-    assert raftfs("rm", "--if-match", str(revision), f"{top}/a").code == exitcodes.CONFLICT
+    assert raftfs("put", "--if-match", str(revision), "a.txt", f"{top}/a").code == exit_codes.CONFLICT
+    assert raftfs("rm", "--if-match", str(revision), f"{top}/a").code == exit_codes.CONFLICT
 
 
 def test_older_revisions_and_other_consistencies(raftfs: Raftfs, home: Path, top: str) -> None:
@@ -317,7 +317,7 @@ def test_older_revisions_and_other_consistencies(raftfs: Raftfs, home: Path, top
     assert raftfs("cat", "--revision", revision, f"{top}/a").out == "old"
     assert raftfs("cat", "--consistency", "bounded", "--max-staleness", "60", f"{top}/a").code == 0
     assert raftfs("cat", "--consistency", "stale", f"{top}/a").out in ("old", "new")
-    assert raftfs("cat", "--consistency", "fresh", f"{top}/a").code == exitcodes.USAGE
+    assert raftfs("cat", "--consistency", "fresh", f"{top}/a").code == exit_codes.USAGE
 
 
 def test_bytes_through_pipes(home: Path, top: str) -> None:
@@ -340,7 +340,7 @@ def test_a_reader_that_leaves_ends_the_command_quietly(home: Path, top: str) -> 
         assert child.stderr is not None
         child.stdout.read(10)
         child.stdout.close()
-        assert child.wait(timeout=60) == exitcodes.BROKEN_PIPE
+        assert child.wait(timeout=60) == exit_codes.BROKEN_PIPE
         assert child.stderr.read() == b""
 
 
@@ -389,7 +389,7 @@ def test_the_shell_reads_a_pipe(process: Callable[..., Done], home: Path, top: s
     assert done.code == 0, done.err
     assert (home / f"{name}.txt").read_text() == "hello"
     done = process("shell", stdin=f"DWLD\n{name}.txt\nLIST\n")
-    assert done.code == exitcodes.NOT_FOUND
+    assert done.code == exit_codes.NOT_FOUND
     assert f"{name}2.txt" in done.out
 
 
@@ -403,12 +403,12 @@ def test_the_shell_prompts_on_a_terminal(home: Path) -> None:
         shown = _read_terminal(ours)
     assert "raftfs> " in shown
     assert "unknown command 'FROB'. Type HELP to list the commands" in shown
-    assert child.returncode == exitcodes.USAGE
+    assert child.returncode == exit_codes.USAGE
 
 
 def test_nobody_answers(raftfs: Raftfs) -> None:
     done = raftfs("ls", "--endpoint", "http://127.0.0.1:9", "--timeout", "3")
-    assert (done.code, done.out) == (exitcodes.UNAVAILABLE, "")
+    assert (done.code, done.out) == (exit_codes.UNAVAILABLE, "")
     assert done.err.count("\n") == 1
     assert "RAFTFS_ENDPOINTS" in done.err
 
@@ -430,14 +430,14 @@ def test_nobody_answers(raftfs: Raftfs) -> None:
 )
 def test_wrong_words_are_a_usage_error_in_one_line(raftfs: Raftfs, words: list[str]) -> None:
     done = raftfs(*words)
-    assert (done.code, done.out) == (exitcodes.USAGE, "")
+    assert (done.code, done.out) == (exit_codes.USAGE, "")
     assert done.err.startswith("raftfs: ")
     assert done.err.count("\n") == 1
 
 
 def test_a_missing_local_file_is_named(raftfs: Raftfs, top: str) -> None:
     done = raftfs("put", "gone.txt", top)
-    assert done == Done(exitcodes.NOT_FOUND, "", "raftfs: gone.txt: No such file or directory\n")
+    assert done == Done(exit_codes.NOT_FOUND, "", "raftfs: gone.txt: No such file or directory\n")
 
 
 def test_the_package_alone_loads_no_client(home: Path) -> None:

@@ -16,7 +16,7 @@ from raftfs.testing import LocalCluster
 from raftfs.testing.layout import Layout
 from raftfs.testing.ports import free_block
 from raftfs.testing.processes import raftfs_command
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 
 from .conftest import Raftfs
 
@@ -52,7 +52,7 @@ def test_a_script_runs_a_cluster(alone: Path) -> None:
         assert _raftfs("dev", "kill", "n1", "--signal", "TERM", "--dir", "d") == "n1: sent SIGTERM\n"
         status = json.loads(_raftfs("dev", "status", "--dir", "d", "--json"))
         assert (status["nodes"][0]["pid"], status["nodes"][0]["role"]) == (None, None)
-        _raftfs("dev", "kill", "n1", "--dir", "d", code=exitcodes.FAILURE)
+        _raftfs("dev", "kill", "n1", "--dir", "d", code=exit_codes.FAILURE)
         assert _raftfs("dev", "start", "n1", "--dir", "d").startswith("n1: running, pid ")
         assert "n1" in _raftfs("dev", "logs", "n1", "--dir", "d")
         assert _raftfs("dev", "status", "--dir", "d").splitlines()[0].split() == ["NAME", "PID", "STATE", "URL", "DATA"]
@@ -77,12 +77,12 @@ def test_the_foreground_cluster_ends_with_a_signal(alone: Path, number: signal.S
                 break
         assert any(line.startswith(f"  export RAFTFS_ENDPOINTS=http://127.0.0.1:{port}") for line in shown)
         cluster = LocalCluster.open(".raftfs-dev")
-        _raftfs("dev", "up", code=exitcodes.CONFLICT)  # somebody else's foreground is not taken over
+        _raftfs("dev", "up", code=exit_codes.CONFLICT)  # somebody else's foreground is not taken over
         cluster.kill("n1")
         cluster.start("n1")  # a server that another process started ends with the others
         child.send_signal(number)
         out, err = child.communicate(timeout=60)
-    assert (child.returncode, out) == (exitcodes.OK, "")
+    assert (child.returncode, out) == (exit_codes.OK, "")
     assert f"{number.name}: stopping all servers ..." in err
     assert cluster.process("n1") is None
     assert cluster.process("frontend") is None
@@ -94,7 +94,7 @@ def test_a_taken_port_is_explained_and_the_advice_works(alone: Path) -> None:
     subprocess.run([*words, port, "--dir", "the first"], check=True, capture_output=True)
     try:
         refused = subprocess.run([*words, port, "--dir", "second"], capture_output=True, text=True, check=False)
-        assert refused.returncode == exitcodes.USAGE
+        assert refused.returncode == exit_codes.USAGE
         assert f"in use by the cluster in {alone}/the first" in refused.stderr
         subprocess.run([*words, str(free_block()), "--dir", "second"], check=True, capture_output=True)
         _raftfs("dev", "down", "--dir", "second")
@@ -111,7 +111,7 @@ def test_a_taken_port_is_explained_and_the_advice_works(alone: Path) -> None:
 
 def test_no_cluster_here(alone: Path) -> None:
     for words in (["status"], ["down"], ["kill", "n1"], ["start", "n1"], ["logs"]):
-        _raftfs("dev", *words, code=exitcodes.NOT_FOUND)
+        _raftfs("dev", *words, code=exit_codes.NOT_FOUND)
 
 
 def test_a_node_and_a_frontend_run_from_their_files_until_told(alone: Path) -> None:
@@ -148,5 +148,5 @@ def test_a_node_and_a_frontend_run_from_their_files_until_told(alone: Path) -> N
 def test_a_second_frontend_on_the_same_port_is_told(process: Raftfs, cluster: LocalCluster) -> None:
     listen = cluster.url.removeprefix("http://")
     done = process("frontend", "run", "--listen", listen, "--node", cluster.node_urls["n1"])
-    assert done.code == exitcodes.FAILURE
+    assert done.code == exit_codes.FAILURE
     assert listen.rpartition(":")[2] in done.err.splitlines()[-1]

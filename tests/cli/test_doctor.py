@@ -16,12 +16,12 @@ import pytest
 
 from raftfs import limits
 from raftfs.client.doctor import Finding, View, examine
+from raftfs.fault_injection.nemesis import clock
+from raftfs.fault_injection.nemesis.machine import CannotRun, faketime
 from raftfs.models import ClusterStatus
 from raftfs.testing import LocalCluster
-from raftfs.testing.nemesis import clock
-from raftfs.testing.nemesis.machine import CannotRun, faketime
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 from tests.system.clusters import level, running, wait_until
 from tests.system.machine import not_shown
 from tests.system.web import status_of
@@ -48,7 +48,7 @@ def nothing_wrong(cluster: LocalCluster) -> dict[str, Any]:
 
     def good() -> dict[str, Any] | None:
         code, answer = doctor(cluster)
-        assert (code == exitcodes.OK) == answer["ok"]
+        assert (code == exit_codes.OK) == answer["ok"]
         seen[:] = [finding for finding in answer["findings"] if finding["about"] not in OF_THE_MACHINE]
         return None if seen else answer
 
@@ -72,7 +72,7 @@ def wait_for(cluster: LocalCluster, about: str, where: list[str]) -> dict[str, A
 
     def good() -> dict[str, Any] | None:
         code, answer = doctor(cluster)
-        assert code == (exitcodes.OK if answer["ok"] else exitcodes.FAILURE)
+        assert code == (exit_codes.OK if answer["ok"] else exit_codes.FAILURE)
         return answer if sorted(finding["where"] for finding in found(answer, about)) == sorted(where) else None
 
     return wait_until(f"findings about {about} at {where}", good, timeout_s=180)
@@ -113,7 +113,7 @@ def test_nothing_is_wrong_until_nodes_freeze_and_die() -> None:
             [*raftfs_command(), "-e", cluster.url, "--timeout", "3", "doctor"],
             env=raftfs_environment(), capture_output=True, text=True, timeout=120, check=False,
         )  # fmt: skip
-        assert (done.returncode, done.stdout) == (exitcodes.UNAVAILABLE, "")
+        assert (done.returncode, done.stdout) == (exit_codes.UNAVAILABLE, "")
 
 
 @pytest.mark.cluster
@@ -156,7 +156,7 @@ def test_members_that_speak_tls_are_asked_too_and_a_configuration_is_looked_at(t
         bad.write_text(good.read_text().replace(answer["cluster_id"], "another"))
         code, judged = doctor(cluster, "--config", str(bad))
         [finding] = found(judged, "config")
-        assert (code, finding["severity"], finding["where"]) == (exitcodes.FAILURE, "critical", str(bad))
+        assert (code, finding["severity"], finding["where"]) == (exit_codes.FAILURE, "critical", str(bad))
         assert "belongs to member 'n1' of cluster" in finding["what"]
         for member in answer["members"]:
             assert {certificate["name"] for certificate in member["node"]["certificates"]} == {"client", "peer"}

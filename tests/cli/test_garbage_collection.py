@@ -4,7 +4,7 @@ import asyncio
 import gc
 import weakref
 
-from raftfs_cli.serving import collect_garbage
+from raftfs_cli.process.serving import collect_garbage
 
 
 class FailedRequest:

@@ -14,7 +14,7 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import Process, raftfs_command, raftfs_environment
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 
 from .conftest import Raftfs
 
@@ -29,7 +29,7 @@ def test_a_command_runs_while_nobody_else_has_the_lease(raftfs: Raftfs, cluster:
     claim, refused, listed = done.out.splitlines()
     (lease,) = json.loads(listed)["leases"]
     assert claim == f"/nightly={lease['token']}"
-    assert refused == str(exitcodes.CONFLICT)
+    assert refused == str(exit_codes.CONFLICT)
     assert "holds the lease /nightly" in done.err
     assert raftfs("lease", "list").out == ""
     with cluster.client() as fs:
@@ -73,7 +73,7 @@ def test_a_lost_lease_ends_the_command_and_all_that_it_has_started(home: Path, c
         with cluster.client() as fs:
             fs.lease_release("lost")
         out, err = running.communicate(timeout=60)
-    assert running.returncode == exitcodes.CONFLICT
+    assert running.returncode == exit_codes.CONFLICT
     assert "the lease /lost was lost, so sh and its child processes were terminated" in err
     assert out == "asked\n"
     assert len(family) == 3

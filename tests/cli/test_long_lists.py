@@ -8,9 +8,9 @@ from collections.abc import Iterator
 import pytest
 from aiohttp import web
 
-from raftfs.client.loopthread import LoopThread
-from raftfs_cli import exitcodes
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs_cli.main import run
+from raftfs_cli.terminal import exit_codes
 from tests.client.scripted import ENTRY, ScriptedServer, Step, problem
 
 
@@ -49,10 +49,10 @@ def test_pages_become_one_document(
 
 def test_it_is_printed_as_it_comes(server: ScriptedServer, capfd: pytest.CaptureFixture[str]) -> None:
     server.play(page("a", following="1"), problem(410, "pruned"))
-    assert run(["ls", "-r", "--json", "--endpoint", server.url]) == exitcodes.NOT_FOUND
+    assert run(["ls", "-r", "--json", "--endpoint", server.url]) == exit_codes.NOT_FOUND
     out, err = capfd.readouterr()
     assert out.startswith('{"entries": [{"path": "/a"')
     assert json.loads(err)["code"] == "pruned"
     server.play(problem(404, "not_found"))
-    assert run(["ls", "-r", "--json", "--endpoint", server.url]) == exitcodes.NOT_FOUND
+    assert run(["ls", "-r", "--json", "--endpoint", server.url]) == exit_codes.NOT_FOUND
     assert capfd.readouterr().out == ""

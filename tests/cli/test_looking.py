@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from raftfs.testing.processes import raftfs_command
-from raftfs_cli import exitcodes
-from raftfs_cli.mount import _parse_source
+from raftfs_cli.commands.servers.mount import _parse_source
+from raftfs_cli.terminal import exit_codes
 
 from .conftest import Done, Raftfs
 
@@ -39,14 +39,14 @@ def test_paths_of_the_store_may_say_so(raftfs: Raftfs, home: Path, top: str) -> 
     for words in (["cat"], ["ls"], ["stat"], ["history"], ["meta"], ["du"], ["find"]):
         assert raftfs(*words, named) == raftfs(*words, plain)
         assert raftfs(*words, f"raftfs://{top}/a.txt") == raftfs(*words, plain), "as programs that use fsspec have it"
-    assert raftfs("cat", "raftfs://server:7400/a").code == exitcodes.USAGE
+    assert raftfs("cat", "raftfs://server:7400/a").code == exit_codes.USAGE
     assert raftfs("get", named, "b.txt").code == 0
     assert raftfs("put", "b.txt", f"raftfs:{top}/b.txt").out == f"sent {top}/b.txt\n"
     assert raftfs("cp", "b.txt", f"raftfs:{top}/c/").out == f"sent {top}/c/b.txt\n"
     assert raftfs("cp", "-r", f"raftfs:{top}/c", "here").out == f"fetched {top}/c/b.txt\n"
     assert raftfs("cp", f"raftfs:{top}/b.txt", f"raftfs:{top}/d.txt").out == f"created {top}/d.txt\n"
-    assert raftfs("mv", f"raftfs:{top}/b.txt", "b.txt").code == exitcodes.USAGE
-    assert raftfs("put", named, "/x").code == exitcodes.USAGE
+    assert raftfs("mv", f"raftfs:{top}/b.txt", "b.txt").code == exit_codes.USAGE
+    assert raftfs("put", named, "/x").code == exit_codes.USAGE
     assert raftfs("rm", f"raftfs:{top}/d.txt").out == f"removed {top}/d.txt\n"
 
 
@@ -68,14 +68,14 @@ def test_patterns_stand_for_what_matches_unless_something_has_that_name(raftfs: 
     assert raftfs("get", f"{top}/**/*.txt", "out").code == 0
     assert sorted(path.name for path in (home / "out").iterdir()) == ["a.txt", "x.txt", "y.txt"]
     assert raftfs("rm", f"{top}/d[1].csv").out == f"removed {top}/d[1].csv\n"
-    assert raftfs("rm", f"{top}/d[1].csv").code == exitcodes.NOT_FOUND, "and not d1.csv"
+    assert raftfs("rm", f"{top}/d[1].csv").code == exit_codes.NOT_FOUND, "and not d1.csv"
     (home / "star").write_text("a star")
     raftfs("put", "star", f"{top}/*.csv")
     assert raftfs("cat", f"{top}/*.csv").out == "a star"
     assert raftfs("rm", f"{top}/*.csv").out == f"removed {top}/*.csv\n"
-    assert raftfs("rm", f"{top}/a*").code == exitcodes.CONFLICT, "one of them is a directory"
+    assert raftfs("rm", f"{top}/a*").code == exit_codes.CONFLICT, "one of them is a directory"
     assert raftfs("rm", f"{top}/*.csv") == Done(0, f"removed {top}/d1.csv\n", "")
-    assert raftfs("rm", f"{top}/*.csv").code == exitcodes.NOT_FOUND
+    assert raftfs("rm", f"{top}/*.csv").code == exit_codes.NOT_FOUND
     assert raftfs("rm", "-f", f"{top}/*.csv") == Done(0, "", "")
     assert raftfs("ls", top).out.splitlines() == ["a/", "a b", "a.txt"]
 
@@ -117,7 +117,7 @@ def test_find(raftfs: Raftfs, top: str, words: list[str], found: list[str]) -> N
 
 def test_diff_of_files(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "new.txt").write_text("new\n")
-    assert raftfs("diff", f"{top}/a.txt").code == exitcodes.NOT_FOUND
+    assert raftfs("diff", f"{top}/a.txt").code == exit_codes.NOT_FOUND
     raftfs("put", "new.txt", f"{top}/a.txt")
     done = raftfs("diff", f"{top}/a.txt")
     assert done.code == 1
@@ -144,7 +144,7 @@ def test_edit(raftfs: Raftfs, home: Path, top: str, monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setenv("MEANWHILE", f"echo faster | {shlex.join(raftfs_command())} put -q - {top}/a.txt")
     done = raftfs("edit", f"{top}/a.txt")
-    assert done.code == exitcodes.CONFLICT
+    assert done.code == exit_codes.CONFLICT
     (kept,) = (home / "state" / "raftfs" / "edits").glob("*/a.txt")
     assert str(kept) in done.err
     assert kept.read_text() == "xtyped\ntyped\n"

@@ -13,8 +13,9 @@ import pytest
 import typer
 
 from raftfs.testing.processes import raftfs_command
-from raftfs_cli import connection, exitcodes, habits, helptext
+from raftfs_cli.arguments import connection
 from raftfs_cli.main import app, run
+from raftfs_cli.terminal import exit_codes, help_text, suggestions
 
 from .conftest import Raftfs
 
@@ -40,15 +41,15 @@ def test_each_word_has_its_command() -> None:
     ],
 )
 def test_a_word_from_elsewhere_gets_the_right_one(word: str, meant: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run([word, "/a"]) == exitcodes.USAGE
+    assert run([word, "/a"]) == exit_codes.USAGE
     assert meant in capsys.readouterr().err
 
 
 def test_each_word_from_elsewhere_leads_to_a_command() -> None:
-    for words in habits.HERE.values():
+    for words in suggestions.HERE.values():
         for meant in words:
             command = meant.partition(" --")[0].split()
-            assert meant.startswith("--") or run([*command, "--help"]) == exitcodes.OK, meant
+            assert meant.startswith("--") or run([*command, "--help"]) == exit_codes.OK, meant
 
 
 def test_who_types_nothing_is_shown_the_commands(capsys: pytest.CaptureFixture[str]) -> None:
@@ -68,16 +69,16 @@ def test_without_a_cluster_it_says_how_to_start_one(monkeypatch: pytest.MonkeyPa
         [*words, *raftfs_command(), "--timeout", "0.5", "ls"], capture_output=True, text=True, check=False,
         env={name: value for name, value in os.environ.items() if name != "RAFTFS_ENDPOINTS"},
     )  # fmt: skip
-    assert done.returncode == exitcodes.UNAVAILABLE
+    assert done.returncode == exit_codes.UNAVAILABLE
     assert "`raftfs dev up` starts a cluster on this machine" in done.stderr
 
 
 @pytest.mark.parametrize("command", ["ls", "node"])
 def test_a_command_is_the_same_behind_an_option(command: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run([command, "--help"]) == exitcodes.OK
+    assert run([command, "--help"]) == exit_codes.OK
     alone = capsys.readouterr().out
     assert f"raftfs {command}" in alone
-    assert run(["--timeout", "3", command, "--help"]) == exitcodes.OK
+    assert run(["--timeout", "3", command, "--help"]) == exit_codes.OK
     assert capsys.readouterr().out == alone
 
 
@@ -108,12 +109,12 @@ def test_what_can_stand_before_a_command_can_stand_behind_it() -> None:
     ],
 )
 def test_the_last_of_several_options_counts(words: str, tmp_path: Path) -> None:
-    assert run([*words.split(), "--dir", str(tmp_path)]) == exitcodes.NOT_FOUND
+    assert run([*words.split(), "--dir", str(tmp_path)]) == exit_codes.NOT_FOUND
     assert connection.options() == {"endpoints": None, "token": "b", "direct": True, "ca": "c"}
 
 
 def test_an_option_that_can_stand_only_before_a_command_says_so(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["ls", "--version"]) == exitcodes.USAGE
+    assert run(["ls", "--version"]) == exit_codes.USAGE
     assert "must come before the command: `raftfs --version" in capsys.readouterr().err
 
 
@@ -123,11 +124,11 @@ def test_help_is_whole_on_a_narrow_terminal(
     monkeypatch.setenv("COLUMNS", "80")
     program = typer.main.get_group(app)
     for words, command in [([], program), *_commands(program)]:
-        assert run([*words, "--help"]) == exitcodes.OK
+        assert run([*words, "--help"]) == exit_codes.OK
         shown = capsys.readouterr().out
         assert max(map(len, shown.splitlines())) <= 80, words
         flowing = " ".join(shown.split())
-        rows = [f"{part.name} {part.meaning}" for part in helptext.parts(command) if part.meaning]
+        rows = [f"{part.name} {part.meaning}" for part in help_text.parts(command) if part.meaning]
         for text in [command.help, *rows]:
             assert " ".join(text.split()) in flowing, f"{words}: a line is torn"
 
@@ -135,7 +136,7 @@ def test_help_is_whole_on_a_narrow_terminal(
 def test_help_is_a_word_too(capsys: pytest.CaptureFixture[str]) -> None:
     shown = []
     for words in ("help dev up", "dev up --help"):
-        assert run(words.split()) == exitcodes.OK
+        assert run(words.split()) == exit_codes.OK
         shown.append(capsys.readouterr().out)
     assert shown[0] == shown[1] != ""
 
@@ -150,7 +151,7 @@ def test_help_shows_daily_commands_first(capsys: pytest.CaptureFixture[str]) -> 
 
 
 def test_json_before_a_command_holds(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["--json", "ls", "-e", "ftp://127.0.0.1"]) == exitcodes.USAGE
+    assert run(["--json", "ls", "-e", "ftp://127.0.0.1"]) == exit_codes.USAGE
     assert json.loads(capsys.readouterr().err)["code"] == "config_error"
 
 
@@ -160,19 +161,19 @@ def test_cat_and_ls_are_the_same_with_and_without_the_whole_program(
     (home / "a").write_text("ä\n")
     (home / "b\nä\t").write_text("")
     (home / "large").write_text("b" * 2_000_000)
-    assert raftfs("put", "a", "b\nä\t", "large", "/main/").code == exitcodes.OK
+    assert raftfs("put", "a", "b\nä\t", "large", "/main/").code == exit_codes.OK
     url = os.environ["RAFTFS_ENDPOINTS"]
     monkeypatch.setenv("RAFTFS_ENDPOINTS", "http://127.0.0.1:1")
     whole = ["--timeout", "30"]
     for words, code in (
-        (["cat", "/main/a"], exitcodes.OK),
-        (["cat", "/main/large"], exitcodes.OK),
-        (["cat", "/main/gone"], exitcodes.NOT_FOUND),
-        (["cat", "/main/../a"], exitcodes.USAGE),
-        (["ls"], exitcodes.OK),
-        (["ls", "main/"], exitcodes.OK),
-        (["ls", "/main/a"], exitcodes.OK),
-        (["ls", "/gone"], exitcodes.NOT_FOUND),
+        (["cat", "/main/a"], exit_codes.OK),
+        (["cat", "/main/large"], exit_codes.OK),
+        (["cat", "/main/gone"], exit_codes.NOT_FOUND),
+        (["cat", "/main/../a"], exit_codes.USAGE),
+        (["ls"], exit_codes.OK),
+        (["ls", "main/"], exit_codes.OK),
+        (["ls", "/main/a"], exit_codes.OK),
+        (["ls", "/gone"], exit_codes.NOT_FOUND),
     ):
         expected = raftfs(*whole, "-e", url, *words)
         assert expected.code == code
@@ -189,13 +190,13 @@ def test_ends_when_standard_output_takes_nothing(
     raftfs: Raftfs, home: Path, options: list[str], command: list[str]
 ) -> None:
     (home / "a").write_text("a")
-    assert raftfs("put", "a", "/main/b").code == exitcodes.OK
+    assert raftfs("put", "a", "/main/b").code == exit_codes.OK
     words = [*raftfs_command(), *options, *command]
     with open("/dev/full", "wb") as full:
         done = subprocess.run(words, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
-    assert (done.returncode, done.stderr) == (exitcodes.FAILURE, "raftfs: no space left on the local disk\n")
+    assert (done.returncode, done.stderr) == (exit_codes.FAILURE, "raftfs: no space left on the local disk\n")
     reader, writer = os.pipe()
     os.close(reader)
     with open(writer, "wb") as left:
         done = subprocess.run(words, stdout=left, stderr=subprocess.PIPE, text=True, check=False)
-    assert (done.returncode, done.stderr) == (exitcodes.BROKEN_PIPE, "")
+    assert (done.returncode, done.stderr) == (exit_codes.BROKEN_PIPE, "")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftfs_cli.names import printable
+from raftfs_cli.terminal.file_names import printable
 
 
 @pytest.mark.parametrize(

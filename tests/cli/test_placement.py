@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from raftfs.models import Member
-from raftfs_cli import exitcodes
-from raftfs_cli.cluster import _progress_text
+from raftfs_cli.commands.admin.cluster import _progress_text
+from raftfs_cli.terminal import exit_codes
 
 from .conftest import Raftfs
 
@@ -39,7 +39,7 @@ def test_mistakes_are_named(raftfs: Raftfs) -> None:
         (("--without", "n1", "--with-all"), "cannot be used together"),
     ):
         done = raftfs("cluster", "place", *words)
-        assert (done.code != exitcodes.OK, reason in done.err) == (True, True), done
+        assert (done.code != exit_codes.OK, reason in done.err) == (True, True), done
 
 
 def test_the_progress_of_a_member_that_has_not_counted_its_chunks() -> None:

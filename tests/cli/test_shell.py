@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from raftfs_cli import exitcodes
 from raftfs_cli.shell import PROMPT, Shell
+from raftfs_cli.terminal import exit_codes
 
 COMMANDS = ("ls", "stat", "cat", "put", "get", "append", "mv", "cluster", "shell", "node")
 
@@ -21,7 +21,7 @@ class Recorder:
 
     def __call__(self, arguments: list[str]) -> int:
         self.lines.append(arguments)
-        return next((code for word, code in self._failing.items() if word in arguments), exitcodes.OK)
+        return next((code for word, code in self._failing.items() if word in arguments), exit_codes.OK)
 
 
 def session(text: str, endpoints: list[str] | None = None, **failing: int) -> tuple[list[list[str]], int]:
@@ -52,43 +52,43 @@ def session(text: str, endpoints: list[str] | None = None, **failing: int) -> tu
     ],
 )
 def test_words_become_command_lines(script: str, line: list[str]) -> None:
-    assert session(script) == ([line], exitcodes.OK)
+    assert session(script) == ([line], exit_codes.OK)
 
 
 def test_blank_lines_and_comments_are_nothing_and_quit_ends() -> None:
-    assert session("\n  \n# a comment\nLIST\nQUIT\nLIST") == ([["ls", "/"]], exitcodes.OK)
+    assert session("\n  \n# a comment\nLIST\nQUIT\nLIST") == ([["ls", "/"]], exit_codes.OK)
 
 
 def test_no_keeps_the_file_and_is_no_failure(capsys: pytest.CaptureFixture[str]) -> None:
-    assert session("DELF\na.txt\nNo\nLIST") == ([["ls", "/"]], exitcodes.OK)
+    assert session("DELF\na.txt\nNo\nLIST") == ([["ls", "/"]], exit_codes.OK)
     assert "a.txt was not deleted" in capsys.readouterr().out
 
 
 def test_neither_yes_nor_no_removes_nothing_and_fails() -> None:
-    assert session("DELF\na.txt\nmaybe") == ([], exitcodes.USAGE)
-    assert session("DELF\na.txt") == ([], exitcodes.USAGE)
+    assert session("DELF\na.txt\nmaybe") == ([], exit_codes.USAGE)
+    assert session("DELF\na.txt") == ([], exit_codes.USAGE)
 
 
 @pytest.mark.parametrize("word", ["UPLD", "UPLD+", "DWLD", "DELF"])
 def test_a_name_that_does_not_come_is_a_failure(word: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert session(word) == ([], exitcodes.USAGE)
-    assert session(f"{word}\n \n") == ([], exitcodes.USAGE)
+    assert session(word) == ([], exit_codes.USAGE)
+    assert session(f"{word}\n \n") == ([], exit_codes.USAGE)
     assert "expected a file name" in capsys.readouterr().err
 
 
 def test_the_session_goes_on_after_a_failure_and_reports_the_first() -> None:
-    lines, code = session("DWLD a\nLIST\nDELF b\nYes", get=exitcodes.NOT_FOUND, rm=exitcodes.UNAVAILABLE)
+    lines, code = session("DWLD a\nLIST\nDELF b\nYes", get=exit_codes.NOT_FOUND, rm=exit_codes.UNAVAILABLE)
     assert [line[0] for line in lines] == ["get", "ls", "rm"]
-    assert code == exitcodes.NOT_FOUND
+    assert code == exit_codes.NOT_FOUND
 
 
 def test_an_unknown_word_is_named(capsys: pytest.CaptureFixture[str]) -> None:
-    assert session("FROB x\nLIST") == ([["ls", "/"]], exitcodes.USAGE)
+    assert session("FROB x\nLIST") == ([["ls", "/"]], exit_codes.USAGE)
     assert "'FROB'" in capsys.readouterr().err
 
 
 def test_a_lonely_quotation_mark_is_a_failure_of_its_line(capsys: pytest.CaptureFixture[str]) -> None:
-    assert session("ls 'a\nLIST") == ([["ls", "/"]], exitcodes.USAGE)
+    assert session("ls 'a\nLIST") == ([["ls", "/"]], exit_codes.USAGE)
     assert "unmatched quote" in capsys.readouterr().err
 
 
@@ -96,26 +96,26 @@ def test_a_lonely_quotation_mark_is_a_failure_of_its_line(capsys: pytest.Capture
 def test_conn_chooses_the_server_of_what_follows(address: str) -> None:
     lines, code = session(f"CONN {address}\nLIST", ["http://before:1"])
     assert lines == [["--endpoint", "http://h:1", "cluster", "status"], ["--endpoint", "http://h:1", "ls", "/"]]
-    assert code == exitcodes.OK
+    assert code == exit_codes.OK
 
 
 def test_a_conn_that_fails_stays_with_the_former_server() -> None:
-    lines, code = session("CONN h:1\nLIST", ["http://before:1"], status=exitcodes.UNAVAILABLE)
+    lines, code = session("CONN h:1\nLIST", ["http://before:1"], status=exit_codes.UNAVAILABLE)
     assert lines[1] == ["--endpoint", "http://before:1", "ls", "/"]
-    assert code == exitcodes.UNAVAILABLE
+    assert code == exit_codes.UNAVAILABLE
 
 
 def test_standard_input_cannot_be_a_file_while_it_holds_the_commands() -> None:
-    assert session("put - /x") == ([], exitcodes.USAGE)
-    assert session("append - /x") == ([], exitcodes.USAGE)
+    assert session("put - /x") == ([], exit_codes.USAGE)
+    assert session("append - /x") == ([], exit_codes.USAGE)
 
 
 def test_what_would_take_the_terminal_is_not_there() -> None:
-    assert session("shell") == session("node run") == ([], exitcodes.USAGE)
+    assert session("shell") == session("node run") == ([], exit_codes.USAGE)
 
 
 def test_help_names_every_word(capsys: pytest.CaptureFixture[str]) -> None:
-    assert session("HELP") == ([], exitcodes.OK)
+    assert session("HELP") == ([], exit_codes.OK)
     said = capsys.readouterr().out
     for word in ("CONN", "LIST", "UPLD", "UPLD+", "DWLD", "DELF", "QUIT", "ls", "put", "cluster"):
         assert word in said
@@ -124,8 +124,8 @@ def test_help_names_every_word(capsys: pytest.CaptureFixture[str]) -> None:
 def test_ctrl_c_ends_a_script_but_only_a_command_on_a_terminal() -> None:
     def carry_out(prompt: str) -> tuple[list[list[str]], int]:
         lines = iter(["get /a", "ls /"])
-        recorder = Recorder({"get": exitcodes.INTERRUPTED})
+        recorder = Recorder({"get": exit_codes.INTERRUPTED})
         return recorder.lines, Shell(recorder, lambda question: next(lines, None), COMMANDS, []).loop(prompt)
 
-    assert carry_out("") == ([["get", "/a"]], exitcodes.INTERRUPTED)
-    assert carry_out(PROMPT) == ([["get", "/a"], ["ls", "/"]], exitcodes.INTERRUPTED)
+    assert carry_out("") == ([["get", "/a"]], exit_codes.INTERRUPTED)
+    assert carry_out(PROMPT) == ([["get", "/a"], ["ls", "/"]], exit_codes.INTERRUPTED)

@@ -13,8 +13,8 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
-from raftfs_cli import exitcodes
-from raftfs_cli.sync import Place, read_place
+from raftfs_cli.commands.files.sync import Place, read_place
+from raftfs_cli.terminal import exit_codes
 from tests.system.clusters import CALM
 
 from .conftest import Done, Raftfs
@@ -31,7 +31,7 @@ def photos(home: Path) -> Path:
 def test_a_directory_goes_there_and_comes_back(raftfs: Raftfs, photos: Path, home: Path) -> None:
     done = raftfs("sync", "--dry-run", "photos", "raftfs:/there")
     assert (done.code, done.out) == (0, "would send a/one.jpg\nwould send two *.jpg\n")
-    assert raftfs("ls", "/there").code == exitcodes.NOT_FOUND
+    assert raftfs("ls", "/there").code == exit_codes.NOT_FOUND
     done = raftfs("sync", "photos", "raftfs:/there")
     assert sorted(done.out.splitlines()[:2]) == ["sent /there/a/one.jpg", "sent /there/two *.jpg"]
     assert raftfs("diff", "photos", "raftfs:/there") == Done(0, "", "")
@@ -60,7 +60,7 @@ def test_the_first_pattern_that_fits_decides(raftfs: Raftfs, photos: Path) -> No
     assert sent("--exclude", "a/", "--include", "*/", "--include=*.jpg", "--exclude=*") == ["would send two *.jpg"]
     assert sent("--exclude=one.*") == ["would send a/notes.txt", "would send two *.jpg"]
     done = raftfs("sync", "--exclude", "/", "photos", "raftfs:/patterns")
-    assert (done.code, done.err) == (exitcodes.USAGE, "raftfs: the pattern '/' cannot match any name\n")
+    assert (done.code, done.err) == (exit_codes.USAGE, "raftfs: the pattern '/' cannot match any name\n")
 
 
 def test_both_ways(raftfs: Raftfs, photos: Path, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,8 +75,8 @@ def test_both_ways(raftfs: Raftfs, photos: Path, home: Path, monkeypatch: pytest
     lines = raftfs("sync", "--both", "raftfs:/both", "photos").out.splitlines()
     assert lines[:2] == ["fetched three.jpg", "removed a/one.jpg in the store"]
     done = raftfs("sync", "--both", "--delete", "photos", "raftfs:/both")
-    assert (done.code, "omit --delete" in done.err) == (exitcodes.USAGE, True)
-    assert raftfs("sync", "--both", "raftfs:/both", "raftfs:/x").code == exitcodes.USAGE
+    assert (done.code, "omit --delete" in done.err) == (exit_codes.USAGE, True)
+    assert raftfs("sync", "--both", "raftfs:/both", "raftfs:/x").code == exit_codes.USAGE
 
 
 def test_nothing_is_removed_if_something_could_not_be_read(raftfs: Raftfs, photos: Path) -> None:
@@ -84,7 +84,7 @@ def test_nothing_is_removed_if_something_could_not_be_read(raftfs: Raftfs, photo
     (photos / "a" / "one.jpg").unlink()
     (photos / "link").symlink_to("gone")
     done = raftfs("sync", "--delete", "photos", "raftfs:/kept")
-    assert done.code == exitcodes.FAILURE
+    assert done.code == exit_codes.FAILURE
     assert done.err.splitlines() == [
         "raftfs: not sent: photos/link: No such file or directory",
         "raftfs: 1 path could not be uploaded, so --delete was skipped and these entries remain in DST: a/one.jpg",
@@ -127,9 +127,9 @@ def test_to_another_store_which_is_not_told_the_token_of_this_one(
         assert other.token is not None
         there = f"{other.url}:/from/here"
         raftfs("sync", "photos", "raftfs:/photos")
-        assert raftfs("sync", "raftfs:/photos", there).code == exitcodes.DENIED
+        assert raftfs("sync", "raftfs:/photos", there).code == exit_codes.DENIED
         monkeypatch.setenv("RAFTFS_TOKEN", f"@{other.token}")
-        assert raftfs("sync", "raftfs:/photos", there).code == exitcodes.DENIED
+        assert raftfs("sync", "raftfs:/photos", there).code == exit_codes.DENIED
         done = raftfs("sync", "--other-token", f"@{other.token}", "raftfs:/photos", there)
         assert done.code == 0, done.err
         assert raftfs("sync", there, "back").code == 0, "the only store that takes part"
@@ -138,7 +138,7 @@ def test_to_another_store_which_is_not_told_the_token_of_this_one(
 
 def test_one_side_is_in_a_store(raftfs: Raftfs, photos: Path) -> None:
     done = raftfs("sync", "photos", "/photos")
-    assert done.code == exitcodes.USAGE
+    assert done.code == exit_codes.USAGE
     assert "raftfs:/PATH" in done.err
 
 
@@ -181,7 +181,7 @@ def test_wrong_arguments_change_nothing(raftfs: Raftfs, photos: Path, home: Path
         assert (done.code != 0, reason in done.err) == (True, True), done.err
     for places in (["raftfs:/wrong", ""], ["photos", "raftfs:/wrong//"]):
         assert "shell variable" in raftfs("sync", "--delete", *places).err
-    assert raftfs("ls", "/wrong").code == exitcodes.NOT_FOUND
+    assert raftfs("ls", "/wrong").code == exit_codes.NOT_FOUND
 
 
 def test_a_mass_deletion_and_the_ways_out(raftfs: Raftfs, photos: Path) -> None:
@@ -189,7 +189,7 @@ def test_a_mass_deletion_and_the_ways_out(raftfs: Raftfs, photos: Path) -> None:
     raftfs(*both)
     raftfs("rm", "-r", "/mass/a")
     done = raftfs(*both, "--max-delete", "10%")
-    assert (done.code, "1 of 2 files in photos" in done.err) == (exitcodes.USAGE, True)
+    assert (done.code, "1 of 2 files in photos" in done.err) == (exit_codes.USAGE, True)
     assert raftfs(*both, "--resync", "--dry-run").out == "would send a/one.jpg\n"
     trash = raftfs(*both, "--trash-days=1").err.removeprefix("replaced and deleted files are in the trash: ")
     assert Path(trash.strip(), "a", "one.jpg").read_text() == "one"
@@ -201,7 +201,7 @@ def test_two_way_sync_writes_nothing_through_a_link(raftfs: Raftfs, photos: Path
     raftfs("sync", "--both", "photos", "raftfs:/linked")
     raftfs("put", "photos/two *.jpg", "/linked/a/new.jpg")
     done = raftfs("sync", "--both", "photos", "raftfs:/linked")
-    assert (done.code, "the path contains a symbolic link: a/new.jpg" in done.err) == (exitcodes.FAILURE, True)
+    assert (done.code, "the path contains a symbolic link: a/new.jpg" in done.err) == (exit_codes.FAILURE, True)
     assert os.listdir(home / "outside") == ["one.jpg"]
     assert raftfs("get", "-r", "/linked/a/.", "photos/a").code == 0
     assert sorted(os.listdir(home / "outside")) == ["new.jpg", "one.jpg"]

@@ -17,7 +17,7 @@ import tomli_w
 
 from raftfs.errors import ConfigError
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs_cli.systemd import ServiceManager
+from raftfs_cli.process.systemd import ServiceManager
 from tests.consensus.ports import free_address
 
 WAIT_S_MAX = 60.0
@@ -102,7 +102,7 @@ def test_a_frontend_says_so_too(manager: Manager) -> None:
 
 SERVER = """
 import asyncio, sys, time
-from raftfs_cli.serving import serve
+from raftfs_cli.process.serving import serve
 
 class Server:
     loading = sys.argv[1] == "load"

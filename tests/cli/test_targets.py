@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory
-from raftfs_cli import targets
-from raftfs_cli.targets import Upload
+from raftfs_cli.arguments import targets
+from raftfs_cli.arguments.targets import Upload
 
 
 @pytest.fixture

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from raftfs_cli import exitcodes, mount
+from raftfs_cli.commands.servers import mount
+from raftfs_cli.terminal import exit_codes
 
 from .conftest import Raftfs
 
@@ -105,16 +106,16 @@ def test_what_was_deleted_anywhere_below(raftfs: Raftfs, home: Path) -> None:
     assert (found["path"], found["removed"]) == (f"{top}/a/first", True)
     assert raftfs("undelete", f"{top}/b/d").code == 0
     assert f"{top}/b/d" not in raftfs("ls", "--deleted", top).out
-    assert raftfs("ls", "--deleted", "--at", "1h", top).code == exitcodes.USAGE
-    assert raftfs("ls", "--deleted", "/nothing").code == exitcodes.NOT_FOUND
+    assert raftfs("ls", "--deleted", "--at", "1h", top).code == exit_codes.USAGE
+    assert raftfs("ls", "--deleted", "/nothing").code == exit_codes.NOT_FOUND
 
 
 def test_times_that_cannot_be_meant(raftfs: Raftfs) -> None:
     done = raftfs("ls", "--at", "soon")
-    assert done.code == exitcodes.USAGE
+    assert done.code == exit_codes.USAGE
     assert done.err.startswith("raftfs: --at 'soon' is neither a time nor a snapshot name (use a time such as 1h30m, ")
     done = raftfs("ls", "--revision", "soon")
-    assert done.code == exitcodes.USAGE
+    assert done.code == exit_codes.USAGE
     assert done.err.startswith("raftfs: --revision 'soon' is neither a revision number nor a snapshot name (")
-    assert raftfs("ls", "--at", "1h", "--revision", "1").code == exitcodes.USAGE
-    assert raftfs("sync", "--at", "1h", ".", "raftfs:/x").code == exitcodes.USAGE
+    assert raftfs("ls", "--at", "1h", "--revision", "1").code == exit_codes.USAGE
+    assert raftfs("sync", "--at", "1h", ".", "raftfs:/x").code == exit_codes.USAGE

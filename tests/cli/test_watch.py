@@ -19,7 +19,7 @@ import pytest
 
 from raftfs import Client
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 from tests.system.clusters import wait_until
 
 from .conftest import Raftfs
@@ -46,7 +46,7 @@ def test_changes_are_shown(raftfs: Raftfs) -> None:
 def test_a_command_runs_once_for_each_change_also_after_a_restart(raftfs: Raftfs, home: Path) -> None:
     def run(count: int, *more: str) -> str:
         done = raftfs("watch", "/w", "--exec", NOTE, "--count", str(count), *more)
-        assert done.code == exitcodes.OK
+        assert done.code == exit_codes.OK
         return done.err
 
     with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
@@ -77,7 +77,7 @@ def test_a_failed_command_is_retried_also_after_a_restart(raftfs: Raftfs, home: 
         for name in ("a.pdf", "b.pdf", "c.txt"):
             fs.write(f"/retried/{name}", b"1")
         assert raftfs(*words, "3", "--since", str(since)).err.count("it will be retried") == 2
-        assert raftfs(*words, "1", "--since", "999999").code == exitcodes.USAGE  # a typo discards nothing
+        assert raftfs(*words, "1", "--since", "999999").code == exit_codes.USAGE  # a typo discards nothing
         (home / "online").touch()
         fs.write("/retried/d.txt", b"1")
         assert raftfs(*words, "1").err == ""
@@ -131,7 +131,7 @@ def test_settled_files_are_handled_once_however_they_arrive(raftfs: Raftfs, home
         fs.remove("/settle/gone")
     command = 'echo "$RAFTFS_PATH" >> notes'
     done = raftfs("watch", "/settle", "--exec", command, "--settle", "1s", "--since", str(since), "--count", "10")
-    assert (done.code, done.err) == (exitcodes.OK, "")
+    assert (done.code, done.err) == (exit_codes.OK, "")
     assert (home / "notes").read_text().split() == ["/settle/slow", "/settle/renamed", "/settle/moved/d/deep"]
 
 
@@ -172,7 +172,7 @@ def test_a_command_that_was_cut_off_runs_again_and_the_others_do_not(home: Path)
                 words, env=environment, cwd=home, capture_output=True, text=True, timeout=30, check=False
             )
             assert (other.returncode, other.stderr) == (
-                exitcodes.CONFLICT,
+                exit_codes.CONFLICT,
                 "raftfs: another process is already running the same operation (a two-way sync of the same "
                 "directories, or a watch of the same path with the same command or URL)\n",
             )  # fmt: skip
@@ -224,7 +224,7 @@ def test_events_are_posted_signed_and_in_order_until_they_are_taken(
             fs.write(f"{top}/{name}", b"")
         words = ("watch", top, "--post", url, "--secret", "secret", "--count", "1")
         first = raftfs(*words, "--since", str(since))
-        assert (first.code, "status 500" in first.err, raftfs(*words).code) == (exitcodes.OK, True, exitcodes.OK)
+        assert (first.code, "status 500" in first.err, raftfs(*words).code) == (exit_codes.OK, True, exit_codes.OK)
     assert [json.loads(body)["changes"][0]["path"] for _, body in got] == [f"{top}/ä"] * 3 + [f"{top}/b"]
     assert len({headers["webhook-id"] for headers, _ in got}) == 2
     for headers, body in got:
@@ -246,5 +246,5 @@ def test_events_are_posted_signed_and_in_order_until_they_are_taken(
 def test_what_cannot_be_posted_is_refused_at_once(raftfs: Raftfs, home: Path, words: list[str], said: str) -> None:
     (home / "short").write_text("x")
     done = raftfs("watch", *words)
-    assert done.code != exitcodes.OK
+    assert done.code != exit_codes.OK
     assert said in done.err

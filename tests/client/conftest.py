@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, Client
-from raftfs.client.loopthread import LoopThread
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
 

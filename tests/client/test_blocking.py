@@ -194,12 +194,12 @@ def run(script: str, *arguments: str) -> str:
 
 
 FORK = """
-import os, sys, threading, raftfs.client.sync
+import os, sys, threading, raftfs.client.blocking.client
 fs = raftfs.connect(sys.argv[1])
 fs.write(sys.argv[2], b"parent", parents=True)
 held = threading.Event()
 def hold():
-    with raftfs.client.sync._lock:
+    with raftfs.client.blocking.client._lock:
         held.set()
         threading.Event().wait(0.5)
 threading.Thread(target=hold).start()
@@ -269,9 +269,9 @@ print(raftfs.Node.__name__, raftfs.LocalCluster.__name__, raftfs.NodeConfig.__na
 
 
 def test_a_module_of_the_client_is_there_without_an_import_of_its_own() -> None:
-    code = "import raftfs.client; print(raftfs.client.transfer.__name__, hasattr(raftfs.client, 'nothing'))"
+    code = "import raftfs.client; print(raftfs.client.api.transfer.__name__, hasattr(raftfs.client, 'nothing'))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.split() == ["raftfs.client.transfer", "False"]
+    assert done.stdout.split() == ["raftfs.client.api.transfer", "False"]
 
 
 def test_public_names() -> None:

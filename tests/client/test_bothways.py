@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, Client, errors
-from raftfs.client.two_way_sync import Turn, decide
-from raftfs.disk.fileattributes import is_executable
+from raftfs.client.synchronization.two_way import Turn, decide
+from raftfs.disk.file_attributes import is_executable
 
 
 @pytest.fixture(autouse=True)

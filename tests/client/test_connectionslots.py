@@ -10,8 +10,8 @@ import pytest
 from aiohttp import web
 
 from raftfs import AsyncClient, errors
-from raftfs.client.connectionslots import ConnectionSlots, NoFreeConnection
-from raftfs.client.retry import Budget
+from raftfs.client.http.connection_limit import ConnectionSlots, NoFreeConnection
+from raftfs.client.http.retry import Budget
 from raftfs.limits import CLIENT_BLOCK_BYTES, CLIENT_CONNECTIONS_MAX
 
 from .scripted import ScriptedServer, body_of, content, drop, entry

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient
-from raftfs.client.encoding import guess_type
+from raftfs.client.http.encoding import guess_type
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ from collections.abc import AsyncGenerator
 import aiohttp
 from aiohttp import web
 
-from raftfs.client.doorclient import DoorClient
+from raftfs.client.gateway_client import DoorClient
 from raftfs.http import HttpMetrics, HttpServer, Request, Response, json_response
-from raftfs.net.fileparts import SocketPart
+from raftfs.net.file_parts import SocketPart
 
 from .scripted import ENTRY, ScriptedServer, content
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftfs.client.encoding import quoted
+from raftfs.client.http.encoding import quoted
 from raftfs.errors import InvalidPath
 
 

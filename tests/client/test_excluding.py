@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.client.excluding import Excluded
+from raftfs.client.local.filters import Excluded
 from raftfs.errors import InvalidRequest
 
 NAMES = ["a", "b", "ab", "a.txt", "b.tmp", "[x]", "c d", "x\\y", "-", "größe"]

@@ -17,7 +17,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftfs import AsyncClient, Client, errors
-from raftfs.client.file import RawReader
+from raftfs.client.blocking.open_files import RawReader
 
 from .scripted import ScriptedServer, content
 

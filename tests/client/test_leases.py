@@ -8,7 +8,7 @@ import pytest
 
 from raftfs import AsyncClient, Client
 from raftfs.client import Transaction
-from raftfs.client.aiofile import AsyncWriter, Opening
+from raftfs.client.api.open_files import AsyncWriter, Opening
 from raftfs.errors import InvalidRequest, LeaseHeld, LeaseLost
 
 

@@ -17,10 +17,10 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, Client, errors
-from raftfs.client.body import PathBody, local_body, make_body
-from raftfs.client.localfiles import TargetOpener
+from raftfs.client.http.body import PathBody, local_body, make_body
+from raftfs.client.http.resume import find
+from raftfs.client.local.files import TargetOpener
 from raftfs.client.progress import Progress
-from raftfs.client.resume import find
 from raftfs.limits import CLIENT_BLOCK_BYTES
 
 BIG = os.urandom(3_500_000)

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from raftfs.client.moments import to_datetime
+from raftfs.client.time_parsing import to_datetime
 from raftfs.errors import InvalidRequest
 
 

@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from raftfs import Client, limits
-from raftfs.client import plain
+from raftfs.client.http import one_shot
 
 from .scripted import ScriptedServer, problem, raw
 
@@ -19,15 +19,15 @@ GOOD = b'HTTP/1.1 200 OK\r\nETag: "r7"\r\nRaftfs-Revision: 9\r\nContent-Length: 
 def test_reads_what_was_written(blocking: Client, server_url: str, folder: str, content: bytes) -> None:
     path = f"{folder}/a file, ä%2F"
     blocking.write(path, content, parents=True)
-    assert plain.read(path, server_url) == content
-    assert plain.read(path[1:], f" {server_url}/ ,http://127.0.0.1:1") == content
+    assert one_shot.read(path, server_url) == content
+    assert one_shot.read(path[1:], f" {server_url}/ ,http://127.0.0.1:1") == content
 
 
 def test_what_is_no_small_file_is_left_to_the_client(blocking: Client, server_url: str, folder: str) -> None:
     blocking.write(f"{folder}/large", bytes(limits.CLIENT_PLAIN_BYTES_MAX + 1), parents=True)
-    assert [plain.read(path, server_url) for path in (f"{folder}/large", f"{folder}/gone", folder, "/", "/a//b")] == (
-        [None] * 5
-    )
+    assert [
+        one_shot.read(path, server_url) for path in (f"{folder}/large", f"{folder}/gone", folder, "/", "/a//b")
+    ] == ([None] * 5)
 
 
 def test_lists_what_is_there(blocking: Client, server_url: str, folder: str) -> None:
@@ -35,9 +35,9 @@ def test_lists_what_is_there(blocking: Client, server_url: str, folder: str) -> 
         blocking.write(f"{folder}/{name}", b"", parents=True)
     expected = [(entry.path, entry.name, entry.type) for entry in blocking.list(folder)]
     assert len(expected) == 3
-    assert plain.entries(folder, server_url) == expected
-    assert plain.entries(f"{folder}/d/e", server_url) is None
-    assert plain.entries(f"{folder}/gone", server_url) is None
+    assert one_shot.entries(folder, server_url) == expected
+    assert one_shot.entries(f"{folder}/d/e", server_url) is None
+    assert one_shot.entries(f"{folder}/gone", server_url) is None
 
 
 @pytest.mark.parametrize(
@@ -57,20 +57,20 @@ def test_lists_what_is_there(blocking: Client, server_url: str, folder: str) -> 
 def test_what_is_no_whole_list_is_left_to_the_client(scripted_aside: ScriptedServer, page: bytes) -> None:
     head = f"HTTP/1.1 200 OK\r\nRaftfs-Revision: 9\r\nContent-Type: application/json\r\nContent-Length: {len(page)}"
     scripted_aside.play(raw(head.encode() + b"\r\n\r\n" + page))
-    assert plain.entries("/", scripted_aside.url) is None
+    assert one_shot.entries("/", scripted_aside.url) is None
 
 
 def test_asks_as_the_client_does(scripted_aside: ScriptedServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RAFTFS_TOKEN", TOKEN)
     monkeypatch.setenv("RAFTFS_ENDPOINTS", scripted_aside.url)
     scripted_aside.play(raw(GOOD))
-    assert plain.read("/ä b") == b"hello"
+    assert one_shot.read("/ä b") == b"hello"
     with Client() as client:
         assert client.read("/ä b") == b"hello"
     page = b'{"entries": [], "next": null, "revision": 9}'
     answer = GOOD.replace(b"Length: 5", f"Length: {len(page)}\r\nContent-Type: application/json".encode())
     scripted_aside.steps = [raw(answer.removesuffix(b"hello") + page)]
-    assert plain.entries("/ä b") == []
+    assert one_shot.entries("/ä b") == []
     with Client() as client:
         assert list(client.list("/ä b")) == []
     for ours, theirs in zip(scripted_aside.seen[::2], scripted_aside.seen[1::2], strict=True):
@@ -104,24 +104,24 @@ def test_asks_as_the_client_does(scripted_aside: ScriptedServer, monkeypatch: py
 )
 def test_whatever_is_odd_about_an_answer_is_left_to_the_client(scripted_aside: ScriptedServer, answer: bytes) -> None:
     scripted_aside.play(raw(answer))
-    assert plain.read("/f", scripted_aside.url) is None
+    assert one_shot.read("/f", scripted_aside.url) is None
     assert len(scripted_aside.seen) == 1
 
 
 def test_an_error_is_left_to_the_client(scripted_aside: ScriptedServer) -> None:
     scripted_aside.play(problem(503, "unavailable"))
-    assert plain.read("/f", scripted_aside.url) is None
+    assert one_shot.read("/f", scripted_aside.url) is None
 
 
 def test_a_server_that_says_nothing_is_left_to_the_client() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        assert plain.read("/f", f"http://127.0.0.1:{silent.getsockname()[1]}") is None
+        assert one_shot.read("/f", f"http://127.0.0.1:{silent.getsockname()[1]}") is None
 
 
 def test_what_is_no_token_is_not_sent(scripted_aside: ScriptedServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RAFTFS_TOKEN", "secret")
     scripted_aside.play(raw(GOOD))
-    assert plain.read("/f", scripted_aside.url) is None
+    assert one_shot.read("/f", scripted_aside.url) is None
     assert scripted_aside.seen == []
 
 
@@ -144,6 +144,6 @@ def test_nothing_is_sent_where_more_than_a_plain_request_is_needed(
     monkeypatch.setenv(name, value)
     with socket.create_server(("127.0.0.2", 0)) as listener:
         listener.setblocking(False)
-        assert plain.read("/f", endpoint.format(port=listener.getsockname()[1])) is None
+        assert one_shot.read("/f", endpoint.format(port=listener.getsockname()[1])) is None
         with pytest.raises(BlockingIOError):
             listener.accept()

@@ -7,8 +7,8 @@ import random
 import pytest
 
 from raftfs import errors, limits
-from raftfs.client.retry import Budget, Failure, Retries
-from raftfs.outgoing.repeating import REPEATED_BY_CLIENTS, answered, lost
+from raftfs.client.http.retry import Budget, Failure, Retries
+from raftfs.outgoing.retry_rule import REPEATED_BY_CLIENTS, answered, lost
 
 
 def retries(*, mutation: bool = True, endpoints: int = 1) -> Retries:

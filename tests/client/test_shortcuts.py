@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from raftfs import AsyncClient, limits
-from raftfs.client.doorclient import DoorClient
+from raftfs.client.gateway_client import DoorClient
 
 from .scripted import ScriptedServer, Step, content, entry, held, problem, raw, silence
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, errors, limits
-from raftfs.client.transfer import Bundles
+from raftfs.client.api.transfer import Bundles
 
 FILES = 250
 

@@ -13,7 +13,7 @@ import pytest
 
 from raftfs import AsyncClient, Client, Slice, errors, limits
 from raftfs.client import Progress
-from raftfs.client.storesync import compare
+from raftfs.client.synchronization.remote_sync import compare
 
 BIG = limits.CLIENT_COMPARED_BYTES_MIN + 5
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftfs import AsyncClient, errors
-from raftfs.client.cluster import unsettled
+from raftfs.client.api.cluster import unsettled
 from raftfs.models import ClusterStatus
 
 from .scripted import ScriptedServer, raw

@@ -9,8 +9,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from raftfs.testing.invariants import LogEntry
-from raftfs.testing.virtual import Clock, Network
+from raftfs.fault_injection.checkers.invariants import LogEntry
+from raftfs.fault_injection.in_memory.virtual_time import Clock, Network
 
 ELECTION_S = 2.0  # longer than every election timeout, of PySyncObj's (1.4 s) and of our (0.8 s) configuration
 

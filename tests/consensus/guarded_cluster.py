@@ -15,17 +15,17 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from raftfs.config import RaftTimes
+from raftfs.fault_injection.checkers.invariants import LogEntry
+from raftfs.fault_injection.in_memory.virtual_time import Clock
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus import segments
-from raftfs.server.consensus.entries import COMMANDS, decode_batch, encode_batch
-from raftfs.server.consensus.journal import BEGUN, Flush, Journal
-from raftfs.server.consensus.membership import CONFIGURATION, Configuration, decode_configuration
-from raftfs.server.consensus.raft import Raft
-from raftfs.server.consensus.readindex import ReadIndex
-from raftfs.server.consensus.rejoin import STAGES, Rejoin, RejoinMark, Stage
-from raftfs.server.consensus.termfile import TermFile
-from raftfs.testing.invariants import LogEntry
-from raftfs.testing.virtual import Clock
+from raftfs.server.consensus.core.raft import Raft
+from raftfs.server.consensus.core.read_index import ReadIndex
+from raftfs.server.consensus.log import segments
+from raftfs.server.consensus.log.entries import COMMANDS, decode_batch, encode_batch
+from raftfs.server.consensus.log.journal import BEGUN, Flush, Journal
+from raftfs.server.consensus.log.membership import CONFIGURATION, Configuration, decode_configuration
+from raftfs.server.consensus.log.term_file import TermFile
+from raftfs.server.consensus.recovery.rejoin import STAGES, Rejoin, RejoinMark, Stage
 
 from .cluster import ELECTION_S, Cluster
 

@@ -13,8 +13,8 @@ from raftfs.config import RaftTimes
 from raftfs.errors import NotLeader, StorageFull
 from raftfs.server.consensus import Configuration, Consensus, Entry, Roster
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.parts import Components, Environment, LogSizes
-from raftfs.server.consensus.peers import Callbacks
+from raftfs.server.consensus.interfaces import Components, Environment, LogSizes
+from raftfs.server.consensus.transport.peer_port import Callbacks
 
 QUICK = RaftTimes(heartbeat_ms=20, election_timeout_ms_min=150, election_timeout_ms_max=300)
 

@@ -20,9 +20,9 @@ from pysyncobj.journal import Journal
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
-from raftfs.server.consensus.engine import engine_time
-from raftfs.testing.invariants import LogEntry
-from raftfs.testing.virtual import Clock, Network
+from raftfs.fault_injection.checkers.invariants import LogEntry
+from raftfs.fault_injection.in_memory.virtual_time import Clock, Network
+from raftfs.server.consensus.core.engine import engine_time
 
 from .cluster import Cluster
 

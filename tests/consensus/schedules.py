@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from raftfs.testing.invariants import Acknowledged, Checker, Violation
+from raftfs.fault_injection.checkers.invariants import Acknowledged, Checker, Violation
 
 from .cluster import Cluster
 from .guarded_cluster import GuardedCluster, Read

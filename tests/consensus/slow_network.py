@@ -13,7 +13,7 @@ from typing import Self
 import msgspec
 
 from raftfs.net.addresses import split_address
-from raftfs.server.consensus.peers import Hello
+from raftfs.server.consensus.transport.peer_port import Hello
 
 from .ports import free_address
 

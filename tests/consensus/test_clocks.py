@@ -10,7 +10,7 @@ import pytest
 from raftfs.limits import CLOCK_PROVED_S, CLOCK_WRONG_MS
 from raftfs.server.consensus import Clocks
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.raftstate import RaftState
+from raftfs.server.consensus.raft_state import RaftState
 
 from .members import members
 

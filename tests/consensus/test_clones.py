@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster, clones
+from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
 from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.transport import clone_detection
 
 from .ports import free_address
 from .test_peers import retried, until
@@ -34,7 +35,7 @@ async def start() -> AsyncIterator[Starter]:
 
 
 async def connect(one: PeerTransport, peer: str) -> None:
-    await retried(lambda: one.request(peer, clones.CHECK, b"", timeout_s=20))
+    await retried(lambda: one.request(peer, clone_detection.CHECK, b"", timeout_s=20))
     await until(lambda: one.connected(peer))
 
 

@@ -7,9 +7,9 @@ import re
 import msgspec
 import pytest
 
-from raftfs.server.consensus.compatibility import Versions, disagreement, our_versions
-from raftfs.server.consensus.peers import Hello, Welcome
-from raftfs.versions import FORMAT_VERSION, UNDECIDED
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
+from raftfs.server.consensus.transport.compatibility import Versions, disagreement, our_versions
+from raftfs.server.consensus.transport.peer_port import Hello, Welcome
 
 
 def code(newest: int, active: int) -> Versions:

@@ -7,8 +7,8 @@ import asyncio
 import msgspec
 
 from raftfs.limits import PEER_CONNECTIONS_MAX
-from raftfs.server.consensus.compatibility import our_versions
-from raftfs.server.consensus.peers import Hello, Welcome
+from raftfs.server.consensus.transport.compatibility import our_versions
+from raftfs.server.consensus.transport.peer_port import Hello, Welcome
 
 from .ports import free_address, peer_transport
 

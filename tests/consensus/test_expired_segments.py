@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
-from raftfs.server.consensus.journal import Journal
+from raftfs.server.consensus.log.journal import Journal
 
 
 def add(journal: Journal, data: bytes, term: int = 1) -> int:

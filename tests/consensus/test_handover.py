@@ -11,9 +11,9 @@ import pytest
 
 from raftfs.config import RaftTimes
 from raftfs.errors import NotLeader
-from raftfs.lateness import Lateness
-from raftfs.server.consensus.handover import HandOver
-from raftfs.server.consensus.raftstate import Context, RaftState
+from raftfs.net.overload import Lateness
+from raftfs.server.consensus.core.leadership_transfer import HandOver
+from raftfs.server.consensus.raft_state import Context, RaftState
 
 from .members import members
 

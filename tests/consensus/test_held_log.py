@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftfs.server.consensus.parts import LogSizes
+from raftfs.server.consensus.interfaces import LogSizes
 
 from .members import Members, members
 

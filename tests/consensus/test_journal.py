@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from raftfs.disk import fsync
 from raftfs.errors import CorruptData
-from raftfs.server.consensus import segments
-from raftfs.server.consensus.journal import BEGUN, Journal
-from raftfs.testing.fakes import WatchedKernel
+from raftfs.fault_injection.in_memory.fakes import WatchedKernel
+from raftfs.server.consensus.log import segments
+from raftfs.server.consensus.log.journal import BEGUN, Journal
 
 
 def open_journal(path: Path, **options: int) -> Journal:

@@ -9,9 +9,9 @@ import pytest
 
 from raftfs.disk import fsync
 from raftfs.errors import CorruptData
-from raftfs.server.consensus import segments
-from raftfs.server.consensus.journal import Journal
-from raftfs.testing.fakes import WatchedKernel
+from raftfs.fault_injection.in_memory.fakes import WatchedKernel
+from raftfs.server.consensus.log import segments
+from raftfs.server.consensus.log.journal import Journal
 
 from .test_journal import contents, fill, open_journal, segment
 

@@ -20,7 +20,7 @@ SLACK_BYTES = 8 * MIB  # what the system counts in pages of 2 MiB, and what an a
 BEGINNING = f"""
 import json, re, sys
 from pathlib import Path
-from raftfs.server.consensus.journal import Journal
+from raftfs.server.consensus.log.journal import Journal
 
 def memory(which):
     return 1024 * int(re.search(which + r":\\s*(\\d+)", Path("/proc/self/status").read_text()).group(1))

@@ -15,10 +15,10 @@ from typing import Any
 import pytest
 
 from raftfs.errors import CorruptData
-from raftfs.server.consensus.membership import Configuration, MemberRecord
-from raftfs.server.consensus.progress import Progress
-from raftfs.server.consensus.raft import Raft, SafetyViolation
-from raftfs.testing.invariants import Violation
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.server.consensus.core.progress import Progress
+from raftfs.server.consensus.core.raft import Raft, SafetyViolation
+from raftfs.server.consensus.log.membership import Configuration, MemberRecord
 from tests.stages import batches
 
 from .cluster import ELECTION_S

@@ -19,8 +19,8 @@ from raftfs.config import PeerTLS
 from raftfs.limits import PEER_FRAME_BYTES_MAX, PEER_REFUSALS_NOTED_MAX
 from raftfs.net.tls import Contexts, peer_credentials
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.compatibility import our_versions
-from raftfs.server.consensus.peers import Callbacks, Hello, PeerTransport, Welcome
+from raftfs.server.consensus.transport.compatibility import our_versions
+from raftfs.server.consensus.transport.peer_port import Callbacks, Hello, PeerTransport, Welcome
 
 from .ports import free_address, peer_transport
 

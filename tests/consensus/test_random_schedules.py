@@ -16,9 +16,9 @@ from typing import Any
 import pytest
 
 from raftfs.errors import CorruptData
-from raftfs.server.consensus.raft import SafetyViolation
-from raftfs.testing.invariants import Violation
-from raftfs.testing.simulation.planted import AcksBeforeDurable, CutsWhatMatches
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.planted.catalog import AcksBeforeDurable, CutsWhatMatches
+from raftfs.server.consensus.core.raft import SafetyViolation
 from tests.stages import batches
 
 from .guarded_cluster import GuardedCluster

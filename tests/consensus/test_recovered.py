@@ -11,7 +11,7 @@ import asyncio
 import pytest
 
 from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
-from raftfs.server.consensus.peers import Callbacks
+from raftfs.server.consensus.transport.peer_port import Callbacks
 
 from .ports import free_address
 

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.raft import Raft, SafetyViolation
-from raftfs.server.consensus.raftstate import Context
-from raftfs.server.consensus.readindex import ReadIndex
-from raftfs.server.consensus.rejoin import Rejoin, RejoinMark
-from raftfs.testing.invariants import Violation
+from raftfs.server.consensus.core.raft import Raft, SafetyViolation
+from raftfs.server.consensus.core.read_index import ReadIndex
+from raftfs.server.consensus.raft_state import Context
+from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinMark
 from tests.stages import batches
 
 from .cluster import ELECTION_S

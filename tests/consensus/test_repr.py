@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftfs.server.consensus.membership import Configuration
-from raftfs.server.consensus.roster import Roster
+from raftfs.server.consensus.log.membership import Configuration
+from raftfs.server.consensus.transport.roster import Roster
 
 from .members import members
 

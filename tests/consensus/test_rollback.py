@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from raftfs.server.consensus import Configuration, PositionFile, RejoinFile
+from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.messages import Position
-from raftfs.server.consensus.positions import KnownPositions, is_behind
-from raftfs.server.consensus.raft import Raft
+from raftfs.server.consensus.recovery.positions import KnownPositions, is_behind
 
 from .guarded_cluster import GuardedCluster
 from .plain_cluster import virtual_engine

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftfs.server.consensus import Configuration, MemberRecord, Roster, decode_configuration
-from raftfs.server.consensus.membership import check_step, encode_configuration
+from raftfs.server.consensus.log.membership import check_step, encode_configuration
 
 
 def records(**uuids: str) -> Configuration:

@@ -15,7 +15,7 @@ import pysyncobj.journal
 import pytest
 from pysyncobj.journal import FIRST_RECORD_OFFSET, FileJournal
 
-from raftfs.server.consensus.journal import Journal
+from raftfs.server.consensus.log.journal import Journal
 
 from .cluster import ELECTION_S
 from .guarded_cluster import GuardedCluster, GuardedMaker
@@ -283,7 +283,7 @@ GROUP_COMMIT = """
 import os, signal, sys
 from pathlib import Path
 from raftfs.disk import fsync
-from raftfs.server.consensus.journal import Journal
+from raftfs.server.consensus.log.journal import Journal
 journal = Journal(Path(sys.argv[1]), segment_bytes=8192)
 for number in range(1, 1001):
     journal.add(b"%d" % number, number, 1)

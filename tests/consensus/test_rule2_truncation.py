@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.entries import COMMANDS, encode_batch
-from raftfs.server.consensus.raft import SafetyViolation
+from raftfs.server.consensus.core.raft import SafetyViolation
+from raftfs.server.consensus.log.entries import COMMANDS, encode_batch
 
 from .guarded_cluster import GuardedMaker
 from .plain_cluster import PlainMaker

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from raftfs.testing.simulation.planted import CountsEveryAck
+from raftfs.fault_injection.simulation.planted.catalog import CountsEveryAck
 
 from .cluster import Cluster
 from .guarded_cluster import GuardedMaker

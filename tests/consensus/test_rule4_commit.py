@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from raftfs.fault_injection.simulation.planted.catalog import CommitsUnverified
 from raftfs.server.consensus import messages as m
-from raftfs.testing.simulation.planted import CommitsUnverified
 
 from .guarded_cluster import GuardedMaker
 from .plain_cluster import PlainMaker

@@ -10,11 +10,11 @@ import pytest
 from pysyncobj import FAIL_REASON
 
 from raftfs.errors import NotLeader, Overloaded, Unavailable, UnknownOutcome
+from raftfs.fault_injection.simulation.environment.event_loop import VirtualLoop
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.entries import decode_batch
-from raftfs.server.consensus.parts import Components
-from raftfs.server.consensus.proposals import Proposals
-from raftfs.testing.simulation.loop import VirtualLoop
+from raftfs.server.consensus.core.proposals import Proposals
+from raftfs.server.consensus.interfaces import Components
+from raftfs.server.consensus.log.entries import decode_batch
 
 from .guarded_cluster import GuardedMaker
 from .members import members

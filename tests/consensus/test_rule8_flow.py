@@ -12,7 +12,7 @@ from raftfs.limits import (
     PEER_ENTRIES_PART_MAX,
 )
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.journal import Journal, PyEntry
+from raftfs.server.consensus.log.journal import Journal, PyEntry
 
 from .guarded_cluster import GuardedCluster, GuardedMaker
 from .plain_cluster import DiskJournal, PlainCluster, PlainMaker, Proposal

@@ -20,8 +20,8 @@ from pysyncobj.encryptor import getEncryptor
 
 from raftfs.limits import PEER_FRAME_BYTES_MAX
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.entries import NO_OP
-from raftfs.server.consensus.peers import Callbacks
+from raftfs.server.consensus.log.entries import NO_OP
+from raftfs.server.consensus.transport.peer_port import Callbacks
 from raftfs.testing.ports import free_ports
 
 from .guarded_cluster import GuardedMaker

@@ -18,9 +18,9 @@ from raftfs.errors import Unavailable
 from raftfs.net.addresses import split_address
 from raftfs.net.paced_connection import PacedConnection
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.compatibility import our_versions
-from raftfs.server.consensus.link_state import Outage
-from raftfs.server.consensus.peers import Callbacks, Hello, PeerTransport
+from raftfs.server.consensus.transport.compatibility import our_versions
+from raftfs.server.consensus.transport.link_state import Outage
+from raftfs.server.consensus.transport.peer_port import Callbacks, Hello, PeerTransport
 
 from .ports import free_address, peer_transport
 from .slow_network import MBIT, SlowNetwork

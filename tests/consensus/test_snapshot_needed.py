@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.raft import Hooks
+from raftfs.server.consensus.core.raft import Hooks
 
 from .guarded_cluster import GuardedCluster, GuardedMaker
 

@@ -9,14 +9,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 from raftfs.config import RaftTimes
-from raftfs.lateness import Lateness
+from raftfs.fault_injection.simulation.environment.event_loop import Process, SimulatedWorker, VirtualLoop
+from raftfs.net.overload import Lateness
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.elections import Elections
-from raftfs.server.consensus.engine import engine_time
-from raftfs.server.consensus.parts import Environment
-from raftfs.server.consensus.raftstate import Context, RaftState
-from raftfs.server.consensus.tickscheduler import TickScheduler
-from raftfs.testing.simulation.loop import Process, SimulatedWorker, VirtualLoop
+from raftfs.server.consensus.core.elections import Elections
+from raftfs.server.consensus.core.engine import engine_time
+from raftfs.server.consensus.interfaces import Environment
+from raftfs.server.consensus.raft_state import Context, RaftState
+from raftfs.server.consensus.tick_scheduler import TickScheduler
 
 from .members import QUICK, members
 

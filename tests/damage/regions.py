@@ -11,7 +11,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from raftfs.server.consensus import segments
+from raftfs.server.consensus.log import segments
 
 SECTOR_BYTES = 512
 PAGE_BYTES = 4096

@@ -23,9 +23,9 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.http import names
+from raftfs.http import header_names
 from raftfs.server.node import Node
-from raftfs.server.state import pages
+from raftfs.server.state.storage import page_checksums
 from raftfs.testing.ports import free_block
 
 from .cluster import NOBODY, Ledger, Nodes, Refused, fill, fill_large, nodes, restore
@@ -127,7 +127,7 @@ async def check_key(group: Nodes, image: Image) -> None:
     path, data, key = image.last
     url = f"{group.urls[VICTIM]}/v1/files{path}?parents=true"
     async with group.http.put(url, data=data, headers={"Idempotency-Key": key}) as answer:
-        assert names.REPLAYED in answer.headers, f"the key is forgotten: {answer.status} {await answer.text()}"
+        assert header_names.REPLAYED in answer.headers, f"the key is forgotten: {answer.status} {await answer.text()}"
 
 
 async def in_quorum(image: Image, group: Nodes, damage: Damage | None) -> str | None:
@@ -260,7 +260,7 @@ class TrustingNode(Node):
     async def _begin(self) -> None:
         path = self.config.data_dir / "state.db"
         hidden = path.rename(path.with_suffix(".hidden"))
-        pages.PageSums(path).begin()  # as if nothing had been copied into it yet
+        page_checksums.PageSums(path).begin()  # as if nothing had been copied into it yet
         hidden.rename(path)
         await super()._begin()
 

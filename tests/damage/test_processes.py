@@ -11,7 +11,7 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs_cli.exitcodes import DAMAGED
+from raftfs_cli.terminal.exit_codes import DAMAGED
 from tests.stages import first
 from tests.system.clusters import running, settle, wait_until
 from tests.system.web import fetch, put, sha256

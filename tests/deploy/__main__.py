@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
-from raftfs.testing.nemesis.machine import CannotRun
+from raftfs.fault_injection.nemesis.machine import CannotRun
 
 from . import wheels
 from .base import tree

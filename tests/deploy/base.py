@@ -13,7 +13,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from raftfs.testing.nemesis.machine import CannotRun, call
+from raftfs.fault_injection.nemesis.machine import CannotRun, call
 
 CACHE: Final = Path("/var/cache/raftfs-deploy-test")
 SUITE: Final = os.environ.get("RAFTFS_TEST_DEBIAN", "bookworm")

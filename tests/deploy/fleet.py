@@ -19,8 +19,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftfs.testing.nemesis.machine import CannotRun, Claim, Tool, call, clean_up
-from raftfs.testing.nemesis.network import HUB, Network
+from raftfs.fault_injection.nemesis.machine import CannotRun, Claim, Tool, call, clean_up
+from raftfs.fault_injection.nemesis.network import HUB, Network
 
 from . import interpreter
 from .base import ADMINISTRATOR, CACHE, tree

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftfs.testing.linearizability import check, revision_faults
-from raftfs.testing.nemesis.operations import Notes
+from raftfs.fault_injection.checkers.linearizability import check, revision_faults
+from raftfs.fault_injection.nemesis.operations import Notes
 
 _SHOWN_MAX = 5
 

@@ -20,7 +20,7 @@ from typing import Any, Final
 import msgspec
 
 from raftfs.errors import NotFound, RaftfsError
-from raftfs.testing.nemesis.machine import is_alive
+from raftfs.fault_injection.nemesis.machine import is_alive
 
 from . import interpreter
 from .base import ADMINISTRATOR

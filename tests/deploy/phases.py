@@ -13,7 +13,7 @@ import boto3
 from botocore.config import Config
 
 from raftfs.client.doctor import diagnose
-from raftfs.versions import FORMAT_VERSION
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 
 from . import copies, life, members, releases, sites
 from .controller import Recap

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.disk.fsync import FSYNC_FAILED_EXIT
-from raftfs.versions import FORMAT_VERSION
 from tests.system.other_release import NEXT_FORMAT
 
 from .controller import Recap

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftfs.testing import history as h
-from raftfs.testing.nemesis.operations import Notes
+from raftfs.fault_injection.checkers import history as h
+from raftfs.fault_injection.nemesis.operations import Notes
 
 from .controller import Recap
 from .judge import complaints, table

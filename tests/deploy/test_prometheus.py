@@ -23,7 +23,7 @@ from raftfs import AsyncClient
 from raftfs.config import ClientTLS, MemberConfig, NodeConfig, PeerTLS
 from raftfs.follow.lag import report_lag
 from raftfs.limits import DOCTOR_LAG_ENTRIES_MAX
-from raftfs.markers import Lag
+from raftfs.models.replication import Lag
 from raftfs.net.certificates import issue, make_ca
 from raftfs.server.node import Node
 from tests.consensus.ports import free_address

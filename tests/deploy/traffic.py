@@ -19,11 +19,11 @@ from typing import Final
 
 from raftfs import AsyncClient
 from raftfs.errors import RaftfsError
-from raftfs.testing import history as h
-from raftfs.testing.nemesis import bodies
-from raftfs.testing.nemesis.clients import Clients
-from raftfs.testing.nemesis.operations import Notes, RecordingClient
-from raftfs.testing.nemesis.watch import Watch
+from raftfs.fault_injection.checkers import history as h
+from raftfs.fault_injection.nemesis import bodies
+from raftfs.fault_injection.nemesis.clients import Clients
+from raftfs.fault_injection.nemesis.observer import Watch
+from raftfs.fault_injection.nemesis.operations import Notes, RecordingClient
 
 CLIENTS: Final = 4
 REGISTER: Final = "/register"

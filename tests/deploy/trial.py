@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple
 
-from raftfs.testing import history
+from raftfs.fault_injection.checkers import history
 
 from . import judge
 from .controller import DEPLOY

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 import raftfs
-from raftfs.testing.nemesis.machine import CannotRun
+from raftfs.fault_injection.nemesis.machine import CannotRun
 from tests.system.other_release import NEXT, Edit, make_release
 
 from . import base

@@ -15,9 +15,9 @@ from docs import references
 from docs.references.limits import readable
 from docs.references.python import attributes
 from raftfs import limits, settings
-from raftfs.client.aiofile import BinaryMode, Opening, TextMode
-from raftfs.client.body import Body, SeekableBody
-from raftfs.client.leases import AsyncLease
+from raftfs.client.api.leases import AsyncLease
+from raftfs.client.api.open_files import BinaryMode, Opening, TextMode
+from raftfs.client.http.body import Body, SeekableBody
 from raftfs.client.options import Configured
 from raftfs.http.request import Peer
 from raftfs.settings import FrontendSettings, NodeSettings, RaftTimes, Table

@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 from raftfs import errors
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "operations" / "troubleshooting.md").read_text(encoding="utf-8")
@@ -44,4 +44,4 @@ def test_error_codes_have_the_documented_status() -> None:
 
 
 def test_exit_codes_that_need_an_operator_have_a_remedy() -> None:
-    assert {int(code) for code in re.findall(r"^\| (\d+) \|", PAGE, re.MULTILINE)} >= {*exitcodes.NOT_TO_RESTART}
+    assert {int(code) for code in re.findall(r"^\| (\d+) \|", PAGE, re.MULTILINE)} >= {*exit_codes.NOT_TO_RESTART}

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from raftfs import backup, limits
 from raftfs.client import AsyncClient
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import Rate, follow
 from raftfs.server.state import SwitchVersion
-from raftfs.testing.inprocess import InProcessCluster
-from raftfs.versions import FORMAT_VERSION
 from tests.follow.sites import tree, wait_for_status
 
 

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from raftfs.client import AsyncClient
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.follow.clusters import Clusters
 
 

@@ -23,13 +23,13 @@ from pathlib import Path
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice, Transaction
+from raftfs.fault_injection.nemesis.faults import Nemesis
+from raftfs.fault_injection.nemesis.machine import Claim, Disk, check_machine, clean_up
+from raftfs.fault_injection.nemesis.network import HUB, Network
+from raftfs.fault_injection.nemesis.observer import Watch
+from raftfs.fault_injection.nemesis.schedule import draw
+from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, Servers
 from raftfs.follow import read_status
-from raftfs.testing.nemesis.faults import Nemesis
-from raftfs.testing.nemesis.machine import Claim, Disk, check_machine, clean_up
-from raftfs.testing.nemesis.network import HUB, Network
-from raftfs.testing.nemesis.schedule import draw
-from raftfs.testing.nemesis.servers import FRONTENDS, NODE_OPTIONS, Servers
-from raftfs.testing.nemesis.watch import Watch
 from raftfs.testing.processes import raftfs_command, raftfs_environment, spawn
 from tests.follow.sites import REFUSALS, Witness, add_any, tree
 

@@ -16,7 +16,7 @@ import pytest
 
 from raftfs.follow import advice, follow, go_back, promote, read_status
 from raftfs.follow.target import Target
-from raftfs.markers import Marker
+from raftfs.models.replication import Marker
 from raftfs_cli.main import run
 from tests.follow.clusters import files, interrupt_large_change
 from tests.follow.provider import MARKER, running_provider

@@ -11,8 +11,8 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import Rate, change_sites, follow, go_back, promote, read_status
-from raftfs.testing.inprocess import InProcessCluster
 from tests.follow.sites import catch_up, changes, tree
 
 

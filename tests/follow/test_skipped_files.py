@@ -13,8 +13,8 @@ from blake3 import blake3
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import change_sites, follow, go_back, read_status
-from raftfs.testing.inprocess import InProcessCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.follow import test_bucket
 from tests.follow.sites import catch_up, tree

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from raftfs import errors, limits
-from raftfs.client.request import Request
+from raftfs.client.http.request import Request
 from raftfs.follow import detach, follow, go_back, promote, read_status
-from raftfs.follow.running import LEASE
+from raftfs.follow.retry_loop import LEASE
 from raftfs.models import UploadList
 from raftfs.s3.notify.position import PositionFile
 from tests.follow.clusters import files, interrupt_large_change

@@ -8,8 +8,8 @@ import aiohttp
 import pytest
 
 from raftfs.config import FrontendConfig
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
-from raftfs.testing.inprocess import InProcessCluster
 from tests.consensus.ports import free_address
 
 Open = Callable[..., AbstractAsyncContextManager[Frontend]]

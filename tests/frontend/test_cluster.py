@@ -11,9 +11,9 @@ import aiohttp
 import pytest
 
 from raftfs import AsyncClient
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import ClusterStatus
-from raftfs.testing.inprocess import InProcessCluster
-from raftfs.versions import FORMAT_VERSION
 
 from .conftest import Open
 from .scripted import ScriptedNode, silence

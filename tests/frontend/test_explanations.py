@@ -11,8 +11,8 @@ import pytest
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.client.answers import error_of
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.client.http.responses import error_of
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 
 from .conftest import Open
 from .scripted import Exchange, ScriptedNode

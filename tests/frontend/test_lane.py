@@ -9,11 +9,11 @@ from contextlib import asynccontextmanager
 
 import aiohttp
 
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
 from raftfs.server.frontend import Forwarder, NodeDirectory
 from raftfs.server.frontend.app import FrontendApp
 from raftfs.server.frontend.upstream import Upstream
-from raftfs.testing.inprocess import InProcessCluster
 from tests.api.test_lane import Watched, open_lane
 
 pytestmark = open_lane

@@ -11,7 +11,7 @@ from multidict import CIMultiDict
 
 from raftfs import errors
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.http.framed import PROTOCOLS, TARGET, switched
+from raftfs.http.multiplexed_connection import PROTOCOLS, TARGET, switched
 from raftfs.outgoing.sessions import read_body
 from raftfs.server.frontend.upstream import Upstream
 

@@ -9,7 +9,7 @@ import os
 import aiohttp
 import pytest
 
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 
 from .conftest import Open
 from .scripted import Exchange, ScriptedNode

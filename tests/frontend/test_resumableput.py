@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator
 import aiohttp
 import pytest
 
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import PART_BYTES_MAX
-from raftfs.testing.inprocess import InProcessCluster
 
 from .conftest import Open
 from .scripted import Exchange, ScriptedNode

@@ -13,8 +13,8 @@ import pytest
 from yarl import URL
 
 from raftfs.client import AsyncClient
-from raftfs.client.doorclient import DoorClient
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.client.gateway_client import DoorClient
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.service.trio import until
 
 from .conftest import Open

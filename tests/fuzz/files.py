@@ -9,12 +9,12 @@ from pathlib import Path
 import msgspec
 
 from raftfs.errors import CorruptData
-from raftfs.server.consensus.journal import Journal
-from raftfs.server.consensus.rejoinfile import Content, RejoinFile
-from raftfs.server.consensus.termfile import TermFile
-from raftfs.server.datadir import Identity, read_identity, write_identity
+from raftfs.server.consensus.log.journal import Journal
+from raftfs.server.consensus.log.term_file import TermFile
+from raftfs.server.consensus.recovery.rejoin_file import Content, RejoinFile
+from raftfs.server.data_directory import Identity, read_identity, write_identity
 from raftfs.server.offline.recovery import Recovery, Survivor
-from raftfs.server.service.snapshots import check_fetched
+from raftfs.server.service.repair.state_transfer import check_fetched
 
 from .place import Check, folder_in_memory
 from .seeds import COPY, COPY_INDEX_TERM, JOURNAL_ENTRIES, RECOVERY, REJOINS, VOTE, journal_files

@@ -14,17 +14,18 @@ from pathlib import Path
 import msgspec
 from blake3 import blake3
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.compatibility import our_versions
-from raftfs.server.consensus.entries import NO_OP, encode_batch
-from raftfs.server.consensus.journal import Journal
-from raftfs.server.consensus.peers import Hello
-from raftfs.server.consensus.rejoinfile import Content, RejoinFile
-from raftfs.server.consensus.termfile import TermFile
-from raftfs.server.datadir import Identity, write_identity
+from raftfs.server.consensus.log.entries import NO_OP, encode_batch
+from raftfs.server.consensus.log.journal import Journal
+from raftfs.server.consensus.log.term_file import TermFile
+from raftfs.server.consensus.recovery.rejoin_file import Content, RejoinFile
+from raftfs.server.consensus.transport.compatibility import our_versions
+from raftfs.server.consensus.transport.peer_port import Hello
+from raftfs.server.data_directory import Identity, write_identity
 from raftfs.server.offline.recovery import Recovery, SurveyMember, encode_recovery
-from raftfs.server.service.snapshots import announce
+from raftfs.server.service.repair.state_transfer import announce
 from raftfs.server.state import Claim, StateMachine, copy_database
 from raftfs.server.state.commands import (
     Append,
@@ -79,9 +80,8 @@ from raftfs.server.state.commands import (
     UploadPlan,
     encode,
 )
-from raftfs.server.state.listing import Query, encode_cursor
-from raftfs.server.state.markers import Copied, Dated, Lag, Marker, MarkerChange
-from raftfs.versions import FORMAT_VERSION
+from raftfs.server.state.queries.listing import Query, encode_cursor
+from raftfs.server.state.standby_markers import Copied, Dated, Lag, Marker, MarkerChange
 from tests.security.route_table import examples
 
 CORPUS = Path(__file__).parent / "corpus"

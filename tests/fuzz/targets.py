@@ -18,27 +18,35 @@ from aiohttp.base_protocol import BaseProtocol
 from aiohttp.http import HttpRequestParser
 from aiohttp.http_exceptions import HttpProcessingError
 
-from raftfs.client import answers
+from raftfs.client.http import responses
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import NodeConfig
 from raftfs.disk.space import Space
 from raftfs.errors import DataTooNew, InvalidRequest, RaftfsError
-from raftfs.http import fastpath
+from raftfs.fault_injection.in_memory.fakes import (
+    FakeConsensus,
+    FakeLog,
+    FakeNetwork,
+    FakeTransport,
+    FakeVolume,
+    ManualClock,
+)
+from raftfs.http import connection as fastpath
 from raftfs.limits import HEADER_LINE_BYTES_MAX, HEADERS_MAX
 from raftfs.models import ClusterStatus, Entry, EntryList
 from raftfs.net import frames
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.paced_connection import PacedConnection
 from raftfs.server.chunks import DIGEST_BYTES, ChunkStore, hash_chunk
-from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster, our_versions, rpc
+from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster, our_versions
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.compatibility import disagreement
-from raftfs.server.consensus.peers import Hello, Welcome
-from raftfs.server.consensus.raft import Raft, SafetyViolation
+from raftfs.server.consensus.core.raft import Raft, SafetyViolation
+from raftfs.server.consensus.transport import rpc
+from raftfs.server.consensus.transport.compatibility import disagreement
+from raftfs.server.consensus.transport.peer_port import Hello, Welcome
 from raftfs.server.service import Service
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import encode
-from raftfs.testing.fakes import FakeConsensus, FakeLog, FakeNetwork, FakeTransport, FakeVolume, ManualClock
-from raftfs.versions import FORMAT_VERSION
 from tests.consensus.guarded_cluster import GuardedCluster
 from tests.consensus.plain_cluster import virtual_engine
 from tests.consensus.ports import free_address
@@ -393,7 +401,7 @@ def heads(read: Callable[[bytes], fastpath.Head | None] = fastpath.read_head) ->
 
 @contextmanager
 def bodies(
-    parse: Callable[..., Any] = answers.parse, error_of: Callable[..., Any] = answers.error_of
+    parse: Callable[..., Any] = responses.parse, error_of: Callable[..., Any] = responses.error_of
 ) -> Iterator[Check]:
     """A body that a server sent becomes a model or one of our errors. The first byte is a status."""
 

@@ -19,17 +19,18 @@ import pytest
 from raftfs.client import AsyncClient
 from raftfs.config import FrontendConfig
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.http.fastpath import Head, read_head
+from raftfs.http.connection import Head, read_head
 from raftfs.net import frames
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus import rpc, segments
-from raftfs.server.consensus.journal import Journal
-from raftfs.server.consensus.peers import Hello, PeerTransport
-from raftfs.server.consensus.raft import Raft
-from raftfs.server.consensus.rejoinfile import Content
-from raftfs.server.consensus.termfile import TermFile
-from raftfs.server.datadir import Identity
+from raftfs.server.consensus.core.raft import Raft
+from raftfs.server.consensus.log import segments
+from raftfs.server.consensus.log.journal import Journal
+from raftfs.server.consensus.log.term_file import TermFile
+from raftfs.server.consensus.recovery.rejoin_file import Content
+from raftfs.server.consensus.transport import rpc
+from raftfs.server.consensus.transport.peer_port import Hello, PeerTransport
+from raftfs.server.data_directory import Identity
 from raftfs.server.frontend import Forwarder, FrontendApp, NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
 from raftfs.server.offline.recovery import Recovery

@@ -14,8 +14,8 @@ from typing import Any
 from raftfs.client import AsyncClient
 from raftfs.config import AuthConfig, FrontendConfig
 from raftfs.errors import RaftfsError
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
-from raftfs.testing.inprocess import InProcessCluster
 from tests.api.raw import Answer, read_answer
 from tests.client.scripted import ScriptedServer, raw
 from tests.consensus.ports import free_address

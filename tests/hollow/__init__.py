@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from raftfs.testing.nemesis.machine import CannotRun, call
-from raftfs.testing.powercut.disk import check_fuse
+from raftfs.fault_injection.nemesis.machine import CannotRun, call
+from raftfs.fault_injection.powercut.disk import check_fuse
 from tests.system.machine import not_shown
 
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import pytest
 
 from raftfs import Client, LocalCluster
-from raftfs.versions import FORMAT_VERSION
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 
 _START_S_MAX = 60.0
 _numbers = itertools.count(1)

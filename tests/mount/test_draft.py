@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from raftfs.client import Held
-from raftfs.mount.draft import Draft, Stored, Written, Zeros
+from raftfs.mount.content.dirty_extents import Draft, Stored, Written, Zeros
 
 SIZE_MAX: Final = 40
 places = some.integers(0, SIZE_MAX)

@@ -20,12 +20,12 @@ from pathlib import Path
 import pytest
 
 from raftfs import LocalCluster
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import NotFound
-from raftfs.mount.locktable import Lock, Target
-from raftfs.mount.store import Store
-from raftfs.mount.unsaved import unsaved_in
+from raftfs.mount.content.unsaved_files import unsaved_in
+from raftfs.mount.lock_table import Lock, Target
+from raftfs.mount.store_client import Store
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs.versions import FORMAT_VERSION
 from tests.mount.conftest import Mounted, check_can_mount
 
 pytestmark = pytest.mark.cluster

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.mount.unsaved import unsaved_in
+from raftfs.mount.content.unsaved_files import unsaved_in
 from tests.mount.conftest import Mounted, Place
 
 pytestmark = pytest.mark.cluster

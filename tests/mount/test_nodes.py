@@ -7,12 +7,12 @@ import time
 
 from raftfs import limits
 from raftfs.models import Entry
-from raftfs.mount.answers import Owner, times
-from raftfs.mount.freshness import Freshness
-from raftfs.mount.nodes import Node
-from raftfs.mount.store import Seen, Store
-from raftfs.mount.tree import Tree
-from raftfs.mount.view import View
+from raftfs.mount.cache.inode_table import Tree
+from raftfs.mount.cache.inodes import Node
+from raftfs.mount.cache.replies import Owner, times
+from raftfs.mount.cache.validation import Freshness
+from raftfs.mount.cache.view import View
+from raftfs.mount.store_client import Seen, Store
 
 
 def seen(path: str, revision: int, inode: int) -> Seen:

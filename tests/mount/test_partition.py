@@ -14,9 +14,9 @@ from typing import NamedTuple
 import pytest
 
 from raftfs import LocalCluster
-from raftfs.testing.nemesis.machine import CannotRun, Claim, check_machine, clean_up
-from raftfs.testing.nemesis.network import HUB, Network
-from raftfs.versions import FORMAT_VERSION
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.fault_injection.nemesis.machine import CannotRun, Claim, check_machine, clean_up
+from raftfs.fault_injection.nemesis.network import HUB, Network
 from tests.mount.conftest import Mounted, check_can_mount
 
 pytestmark = pytest.mark.cluster

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from raftfs import LocalCluster
-from raftfs.mount.unsaved import unsaved_in
-from raftfs.versions import FORMAT_VERSION
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.mount.content.unsaved_files import unsaved_in
 from tests.mount.conftest import Mounted, check_can_mount
 
 pytestmark = pytest.mark.cluster

@@ -17,7 +17,7 @@ import pytest
 from raftfs import Client
 from raftfs.limits import WATCH_HEARTBEAT_S
 from raftfs.models import WatchEvent
-from raftfs.mount.store import Store
+from raftfs.mount.store_client import Store
 from tests.mount.conftest import Place, let_kept_end, wait_until_mounted
 
 pytestmark = pytest.mark.cluster

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
-from raftfs.mount.unsaved import default_folder, unsaved_in
+from raftfs.mount.content.unsaved_files import default_folder, unsaved_in
 from tests.mount.conftest import Mounted, Place
 from tests.mount.test_faults import sync
 from tests.mount.test_programs import make_tree

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.testing.nemesis import Options, Report, clock, run
-from raftfs.testing.nemesis.machine import NEMESIS, faketime
-from raftfs.testing.nemesis.schedule import Kind
+from raftfs.fault_injection.nemesis import Options, Report, clock, run
+from raftfs.fault_injection.nemesis.machine import NEMESIS, faketime
+from raftfs.fault_injection.nemesis.schedule import Kind
 
 BROKEN = Path(__file__).parent / "broken"
 

@@ -11,8 +11,8 @@ import time
 
 import pytest
 
-from raftfs.testing.nemesis.machine import Claim, check_machine, clean_up
-from raftfs.testing.nemesis.network import Network
+from raftfs.fault_injection.nemesis.machine import Claim, check_machine, clean_up
+from raftfs.fault_injection.nemesis.network import Network
 
 pytestmark = pytest.mark.deep
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.testing import history as h
-from raftfs.testing.nemesis import bodies, clock
-from raftfs.testing.nemesis.command import main
-from raftfs.testing.nemesis.schedule import KINDS, draw
+from raftfs.fault_injection.checkers import history as h
+from raftfs.fault_injection.nemesis import bodies, clock
+from raftfs.fault_injection.nemesis.command import main
+from raftfs.fault_injection.nemesis.schedule import KINDS, draw
 
 NODES = ["n1", "n2", "n3"]
 
@@ -77,6 +77,6 @@ def test_wrong_options_are_refused(arguments: list[str], capsys: pytest.CaptureF
 
 
 def test_a_report_can_be_read_by_programs() -> None:
-    from raftfs.testing.nemesis import Report
+    from raftfs.fault_injection.nemesis import Report
 
     assert json.loads(json.dumps(Report(1, 180, 3).as_json()))["seed"] == 1

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from raftfs.http.framed import FramedAnswer
-from raftfs.outgoing.links import WholeAnswer
+from raftfs.http.multiplexed_connection import FramedAnswer
+from raftfs.outgoing.multiplexing import WholeAnswer
 
 
 def answer(revision: int, etag: str = '"r5"') -> WholeAnswer:

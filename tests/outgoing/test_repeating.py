@@ -9,7 +9,7 @@ from __future__ import annotations
 import pytest
 
 from raftfs import errors
-from raftfs.outgoing.repeating import (
+from raftfs.outgoing.retry_rule import (
     REPEATED_BY_CLIENTS,
     REPEATED_BY_FRONTENDS,
     REPEATED_FOR_UPLOADS,

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftfs.testing.powercut.image import ROOT, File, Image
+from raftfs.fault_injection.powercut.image import ROOT, File, Image
 
 SEEDS = range(200)
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.testing.powercut.disk import PowerDisk
+from raftfs.fault_injection.powercut.disk import PowerDisk
 
 from .needs import ROOT
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.testing.nemesis import Report
-from raftfs.testing.nemesis.machine import clean_up
-from raftfs.testing.powercut.run import Options, run
+from raftfs.fault_injection.nemesis import Report
+from raftfs.fault_injection.nemesis.machine import clean_up
+from raftfs.fault_injection.powercut.run import Options, run
 
 from .needs import ROOT
 

@@ -11,14 +11,14 @@ import pytest
 from botocore.config import Config
 
 from raftfs import Client, Node, NodeConfig
-from raftfs.client.loopthread import LoopThread
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.options import Options
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import AuthConfig, MemberConfig, RaftTimes
 from raftfs.net.tokens import digest_of, make_token
-from raftfs.s3.keys import Keys
+from raftfs.s3.auth.access_keys import Keys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing.ports import free_ports
-from raftfs.versions import FORMAT_VERSION
 
 _numbers = itertools.count(1)
 

@@ -10,9 +10,9 @@ import urllib3
 from botocore import UNSIGNED
 from botocore.config import Config
 
-from raftfs.client.loopthread import LoopThread
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.options import Options
-from raftfs.s3.keys import Keys
+from raftfs.s3.auth.access_keys import Keys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing import LocalCluster
 

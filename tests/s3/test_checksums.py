@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftfs.s3 import attributes, checksums
-from raftfs.s3.errors import S3Error
+from raftfs.s3.protocol import attributes, checksums
+from raftfs.s3.protocol.errors import S3Error
 
 
 def digest(algorithm: str, *pieces: bytes) -> bytes:

@@ -16,7 +16,7 @@ import fsspec
 import pytest
 
 from raftfs import Client, limits
-from raftfs.client.loopthread import LoopThread
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.webdav.callers import Callers
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from raftfs_cli.main import run

@@ -40,7 +40,7 @@ def test_each_name_is_logged_once(endpoint: Endpoint, s3: Any, bucket: str, capl
 
 def test_the_log_of_names_is_bounded() -> None:
     program = (
-        "import logging; from raftfs.s3.ignored import log_ignored; logging.basicConfig(level='INFO')\n"
+        "import logging; from raftfs.s3.protocol.ignored_names import log_ignored; logging.basicConfig(level='INFO')\n"
         "for number in range(5000): log_ignored('query parameter', f'{number}\\n' * 500, 'GetObject')\n"
         "log_ignored('header', 'x-amz-late', 'GetObject')"
     )

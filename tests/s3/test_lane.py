@@ -17,11 +17,11 @@ from botocore.auth import S3SigV4Auth, S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from raftfs.client.loopthread import LoopThread
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.options import Options
-from raftfs.http.lane import VARIABLE, Call, Resume
+from raftfs.http.fast_path import VARIABLE, Call, Resume
+from raftfs.s3.auth.access_keys import Keys
 from raftfs.s3.gateway import Gateway
-from raftfs.s3.keys import Keys
 from raftfs.s3.server import S3Config, S3Server
 from tests.api.test_lane import Watched, open_lane
 

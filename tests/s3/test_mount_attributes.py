@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from raftfs.mount import xattrs
+from raftfs.mount.handlers import xattrs
 from tests.mount.test_xattrs import NAMES
 from tests.s3.conftest import Endpoint
 

@@ -23,10 +23,10 @@ from minio import Minio
 from minio.notificationconfig import NotificationConfig, PrefixFilterRule, QueueConfig, SuffixFilterRule
 from minio.xml import marshal
 
-from raftfs.client.loopthread import LoopThread
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.options import Options
 from raftfs.outgoing.webhook import Webhook
-from raftfs.s3.keys import Keys
+from raftfs.s3.auth.access_keys import Keys
 from raftfs.s3.notify.position import FOLDER
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing.ports import free_ports

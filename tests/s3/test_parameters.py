@@ -12,11 +12,11 @@ import pytest
 from multidict import CIMultiDict
 
 from raftfs import http
-from raftfs.s3 import parameters, xml
-from raftfs.s3.documents import DOCUMENTS
-from raftfs.s3.errors import S3Error
-from raftfs.s3.operations import find
-from raftfs.s3.request import Request
+from raftfs.s3.operations.table import find
+from raftfs.s3.protocol import parameters, xml
+from raftfs.s3.protocol.documents import DOCUMENTS
+from raftfs.s3.protocol.errors import S3Error
+from raftfs.s3.protocol.request import Request
 
 MODEL = botocore.session.get_session().get_service_model("s3")
 OPERATIONS = sorted(set(parameters.OPERATIONS) - {"PostObject"})  # a form, which the model does not have

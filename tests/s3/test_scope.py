@@ -8,7 +8,7 @@ from typing import Any
 from botocore import xform_name
 from botocore.exceptions import ClientError
 
-from raftfs.s3 import operations
+from raftfs.s3.operations import table as operations
 
 from .conftest import Endpoint
 from .test_parameters import MODEL

@@ -9,11 +9,11 @@ import pytest
 from multidict import CIMultiDict
 
 from raftfs import http
-from raftfs.s3 import signature
-from raftfs.s3.content import Content
-from raftfs.s3.errors import S3Error
-from raftfs.s3.request import Request
-from raftfs.s3.signature import EMPTY
+from raftfs.s3.auth import signature_v4
+from raftfs.s3.auth.signature_v4 import EMPTY
+from raftfs.s3.body import Content
+from raftfs.s3.protocol.errors import S3Error
+from raftfs.s3.protocol.request import Request
 
 KEY, SECRET = "AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
 NOW = datetime(2013, 5, 24, tzinfo=UTC)
@@ -64,13 +64,13 @@ EXAMPLES = [
 
 @pytest.mark.parametrize("example", EXAMPLES, ids=lambda one: f"{one.method} {one.raw_path}")
 async def test_examples(example: Request) -> None:
-    signer, _ = await signature.authenticate(example, secret_of, NOW)
+    signer, _ = await signature_v4.authenticate(example, secret_of, NOW)
     assert (signer.access_key, example.bucket) == (KEY, "examplebucket")
 
 
 async def refused(example: Request, now: datetime = NOW) -> str:
     with pytest.raises(S3Error) as caught:
-        await signature.authenticate(example, secret_of, now)
+        await signature_v4.authenticate(example, secret_of, now)
     return caught.value.code
 
 
@@ -95,7 +95,7 @@ async def test_a_signed_url_that_was_accepted_signs_nothing_else() -> None:
     target = f"{url.raw_path}?{'&'.join(f'{name}={value}' for name, value in url.query.pairs)}"
     again = request("GET", target, {"host": HOST})
     for _ in range(2):
-        await signature.authenticate(again, secret_of, NOW)
+        await signature_v4.authenticate(again, secret_of, NOW)
     for other in (
         request("HEAD", target, {"host": HOST}), request("GET", f"/other{target}", {"host": HOST}),
         request("GET", target, {"host": "other.s3.amazonaws.com"}), request("GET", f"{target}&a=b", {"host": HOST}),
@@ -142,7 +142,7 @@ def upload(body: bytes, *, trailer: bool) -> Request:
 
 
 async def read(asked: Request) -> tuple[bytes, Content]:
-    content = Content(asked, *await signature.authenticate(asked, secret_of, NOW))
+    content = Content(asked, *await signature_v4.authenticate(asked, secret_of, NOW))
     return await content.read(), content
 
 

@@ -15,7 +15,7 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from raftfs.s3.request import as_text
+from raftfs.s3.protocol.request import as_text
 
 from .conftest import Endpoint
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 
 from .web import AUTH, ROOT, ask, let_in
 

@@ -13,7 +13,7 @@ import pytest
 from raftfs import Node, NodeConfig
 from raftfs.client.options import Options
 from raftfs.config import AuthConfig, FrontendConfig, MemberConfig, RaftTimes
-from raftfs.http.hostnames import HostNames
+from raftfs.http.host_names import HostNames
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from raftfs.webdav.callers import Callers

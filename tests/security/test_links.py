@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 
 from raftfs.config import AuthConfig, FrontendConfig
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
-from raftfs.testing.inprocess import InProcessCluster
 from raftfs.testing.ports import free_ports
 from tests.api.raw import raw
 

@@ -11,9 +11,9 @@ import aiohttp
 import pytest
 
 from raftfs import errors, limits
-from raftfs.server.service.access import Caller
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.server.service.authorization import Caller
 from raftfs.server.state import Grant
-from raftfs.testing.inprocess import InProcessCluster
 from tests.service.trio import until
 
 from .planted import TUS

@@ -11,8 +11,8 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.client.options import Options
-from raftfs.server.state.listing import Query, encode_cursor
-from raftfs.testing.inprocess import InProcessCluster
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.server.state.queries.listing import Query, encode_cursor
 
 from .web import AUTH, ROOT, ask, let_in
 

@@ -17,9 +17,9 @@ import aiohttp
 import pytest
 
 from raftfs.config import FrontendConfig
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http.routes import ROUTES, Need, Route, find_route
 from raftfs.server.frontend import Frontend
-from raftfs.testing.inprocess import InProcessCluster
 from raftfs.testing.ports import free_ports
 
 from .planted import PLANTED, ROLES, Caller, World, plant

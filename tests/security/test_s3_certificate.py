@@ -6,8 +6,8 @@ import asyncio
 from pathlib import Path
 
 from raftfs import AsyncClient
-from raftfs.client.doorclient import DoorClient
-from raftfs.s3.keys import Keys
+from raftfs.client.gateway_client import DoorClient
+from raftfs.s3.auth.access_keys import Keys
 from raftfs.s3.server import S3Config, S3Server
 from tests.s3.conftest import Endpoint
 from tests.s3.test_lane import exchange, signed

@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from raftfs import AsyncClient, errors
+from raftfs.client.api.shares import revoke_with_shares
 from raftfs.client.options import Options
-from raftfs.client.shares import revoke_with_shares
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.net.tokens import make_share_secret, share_digest
 from raftfs.server.state import StateMachine
-from raftfs.testing.inprocess import InProcessCluster
-from raftfs.versions import FORMAT_VERSION
 from tests.service.trio import until
 
 from .web import AUTH, ROOT, ask, let_in

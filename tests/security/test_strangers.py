@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from raftfs.config import FrontendConfig, FrontendTLS
 from raftfs.errors import TooManyRequests
-from raftfs.http.rates import AddressRateLimiter, RateLimiter
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.http.rate_limits import AddressRateLimiter, RateLimiter
 from raftfs.net.tls import client_context
 from raftfs.net.tokens import make_token
 from raftfs.server.frontend import Frontend
-from raftfs.testing.inprocess import InProcessCluster
 from raftfs.testing.ports import free_ports
 from tests.tls.authority import issued
 

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, errors
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import Request, Response
 from raftfs.net.tokens import keep_token, make_token
-from raftfs.server.service.access import Caller
+from raftfs.server.service.authorization import Caller
 from raftfs.server.state import Grant, UploadAbort, UploadBegin, UploadChunk
 from raftfs.server.state.commands import ChunkRef, CommitFile
-from raftfs.testing.inprocess import InProcessCluster
 
 from .web import AUTH, ROOT, ask, let_in
 

@@ -24,21 +24,21 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from raftfs import Client, Node, NodeConfig, paths
-from raftfs.client.loopthread import LoopThread
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.options import Options
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import FrontendConfig, MemberConfig, RaftTimes
-from raftfs.http import names
+from raftfs.http import header_names
 from raftfs.net.tokens import s3_token
-from raftfs.s3.keys import Keys
+from raftfs.s3.auth.access_keys import Keys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import raftfs_command
-from raftfs.versions import FORMAT_VERSION
 from raftfs.webdav.callers import Callers
 from raftfs.webdav.server import WebdavConfig, WebdavServer
-from raftfs_cli.exitcodes import DENIED
 from raftfs_cli.main import run
+from raftfs_cli.terminal.exit_codes import DENIED
 from tests.mount.conftest import check_can_mount
 
 from .web import AUTH, ROOT
@@ -137,7 +137,7 @@ class Dashboard(Api):
     def __init__(self, url: str, key: Key) -> None:
         super().__init__(url, key)
         self.headers |= {"Origin": url, "Sec-Fetch-Site": "same-origin"}
-        self._download = Http(url, Cookie=f"{names.DOWNLOAD_COOKIE}={key.token}")
+        self._download = Http(url, Cookie=f"{header_names.DOWNLOAD_COOKIE}={key.token}")
 
     def read(self, path: str) -> bytes:
         return self._download.ask("GET", f"/v1/files{path}")

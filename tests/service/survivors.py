@@ -5,10 +5,11 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.consensus import NO_OP, Configuration, Journal, MemberRecord, encode_configuration
-from raftfs.server.consensus.entries import COMMANDS, encode_batch
-from raftfs.server.datadir import Identity, write_identity
+from raftfs.server.consensus.log.entries import COMMANDS, encode_batch
+from raftfs.server.data_directory import Identity, write_identity
 from raftfs.server.state import (
     Command,
     CommitFile,
@@ -21,7 +22,6 @@ from raftfs.server.state import (
     required_version,
 )
 from raftfs.server.state.commands import ChunkRef
-from raftfs.versions import FORMAT_VERSION, UNDECIDED
 
 BIG = [bytes([n]) * 100_000 for n in range(3)]
 REFS = [ChunkRef(hash_chunk(data), len(data)) for data in BIG]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.errors import TooManyRequests
-from raftfs.server.service.access import Caller
+from raftfs.server.service.authorization import Caller
 
 from .trio import trio
 

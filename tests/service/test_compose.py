@@ -9,8 +9,8 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
-from raftfs.server.service.body import Body
-from raftfs.server.service.compose import Held, Part, Slice
+from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.compose import Held, Part, Slice
 from raftfs.server.state import Append, CommitFile, MakeDirectory, Transaction
 
 from .trio import Trio, pieces

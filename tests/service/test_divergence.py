@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from raftfs.errors import InvalidRequest, Unavailable
-from raftfs.server.service.divergence import Verdict, judge
+from raftfs.server.service.repair.divergence import Verdict, judge
 from raftfs.server.state import Copy, check_copy
 from raftfs.server.state.rules import RULES
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import limits
-from raftfs.client.cluster import unsettled
+from raftfs.client.api.cluster import unsettled
 from raftfs.errors import Conflict, Unavailable
 from raftfs.server.consensus import MemberRecord
 

@@ -14,8 +14,8 @@ from blake3 import blake3
 
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
-from raftfs.server.service.body import Body
-from raftfs.server.service.compose import Slice
+from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.compose import Slice
 from raftfs.server.state import (
     Append,
     CommitFile,

@@ -9,8 +9,8 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.body import Body
-from raftfs.server.service.compose import Slice
+from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.compose import Slice
 from raftfs.server.state import CommitFile, Copy, Transaction
 from raftfs.server.state.commands import Result
 

@@ -11,13 +11,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError, Conflict, CorruptData
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile
-from raftfs.server.consensus.membership import encode_configuration
-from raftfs.server.datadir import Identity, check_identity, read_identity, write_identity
+from raftfs.server.consensus.log.membership import encode_configuration
+from raftfs.server.data_directory import Identity, check_identity, read_identity, write_identity
 from raftfs.server.offline.fsck import Report, examine, repair
 from raftfs.server.offline.recovery import survivor
 from raftfs.server.state import (
@@ -30,7 +31,6 @@ from raftfs.server.state import (
     UploadChunk,
     encode,
 )
-from raftfs.versions import FORMAT_VERSION
 
 APPLIED, LAST = 8, 10
 MEMBERS = [

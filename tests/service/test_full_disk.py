@@ -16,9 +16,10 @@ from msgspec.structs import replace
 
 from raftfs import errors, limits
 from raftfs.disk.space import Space
+from raftfs.fault_injection.in_memory.fakes import FakeTransport
 from raftfs.server.service import ReadOptions, WriteOptions
-from raftfs.server.service.diskcapacity import FITS_ALWAYS, takes_room
-from raftfs.server.service.snapshots import SnapshotFetcher
+from raftfs.server.service.cluster.disk_capacity import FITS_ALWAYS, takes_room
+from raftfs.server.service.repair.state_transfer import SnapshotFetcher
 from raftfs.server.service.workers import Background
 from raftfs.server.state import check_copy
 from raftfs.server.state.commands import (
@@ -35,7 +36,6 @@ from raftfs.server.state.commands import (
     Undelete,
     UploadBegin,
 )
-from raftfs.testing.fakes import FakeTransport
 from tests.system.machine import fill_disk, not_shown
 
 from .placed import place

@@ -11,10 +11,10 @@ import pytest
 from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.errors import DigestMismatch
+from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.chunks import ChunkStore, hash_chunk
-from raftfs.server.service.groupcommit import GroupCommit
+from raftfs.server.service.chunk_replication.group_commit import GroupCommit
 from raftfs.server.service.workers import Background, Workers
-from raftfs.testing.fakes import WatchedKernel
 
 from .trio import Trio
 

@@ -13,8 +13,8 @@ import pytest_asyncio
 from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.body import Body
-from raftfs.server.service.recent import RecentChunks
+from raftfs.server.service.files.body import Body
+from raftfs.server.service.lru import RecentChunks
 from raftfs.server.state import Append, Place
 from raftfs.server.state.commands import CommitFile, Copy
 

@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from raftfs.server.service.planning import SLOTS, held_bytes, plan, room, usable_bytes
+from raftfs.server.service.placement.rebalance_plan import SLOTS, held_bytes, plan, room, usable_bytes
 from raftfs.server.state import Placement
 
 TB = 10**12

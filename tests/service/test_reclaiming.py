@@ -10,7 +10,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.snapshots import install
+from raftfs.server.service.repair.state_transfer import install
 from raftfs.server.state import Reader, SetSettings, StateMachine
 
 from .test_full_disk import BIG, fill, look

@@ -14,7 +14,7 @@ from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError, Conflict, CorruptData, NotFound
 from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile, decode_configuration
-from raftfs.server.datadir import lock, read_identity
+from raftfs.server.data_directory import lock, read_identity
 from raftfs.server.offline.recovery import Recovery, finish, survivor
 from raftfs.server.state import Reader
 

@@ -13,9 +13,9 @@ import pytest
 from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.body import Body
-from raftfs.server.service.compose import Held
-from raftfs.server.service.uploads import Progress
+from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.compose import Held
+from raftfs.server.service.files.uploads import Progress
 from raftfs.server.state.commands import CommitFile, Remove, Stat, Transaction, UploadPlan
 
 from .trio import LINEAR, Trio, pieces, until

@@ -11,8 +11,8 @@ import pytest
 
 from raftfs import limits
 from raftfs.server.chunks import ChunkStore
+from raftfs.server.service.repair.scrub import Scrub
 from raftfs.server.service.reports import Damage
-from raftfs.server.service.scrub import Scrub
 
 from .trio import Diary, Trio, trio, until
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftfs.server.service.cluster import NodeStatus
-from raftfs.server.service.slots import count_short
+from raftfs.server.service.cluster.status import NodeStatus
+from raftfs.server.service.placement.slot_coverage import count_short
 from raftfs.server.state import Placement
 
 from .placed import data_in, place, store_on

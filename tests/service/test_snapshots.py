@@ -10,13 +10,13 @@ import msgspec
 import pytest
 from blake3 import blake3
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.disk import fsync
 from raftfs.errors import CorruptData
+from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.consensus import NO_OP, Journal
-from raftfs.server.service.snapshots import install
+from raftfs.server.service.repair.state_transfer import install
 from raftfs.server.state import Envelope, MakeDirectory, Reader, StateMachine, check_copy, copy_database, encode
-from raftfs.testing.fakes import WatchedKernel
-from raftfs.versions import FORMAT_VERSION
 
 OURS, THEIRS = 5, 40
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftfs.server.consensus import Configuration
-from raftfs.server.service.spread import Goal, Spread
+from raftfs.server.service.chunk_replication.write_quorum import Goal, Spread
 from raftfs.server.state import Placement
 
 FIVE = Configuration.of(["a", "b", "c", "d", "e"])

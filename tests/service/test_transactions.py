@@ -10,7 +10,7 @@ from raftfs import errors, limits
 from raftfs.net.tokens import part_name
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.body import Body
+from raftfs.server.service.files.body import Body
 from raftfs.server.state import Append, CommitFile, Condition, MakeDirectory, Operation, Transaction
 
 from .trio import STALE, Trio, pieces, until

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 import pytest
 
 from raftfs import limits
-from raftfs.server.service import trimming
-from raftfs.server.service.trimming import CONDITIONS, Case, Condition, may_give_up, may_vouch
+from raftfs.server.service.placement import eviction_rule
+from raftfs.server.service.placement.eviction_rule import CONDITIONS, Case, Condition, may_give_up, may_vouch
 from raftfs.server.state import Placement
 
 MEMBERS = ("a", "b", "c", "d", "e")
@@ -127,10 +127,10 @@ def test_enough_copies_stay_with_tables_that_name_too_few_holders() -> None:
 @pytest.mark.parametrize(
     ("conditions", "options"),
     [
-        (without(trimming.every_holder_agreed, trimming.enough_agreed), {}),
-        (without(trimming.enough_agreed), {"bad_tables": True}),
-        (without(trimming.answers_are_young), {}),
-        (without(trimming.table_is_the_same), {"yes_is_put": False}),
+        (without(eviction_rule.every_holder_agreed, eviction_rule.enough_agreed), {}),
+        (without(eviction_rule.enough_agreed), {"bad_tables": True}),
+        (without(eviction_rule.answers_are_young), {}),
+        (without(eviction_rule.table_is_the_same), {"yes_is_put": False}),
         (CONDITIONS, {"yes_is_put": False, "holds": False}),
     ],
 )
@@ -139,7 +139,7 @@ def test_copies_are_lost_without_a_part_of_the_rule(conditions: Sequence[Conditi
 
 
 def test_a_yes_that_is_a_put_stands_for_the_order_of_tables() -> None:
-    assert fails(200, without(trimming.table_is_the_same), holds=False) is None
+    assert fails(200, without(eviction_rule.table_is_the_same), holds=False) is None
 
 
 CASE = Case("d", 7, table(4, "abc"), 100.0, frozenset("abc"), table(4, "abc"), 101.0)
@@ -152,19 +152,19 @@ def test_all_agree() -> None:
 @pytest.mark.parametrize(
     ("condition", "case"),
     [
-        (trimming.is_not_due, CASE._replace(member="a", agreed=frozenset("abcd"), asked_by=table(4, "abcd"))),
-        (trimming.every_holder_agreed, CASE._replace(asked_by=table(4, "abce"))),
-        (trimming.enough_agreed, CASE._replace(asked_by=table(4, "ab"))),
-        (trimming.enough_agreed, CASE._replace(asked_by=table(4, "ab"), agreed=frozenset("abd"))),
-        (trimming.table_is_the_same, CASE._replace(newest=table(5, "abc"))),
-        (trimming.answers_are_young, CASE._replace(now_s=100.0 + limits.TRIM_ANSWERS_S_MAX)),
-        (trimming.answers_are_young, CASE._replace(now_s=99.0)),
+        (eviction_rule.is_not_due, CASE._replace(member="a", agreed=frozenset("abcd"), asked_by=table(4, "abcd"))),
+        (eviction_rule.every_holder_agreed, CASE._replace(asked_by=table(4, "abce"))),
+        (eviction_rule.enough_agreed, CASE._replace(asked_by=table(4, "ab"))),
+        (eviction_rule.enough_agreed, CASE._replace(asked_by=table(4, "ab"), agreed=frozenset("abd"))),
+        (eviction_rule.table_is_the_same, CASE._replace(newest=table(5, "abc"))),
+        (eviction_rule.answers_are_young, CASE._replace(now_s=100.0 + limits.TRIM_ANSWERS_S_MAX)),
+        (eviction_rule.answers_are_young, CASE._replace(now_s=99.0)),
     ],
 )
 def test_each_condition_refuses_alone(condition: Condition, case: Case) -> None:
     assert not may_give_up(case)
     assert not condition(case)
-    if condition is not trimming.enough_agreed:
+    if condition is not eviction_rule.enough_agreed:
         assert may_give_up(case, without(condition))
 
 

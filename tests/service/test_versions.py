@@ -13,13 +13,13 @@ import pytest
 from blake3 import blake3
 
 from raftfs import limits
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
 from raftfs.errors import DataTooNew, Unavailable, UpgradeUnfinished
+from raftfs.fault_injection.in_memory.fakes import FakeTransport
 from raftfs.server.consensus import Configuration, MemberRecord
-from raftfs.server.service.cluster import NodeStatus
-from raftfs.server.service.versions import FormatSwitcher, next_version
+from raftfs.server.service.cluster.format_upgrade import FormatSwitcher, next_version
+from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.state import MakeDirectory, StateMachine
-from raftfs.testing.fakes import FakeTransport
-from raftfs.versions import FORMAT_VERSION, UNDECIDED
 
 from .trio import Trio
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.body import Body
+from raftfs.server.service.files.body import Body
 from raftfs.server.service.proposals import REFUSALS
 from raftfs.server.state import (
     Code,

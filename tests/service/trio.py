@@ -8,17 +8,24 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk.space import Space
+from raftfs.fault_injection.in_memory.fakes import (
+    FakeConsensus,
+    FakeLog,
+    FakeNetwork,
+    FakeTransport,
+    FakeVolume,
+    ManualClock,
+)
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import ReadOptions, Service, WriteOptions
-from raftfs.server.service.body import Body
-from raftfs.server.service.members import bootstrap
+from raftfs.server.service.cluster.membership import bootstrap
+from raftfs.server.service.files.body import Body
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import Code, CommitFile, Result, Stat
-from raftfs.testing.fakes import FakeConsensus, FakeLog, FakeNetwork, FakeTransport, FakeVolume, ManualClock
-from raftfs.versions import FORMAT_VERSION
 
 GRACE_S = 100.0
 STALE = ReadOptions(consistency="stale")

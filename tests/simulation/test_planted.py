@@ -1,4 +1,4 @@
-"""Each planted fault is found within the number of seeds that ``planted.py`` states.
+"""Each planted fault is found within the number of seeds that ``fault_injection/simulation/planted/catalog.py`` states.
 
 Which seed it is depends on the code: a change of timing anywhere makes other runs of them all. So the test begins with
 seed 0 and ends at the first one that finds it, usually long before the stated number. With the same seed and the same
@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import pytest
 
+from raftfs.fault_injection.simulation.planted.catalog import PLANTS
 from raftfs.testing import Simulation, SimulationFailed
-from raftfs.testing.simulation.planted import PLANTS
 from tests.stages import first
 
 

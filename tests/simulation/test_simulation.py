@@ -1,6 +1,6 @@
 """Seeds that must keep every promise, that they meet every kind of fault, and that a seed is one run.
 
-More: ``python -m raftfs.testing.simulate --seeds 1000``.
+More: ``python -m raftfs.fault_injection.simulate --seeds 1000``.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ import sys
 
 import pytest
 
+from raftfs.fault_injection.simulate import main
+from raftfs.fault_injection.simulation.coverage import KINDS, total
+from raftfs.fault_injection.simulation.planted.catalog import PLANTS
+from raftfs.fault_injection.simulation.simulation import Plant
 from raftfs.testing import Simulation, SimulationFailed
-from raftfs.testing.simulate import main
-from raftfs.testing.simulation.coverage import KINDS, total
-from raftfs.testing.simulation.planted import PLANTS
-from raftfs.testing.simulation.simulation import Plant
 
 FIXED = (*range(80), 157, 205, 360, 300885, 401322, 167509855)
 """157, 205, 360: members change while chunks are placed, and in some of these the removal of a drained member is
@@ -94,7 +94,7 @@ def test_a_failure_says_how_to_see_it_again_and_is_the_same_again(capsys: pytest
     assert main(["--seed", str(failure.seed), "--plant", name]) == 1
     told = capsys.readouterr().out
     assert failure.detail in told
-    assert f'again: python -m raftfs.testing.simulate --seed {failure.seed} --trace --plant "{name}"' in told
+    assert f'again: python -m raftfs.fault_injection.simulate --seed {failure.seed} --trace --plant "{name}"' in told
 
 
 @pytest.mark.deep

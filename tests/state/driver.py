@@ -9,6 +9,7 @@ from typing import Any, Self
 
 import msgspec
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.state import (
     ChunkRef,
     Code,
@@ -23,10 +24,9 @@ from raftfs.server.state import (
     StateMachine,
     encode,
 )
-from raftfs.server.state.packing import PackSizes
-from raftfs.server.state.repacking import Pressure
 from raftfs.server.state.rules import RULES, Rules
-from raftfs.versions import FORMAT_VERSION
+from raftfs.server.state.storage.pack_writer import PackSizes
+from raftfs.server.state.storage.repacking import Pressure
 
 FINGERPRINT = b"a request"
 

@@ -8,7 +8,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from raftfs.server.state.packs import Packs
+from raftfs.server.state.storage.packs import Packs
 
 
 def every_row(path: Path) -> Iterator[tuple[str, tuple[Any, ...]]]:

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import msgspec
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.state import StateMachine
-from raftfs.versions import FORMAT_VERSION
 
 
 def main() -> None:

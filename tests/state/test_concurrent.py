@@ -5,8 +5,8 @@ from __future__ import annotations
 import threading
 from pathlib import Path
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.state import CommitFile, Envelope, Reader, StateMachine, encode
-from raftfs.versions import FORMAT_VERSION
 
 ENTRIES = 300
 

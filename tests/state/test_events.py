@@ -25,7 +25,7 @@ from raftfs.server.state import (
     Undelete,
     seen_from,
 )
-from raftfs.server.state.events import MovedOut
+from raftfs.server.state.queries.events import MovedOut
 
 from .driver import Driver, in_format
 

@@ -21,10 +21,9 @@ from raftfs.server.state import (
     SetMetadata,
     UploadBegin,
     UploadChunk,
-    namespace,
-    schema,
 )
-from raftfs.server.state.export import Export
+from raftfs.server.state.queries.export import Export
+from raftfs.server.state.storage import namespace, schema
 
 from .driver import Driver, chunk
 

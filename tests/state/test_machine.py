@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.state import (
     Applied,
@@ -37,8 +38,7 @@ from raftfs.server.state import (
     UploadChunk,
     encode,
 )
-from raftfs.server.state.newrows import NewRows
-from raftfs.versions import FORMAT_VERSION
+from raftfs.server.state.storage.batch_insert import NewRows
 
 from .driver import Driver, chunk
 from .everyrow import every_row

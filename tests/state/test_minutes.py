@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import Pruned, UpgradeUnfinished
 from raftfs.server.state import (
     Code,
@@ -20,7 +21,6 @@ from raftfs.server.state import (
     SwitchVersion,
     Transaction,
 )
-from raftfs.versions import FORMAT_VERSION
 
 from .driver import Driver, in_format
 

@@ -16,6 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from raftfs.errors import Pruned
+from raftfs.fault_injection.simulation.planted.catalog import undo_nothing
 from raftfs.server.state import (
     Append,
     Code,
@@ -35,7 +36,6 @@ from raftfs.server.state import (
     UploadAbort,
     UploadCopy,
 )
-from raftfs.testing.simulation.planted import undo_nothing
 from tests.stages import first
 
 from .comparison import Comparison, in_small_steps

@@ -39,7 +39,7 @@ from raftfs.server.state import (
     Undelete,
     encode,
 )
-from raftfs.server.state.markers import Marker, MarkerChange
+from raftfs.server.state.standby_markers import Marker, MarkerChange
 
 from .driver import Driver, in_format
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from blake3 import blake3
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.state import (
     Append,
@@ -30,10 +31,9 @@ from raftfs.server.state import (
     copy_database,
     encode,
 )
-from raftfs.server.state.packing import PackSizes
-from raftfs.server.state.packs import Place
-from raftfs.server.state.repacking import Pressure
-from raftfs.versions import FORMAT_VERSION
+from raftfs.server.state.storage.pack_writer import PackSizes
+from raftfs.server.state.storage.packs import Place
+from raftfs.server.state.storage.repacking import Pressure
 
 from .driver import Driver
 from .everyrow import every_row

@@ -18,11 +18,12 @@ from pathlib import Path
 
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
-from raftfs.server.state import Reader, StateMachine, pages, schema
+from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import CommitFile, Envelope, MakeDirectory, Remove, encode
-from raftfs.server.state.packing import PackSizes
-from raftfs.versions import FORMAT_VERSION
+from raftfs.server.state.storage import page_checksums, schema
+from raftfs.server.state.storage.pack_writer import PackSizes
 from tests.stages import first
 
 from .everyrow import every_row
@@ -206,7 +207,7 @@ class Unchecked(StateMachine):
 
     def __init__(self, path: Path) -> None:
         hidden = path.rename(path.with_suffix(".hidden"))
-        pages.PageSums(path).begin()  # as if nothing had been copied into the database yet
+        page_checksums.PageSums(path).begin()  # as if nothing had been copied into the database yet
         hidden.rename(path)
         super().__init__(path)
 
@@ -239,9 +240,11 @@ def test_pages_are_verified_while_the_database_is_in_use(tmp_path: Path) -> None
             if index % 10 == 0:
                 machine.checkpoint()
             assert verify() > 1 or index < 10
-        page = path.stat().st_size // pages.PAGE_BYTES // 2
-        flip(path, page * pages.PAGE_BYTES + 100)
-        with pytest.raises(CorruptData, match=f"page {page + 1}, at offset {page * pages.PAGE_BYTES}, is corrupt"):
+        page = path.stat().st_size // page_checksums.PAGE_BYTES // 2
+        flip(path, page * page_checksums.PAGE_BYTES + 100)
+        with pytest.raises(
+            CorruptData, match=f"page {page + 1}, at offset {page * page_checksums.PAGE_BYTES}, is corrupt"
+        ):
             verify()
 
 
@@ -263,10 +266,10 @@ def test_checksums_that_a_crash_took_are_made_again(tmp_path: Path, shorter: boo
             shutil.copytree(live, dead)
     machine.close()
     after = (dead / "state.db-sums").read_bytes()
-    assert after[pages._SUMS_AT :] != before[pages._SUMS_AT :]
+    assert after[page_checksums._SUMS_AT :] != before[page_checksums._SUMS_AT :]
     assert len(before) < len(after)
     old = before if shorter else before.ljust(len(after), b"\0")
-    (dead / "state.db-sums").write_bytes(after[: pages._SUMS_AT] + old[pages._SUMS_AT :])
+    (dead / "state.db-sums").write_bytes(after[: page_checksums._SUMS_AT] + old[page_checksums._SUMS_AT :])
     for index in (3, 4):
         machine = machine_at(dead / "state.db")
         machine.apply(index, 1, [entry(index)])
@@ -284,5 +287,5 @@ def test_a_database_of_more_than_a_gibibyte_opens(tmp_path: Path) -> None:
                 db.execute("INSERT INTO content VALUES (?, zeroblob(?))", (content, 2**26))
             assert machine.empty_log()
     with closing(StateMachine(path)) as machine:
-        assert machine.verify_pages(pages.LOCK_PAGE - 1, 3) == 3
+        assert machine.verify_pages(page_checksums.LOCK_PAGE - 1, 3) == 3
     path.unlink()

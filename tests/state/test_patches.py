@@ -27,10 +27,10 @@ from raftfs.server.state import (
     Transaction,
     UploadBegin,
     UploadChunk,
-    namespace,
 )
-from raftfs.server.state.export import Export
-from raftfs.server.state.patches import overwritten
+from raftfs.server.state.queries.export import Export
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.patches import overwritten
 
 from .driver import Driver
 from .retention import check_references

@@ -7,8 +7,8 @@ import pytest
 from raftfs import limits
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.server.state import CommitFile, Copy, Envelope, MakeDirectory, Remove, Rename, SetMetadata, encode
-from raftfs.server.state.glob import Glob
-from raftfs.server.state.listing import Query, encode_cursor
+from raftfs.server.state.queries.glob import Glob
+from raftfs.server.state.queries.listing import Query, encode_cursor
 
 from .driver import Driver
 

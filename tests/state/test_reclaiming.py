@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import StorageFull
 from raftfs.server.state import Append, CommitFile, Prune, Reclaimed, Remove, SetSettings, StateMachine, Transaction
-from raftfs.server.state.packing import PackSizes
-from raftfs.server.state.repacking import Pressure
-from raftfs.versions import FORMAT_VERSION
+from raftfs.server.state.storage.pack_writer import PackSizes
+from raftfs.server.state.storage.repacking import Pressure
 from tests.system.machine import fill_disk
 from tests.system.test_full_disk import small_disk
 

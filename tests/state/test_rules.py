@@ -10,9 +10,9 @@ from pathlib import Path
 
 import msgspec
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.server.state import StateMachine
 from raftfs.server.state.rules import RULES, Rules, Setting
-from raftfs.versions import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 
 FORMAT_1 = Rules(
     clock_ms_max=9_007_199_254_740_992,

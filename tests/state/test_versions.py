@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
 from raftfs.errors import DataTooNew
 from raftfs.server.state import (
     Code,
@@ -21,7 +22,6 @@ from raftfs.server.state import (
     encode,
     required_version,
 )
-from raftfs.versions import FORMAT_VERSION, UNDECIDED
 
 from .driver import Driver
 

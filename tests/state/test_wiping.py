@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
 from raftfs.server.state import Forget, Prune, Reader, SetSettings, StateMachine, check_state
-from raftfs.server.state.pages import PAGE_BYTES
-from raftfs.server.state.repacking import Pressure
+from raftfs.server.state.storage.page_checksums import PAGE_BYTES
+from raftfs.server.state.storage.repacking import Pressure
 from raftfs.server.state.wiping import wipe_state
-from raftfs.versions import FORMAT_VERSION
 from tests.searching import files_with
 
 from .driver import Driver

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftfs import BothSummary, Client
-from raftfs.testing.nemesis.machine import CannotRun, call
+from raftfs.fault_injection.nemesis.machine import CannotRun, call
 from tests.system.machine import not_shown
 
 from .store import Store

@@ -20,8 +20,8 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-import raftfs.client.tree
-import raftfs.client.two_way_sync  # noqa: F401 - imported once, before the forks
+import raftfs.client.export_pages
+import raftfs.client.synchronization.two_way  # noqa: F401 - imported once, before the forks
 from raftfs import AsyncClient, errors
 
 _OPERATIONS = {"open", "os.link", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "os.scandir"}

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from raftfs import Client, Node, NodeConfig
-from raftfs.client.loopthread import LoopThread
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.config import MemberConfig, RaftTimes
 from raftfs.testing.ports import free_ports
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import errors
-from raftfs.testing.nemesis.machine import call
+from raftfs.fault_injection.nemesis.machine import call
 
 from .conftest import Pair, numbered, read, write
 

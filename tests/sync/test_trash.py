@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.client.localfiles import find_target
+from raftfs.client.local.files import find_target
 
 from .conftest import Pair, numbered, read, write
 

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import raftfs
 import raftfs_cli
-from raftfs.versions import FORMAT_VERSION
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 
 NEXT_FORMAT = FORMAT_VERSION + 1
 COPIED_MAX = 2
@@ -26,14 +26,22 @@ Edit = tuple[str, str, str]
 """File within the package raftfs, text that stands there once, text in its place."""
 
 NEXT: Sequence[Edit] = (
-    ("versions.py", f"FORMAT_VERSION: Final = {FORMAT_VERSION}\n", f"FORMAT_VERSION: Final = {NEXT_FORMAT}\n"),
-    ("server/consensus/peers.py", "\n\n\nclass Welcome(", '\n    colour: str = "red"\n\n\nclass Welcome('),
+    (
+        "compatibility/version_numbers.py",
+        f"FORMAT_VERSION: Final = {FORMAT_VERSION}\n",
+        f"FORMAT_VERSION: Final = {NEXT_FORMAT}\n",
+    ),
+    (
+        "server/consensus/transport/peer_port.py",
+        "\n\n\nclass Welcome(",
+        '\n    colour: str = "red"\n\n\nclass Welcome(',
+    ),
     (
         "server/consensus/messages.py",
         "\n\n\nclass SnapshotRequired(",
         "\n    hint: int = 7\n\n\nclass SnapshotRequired(",
     ),
-    ("server/service/cluster.py", "\n\n\n_encoder =", '\n    mood: str = "sunny"\n\n\n_encoder ='),
+    ("server/service/cluster/status.py", "\n\n\n_encoder =", '\n    mood: str = "sunny"\n\n\n_encoder ='),
     (
         "server/state/commands.py",
         "    parents: bool = False\n    exist_ok: bool = False\n",
@@ -42,20 +50,20 @@ NEXT: Sequence[Edit] = (
     (
         "server/state/commands.py",
         "\nCommand = (\n    MakeDirectory |",
-        "\nclass Stamp(_Command, frozen=True):\n    path: str\n\n\nCommand = (\n    Stamp | MakeDirectory |",
+        "\nclass Stamp(_Command, frozen=True, tag=True):\n    path: str\n\n\nCommand = (\n    Stamp | MakeDirectory |",
     ),
     (
-        "server/state/versions.py",
+        "server/state/formats.py",
         "    SwitchVersion: UNDECIDED,\n",
         f"    SwitchVersion: UNDECIDED,\n    commands.Stamp: {NEXT_FORMAT},\n",
     ),
     (
-        "server/state/versions.py",
+        "server/state/formats.py",
         "Mapping[str, int]]] = {",
         f'Mapping[str, int]]] = {{commands.MakeDirectory: {{"label": {NEXT_FORMAT}}},',
     ),
     (
-        "server/state/versions.py",
+        "server/state/formats.py",
         "tuple[str, ...]]] = {",
         f'tuple[str, ...]]] = {{{NEXT_FORMAT}: ("CREATE TABLE stamp (path TEXT, time_ms INTEGER)",),',
     ),
@@ -66,9 +74,9 @@ NEXT: Sequence[Edit] = (
         f" {NEXT_FORMAT}: msgspec.structs.replace(FORMAT_{FORMAT_VERSION}, copy_entries_max={COPIED_MAX})\n",
     ),
     (
-        "server/state/versions.py",
-        "from raftfs.versions import UNDECIDED\n",
-        "from raftfs.server.state import commands\nfrom raftfs.versions import UNDECIDED\n",
+        "server/state/formats.py",
+        "from raftfs.compatibility.version_numbers import UNDECIDED\n",
+        "from raftfs.server.state import commands\nfrom raftfs.compatibility.version_numbers import UNDECIDED\n",
     ),
     (
         "server/state/machine.py",
@@ -94,9 +102,9 @@ NEXT: Sequence[Edit] = (
         "\n"
         "    def _refusal(self",
     ),
-    ("server/state/tree.py", 'NOT_FOUND, f"{path} does not exist"', 'NOT_FOUND, f"there is nothing at {path}"'),
+    ("server/state/files/tree.py", 'NOT_FOUND, f"{path} does not exist"', 'NOT_FOUND, f"there is nothing at {path}"'),
     (
-        "server/api/writing.py",
+        "server/api/files/writing.py",
         "        command = MakeDirectory(normalize(request.path), "
         'request.query.get("parents"), exist_ok=not if_absent)\n'
         "        try:\n"
@@ -114,7 +122,7 @@ NEXT: Sequence[Edit] = (
 )
 
 HASTY: Edit = (
-    "server/service/versions.py",
+    "server/service/cluster/format_upgrade.py",
     "newest = min(member.format_max for member in known)",
     "newest = max(member.format_max for member in known)",
 )

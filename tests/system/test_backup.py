@@ -24,7 +24,7 @@ import pytest
 from raftfs import backup, errors
 from raftfs.client import AsyncClient, Client, Progress
 from raftfs.testing import LocalCluster
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 from tests.system.machine import not_shown
 
 from .clusters import WAIT_S_MAX, running, wait_until
@@ -293,7 +293,7 @@ def test_a_stream_through_a_pipe(tmp_path: Path) -> None:
         half = tmp_path / "half.tar"
         half.write_bytes((tmp_path / "stream.tar").read_bytes()[:-20_000])
         assert command(cluster, "verify", half, check=False).returncode == 1
-        assert command(cluster, "restore", half, check=False).returncode == exitcodes.DAMAGED
+        assert command(cluster, "restore", half, check=False).returncode == exit_codes.DAMAGED
     restored(tmp_path / "stream.tar", expected)
 
 

@@ -19,7 +19,7 @@ import pytest
 from raftfs.disk.fsync import FSYNC_FAILED_EXIT
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 from tests.system.machine import not_shown
 
 from .clusters import running, settle, wait_until
@@ -130,7 +130,7 @@ def test_a_leader_whose_disk_hangs_or_fails_is_replaced_and_loses_nothing(disks:
             ballast.unlink()
             _repair(cluster.data_dir(leader), below / "image")
             # What it had confirmed just before it failed may be gone all the same.
-            if fsck(cluster.data_dir(leader))[0] == exitcodes.DAMAGED:
+            if fsck(cluster.data_dir(leader))[0] == exit_codes.DAMAGED:
                 assert fsck(cluster.data_dir(leader), "--repair")[0] == 0
             cluster.start(leader)
         settle(cluster)

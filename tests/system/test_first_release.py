@@ -14,10 +14,10 @@ import pytest
 
 import raftfs
 from raftfs import Slice
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
-from raftfs.server.state.forgotten import FORGOTTEN_SINCE
+from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE
 from raftfs.testing import LocalCluster
-from raftfs.versions import FORMAT_VERSION
 
 from .clusters import CALM, level, wait_until
 from .other_release import Release

@@ -8,11 +8,11 @@ import threading
 import time
 from collections.abc import Callable
 
-from raftfs.http import names
+from raftfs.fault_injection.checkers import history as h
+from raftfs.fault_injection.checkers.history import NEVER, Operation
+from raftfs.fault_injection.checkers.linearizability import check, revision_faults
+from raftfs.http import header_names
 from raftfs.testing import LocalCluster
-from raftfs.testing import history as h
-from raftfs.testing.history import NEVER, Operation
-from raftfs.testing.linearizability import check, revision_faults
 
 from .clusters import running, wait_until
 from .ledger import classify
@@ -88,7 +88,7 @@ class _Recorder:
 
 
 def _revision(answer: Answer) -> int | None:
-    text = answer.headers.get(names.REVISION.lower())
+    text = answer.headers.get(header_names.REVISION.lower())
     return None if text is None else int(text)
 
 

@@ -15,7 +15,7 @@ from raftfs.client import Client
 from raftfs.errors import Conflict, NotFound, Unavailable
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 
 from .clusters import CALM, running, settle, wait_until
 from .ledger import Ledger, Writers, fetcher
@@ -143,7 +143,7 @@ def test_changes_that_may_not_be_are_refused() -> None:
             [sys.executable, "-m", "raftfs_cli", "--endpoint", cluster.url, *words],
             capture_output=True, text=True, check=False,
         )  # fmt: skip
-        assert done.returncode == exitcodes.UNAVAILABLE
+        assert done.returncode == exit_codes.UNAVAILABLE
         assert "timed out after 2 s (--timeout); still pending: n4: waiting for its node at 127.0.0.1:1" in done.stderr
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
 from raftfs.server.state import (
     Command,
     CommitFile,
@@ -22,7 +23,6 @@ from raftfs.server.state import (
     encode,
 )
 from raftfs.testing.processes import raftfs_environment
-from raftfs.versions import FORMAT_VERSION, UNDECIDED
 
 from .other_release import COPIED_MAX, NEXT, NEXT_FORMAT, Release, make_release
 

@@ -14,7 +14,7 @@ from raftfs import limits
 from raftfs.errors import Diverged
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 
 from .machine import chunk_files
 
@@ -69,7 +69,7 @@ def test_watch_exec_stops_until_it_gets_a_new_position(cluster: LocalCluster, tm
     assert watch("--since", since).stdout == "/d/lost\n"
     roll_back(cluster)
     stopped = watch()
-    assert (stopped.returncode, stopped.stdout) == (exitcodes.CONFLICT, "")
+    assert (stopped.returncode, stopped.stdout) == (exit_codes.CONFLICT, "")
     assert "once with --since REVISION" in stopped.stderr
     assert watch("--since", since).stdout + watch().stdout == "/d/a\n/d/b\n"
 

@@ -15,7 +15,7 @@ from raftfs import Client
 from raftfs.errors import CorruptData
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs_cli.exitcodes import DAMAGED, OK
+from raftfs_cli.terminal.exit_codes import DAMAGED, OK
 
 from .clusters import CALM, running, settle, wait_until
 from .machine import MIB, chunk_files

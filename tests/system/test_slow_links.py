@@ -15,11 +15,11 @@ import boto3
 import pytest
 
 from raftfs import AsyncClient, Node, NodeConfig
-from raftfs.client.cluster import unsettled
+from raftfs.client.api.cluster import unsettled
 from raftfs.client.doctor import diagnose
 from raftfs.client.options import Options
 from raftfs.config import FrontendConfig
-from raftfs.s3.keys import Keys
+from raftfs.s3.auth.access_keys import Keys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.server.frontend.app import Frontend
 from tests.consensus.ports import free_address

@@ -15,11 +15,11 @@ from typing import Any
 
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import Unavailable, UnknownOutcome
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs.versions import FORMAT_VERSION
-from raftfs_cli import exitcodes
+from raftfs_cli.terminal import exit_codes
 
 from .clusters import CALM, level, running, wait_until
 from .ledger import PAUSE_S, Attempt, Ledger, Outcome, Writers, fetcher
@@ -203,7 +203,7 @@ def _check_the_way_back_is_closed(cluster: LocalCluster, release: Release) -> No
     cluster.stop(node)
     refused = run_old(cluster, node)
     print(refused.stderr[-600:])
-    assert refused.returncode == exitcodes.OTHER_VERSION
+    assert refused.returncode == exit_codes.OTHER_VERSION
     assert (
         f"has data format {NEXT_FORMAT}, but this release supports formats up to {FORMAT_VERSION}: install"
         in refused.stderr

@@ -140,7 +140,7 @@ def test_a_plain_put_through_the_frontend_outlives_its_leaders(cluster: LocalClu
 
 def test_a_plain_put_outlives_leaders_of_an_older_release(tmp_path: Path) -> None:
     """They know no parts of a PUT. Each one that dies comes back with this release."""
-    older = make_release(tmp_path, ("server/api/writing.py", "PARENTS, *_UPLOAD)", "PARENTS, *_UPLOAD[:2])"))
+    older = make_release(tmp_path, ("server/api/files/writing.py", "PARENTS, *_UPLOAD)", "PARENTS, *_UPLOAD[:2])"))
     with running() as cluster:
         for node in cluster.nodes:
             cluster.stop(node)

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from raftfs.testing import filemodel
-from raftfs.testing import history as h
+from raftfs.fault_injection.checkers import file_model
+from raftfs.fault_injection.checkers import history as h
 
 _CAN_BE_LOST = h.Write | h.Delete | h.Swap | h.Rename | h.Transaction
 """The calls of which some have an unknown outcome."""
@@ -19,22 +19,22 @@ def made_up(seed: int, *, operations: int, directory: str = "/d", registers: boo
     """A run of one call after the other, stretched: the call at moment t begins before t and ends after it, so that
     they overlap, and t is a moment that explains it. Some outcomes are unknown, some unknown calls never happened."""
     dice = random.Random(seed)
-    state, history = filemodel.EMPTY, []
+    state, history = file_model.EMPTY, []
     for number in range(operations):
         call = _call(dice, number, directory, state, registers)
         moment = float(number)
         begin, end = moment - dice.expovariate(0.7), moment + dice.expovariate(0.7)
         if isinstance(call, _CAN_BE_LOST) and dice.random() < 0.03:
             if dice.random() < 0.5:
-                state = filemodel.step(state, call)[0]
+                state = file_model.step(state, call)[0]
             history.append(h.Operation(call, None, begin, h.NEVER, "lost"))
             continue
-        state, result = filemodel.step(state, call)
+        state, result = file_model.step(state, call)
         history.append(h.Operation(call, result, begin, end, f"c{number % 7}"))
     return history
 
 
-def _call(dice: random.Random, number: int, directory: str, state: filemodel.State, registers: bool) -> h.Call:
+def _call(dice: random.Random, number: int, directory: str, state: file_model.State, registers: bool) -> h.Call:
     path, other = (f"{directory}/{name}" for name in dice.choices("abc", k=2))
     value = f"v{number}"
     held = dict(state).get(path, "v-none")
@@ -89,14 +89,14 @@ def _stale_places(history: Sequence[h.Operation]) -> Iterator[tuple[int, str]]:
 def explained_slowly(history: Sequence[h.Operation]) -> bool:
     """The definition, tried out: is there an order? Every order is tried, so only for a few operations."""
 
-    def reach(state: filemodel.State, left: tuple[h.Operation, ...]) -> bool:
+    def reach(state: file_model.State, left: tuple[h.Operation, ...]) -> bool:
         if not any(one.known for one in left):
             return True
         first_end = min(one.end for one in left)
         for number, one in enumerate(left):
             if one.begin > first_end:
                 continue
-            after, told = filemodel.step(state, one.call)
+            after, told = file_model.step(state, one.call)
             if one.result in (None, told) and reach(after, left[:number] + left[number + 1 :]):
                 return True
         # An unknown one may just as well never happen.
@@ -104,7 +104,7 @@ def explained_slowly(history: Sequence[h.Operation]) -> bool:
             not one.known and reach(state, left[:number] + left[number + 1 :]) for number, one in enumerate(left)
         )
 
-    return reach(filemodel.EMPTY, tuple(history))
+    return reach(file_model.EMPTY, tuple(history))
 
 
 def muddled(seed: int, *, operations: int) -> list[h.Operation]:

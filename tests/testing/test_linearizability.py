@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.testing import filemodel
-from raftfs.testing import history as h
-from raftfs.testing.history import NEVER, Call, Operation
-from raftfs.testing.linearizability import Undecided, check, revision_faults, search
+from raftfs.fault_injection.checkers import file_model
+from raftfs.fault_injection.checkers import history as h
+from raftfs.fault_injection.checkers.history import NEVER, Call, Operation
+from raftfs.fault_injection.checkers.linearizability import Undecided, check, revision_faults, search
 
 from . import histories
 
@@ -252,7 +252,7 @@ def test_a_search_that_is_too_long_is_given_up_and_not_called_right() -> None:
     beside = [wrote(f"v{number}", 0, 1, h.CREATED, path) for number, path in enumerate(names)]
     history = [*beside, op(h.Names("/d"), "/d/0=nobody", 0, 1)]
     with pytest.raises(Undecided):
-        search(history, filemodel.step, filemodel.EMPTY, configurations_max=100)
+        search(history, file_model.step, file_model.EMPTY, configurations_max=100)
     verdict = check(history, configurations_max=100)
     assert verdict.undecided == 1
     assert not verdict.linearizable

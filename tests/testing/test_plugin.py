@@ -58,4 +58,4 @@ def test_a_suite_that_does_not_use_it_pays_next_to_nothing() -> None:
     """Of raftfs, only errors and the table of former names are imported, and nothing that raftfs needs."""
     script = f"import pytest\n{LOADED}"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    assert done.stdout == "['raftfs', 'raftfs.errors', 'raftfs.moved']\n"
+    assert done.stdout == "['raftfs', 'raftfs.errors', 'raftfs.compatibility.import_aliases']\n"

@@ -8,8 +8,8 @@ import struct
 
 import msgspec
 
-from raftfs.server.consensus.compatibility import our_versions
-from raftfs.server.consensus.peers import Hello, Welcome
+from raftfs.server.consensus.transport.compatibility import our_versions
+from raftfs.server.consensus.transport.peer_port import Hello, Welcome
 
 ANSWER_S_MAX = 60.0
 

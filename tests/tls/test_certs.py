@@ -14,8 +14,8 @@ import pytest
 
 from raftfs.errors import AlreadyExists, ConfigError
 from raftfs.net import certificates
-from raftfs_cli import exitcodes
 from raftfs_cli.main import run
+from raftfs_cli.terminal import exit_codes
 
 
 def test_a_key_is_its_owners_alone_and_nothing_is_overwritten(tmp_path: Path) -> None:
@@ -123,7 +123,7 @@ def test_the_command(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     assert (ca["is_ca"], ca["file"]) == (True, f"{folder}/ca.crt")
     assert run(["certs", "show", f"{folder}/n1.crt"]) == 0
     assert capfd.readouterr().out.splitlines()[1].split()[1:4] == ["n1", "n1,10.0.0.1", "raftfs"]
-    assert run(["certs", "issue", folder, "n1"]) == exitcodes.CONFLICT
-    assert run(["certs", "issue", folder, "a b"]) == exitcodes.USAGE
-    assert run(["certs", "show", f"{folder}/n1.key"]) == exitcodes.USAGE
-    assert run(["certs", "show", f"{folder}/none"]) == exitcodes.NOT_FOUND
+    assert run(["certs", "issue", folder, "n1"]) == exit_codes.CONFLICT
+    assert run(["certs", "issue", folder, "a b"]) == exit_codes.USAGE
+    assert run(["certs", "show", f"{folder}/n1.key"]) == exit_codes.USAGE
+    assert run(["certs", "show", f"{folder}/none"]) == exit_codes.NOT_FOUND

@@ -13,8 +13,8 @@ from raftfs.config import FrontendTLS
 from raftfs.errors import ConfigError, InvalidRequest, NotTrusted, Unavailable
 from raftfs.net import certificates
 from raftfs.net.tls import frontend_credentials
-from raftfs_cli import exitcodes
 from raftfs_cli.main import run
+from raftfs_cli.terminal import exit_codes
 from tests.consensus.ports import free_address
 
 from .authority import forge, issued
@@ -147,7 +147,7 @@ def test_the_command_takes_the_files_as_options(tmp_path: Path, capfd: pytest.Ca
     files = issued(tmp_path, "me")
     url = f"https://{free_address()}"
     words = ["--endpoint", url, "--timeout", "2", "--cert", str(files.cert), "--key", str(files.key)]
-    assert run([*words, "--ca", str(tmp_path / "none.crt"), "ls", "/"]) == exitcodes.USAGE
+    assert run([*words, "--ca", str(tmp_path / "none.crt"), "ls", "/"]) == exit_codes.USAGE
     assert "none.crt" in capfd.readouterr().err
-    assert run([*words, "--ca", str(files.ca), "ls", "/"]) == exitcodes.UNAVAILABLE
+    assert run([*words, "--ca", str(files.ca), "ls", "/"]) == exit_codes.UNAVAILABLE
     assert "cannot reach" in capfd.readouterr().err

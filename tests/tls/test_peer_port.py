@@ -23,7 +23,7 @@ from raftfs.net.frames import Connection
 from raftfs.net.tls import Contexts, Made, peer_credentials, server_context
 from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.peers import Callbacks, Hello
+from raftfs.server.consensus.transport.peer_port import Callbacks, Hello
 from tests.consensus.ports import free_address
 
 from .authority import attacker, forge, issued

@@ -14,7 +14,7 @@ from xml.etree import ElementTree
 import pytest
 
 from raftfs import Client, Node, NodeConfig
-from raftfs.client.loopthread import LoopThread
+from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.options import Options
 from raftfs.config import AuthConfig, MemberConfig, RaftTimes
 from raftfs.net.tokens import digest_of, make_token

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from raftfs import limits
-from raftfs.s3 import forms
+from raftfs.s3.operations import post_forms
 from raftfs.webdav import properties, xml
 from raftfs.webdav.conditions import IfHeader
 from raftfs.webdav.errors import DavError
@@ -59,4 +59,4 @@ def test_of_many_locks_those_are_in_force_that_no_earlier_one_excludes() -> None
 def test_many_locks_and_long_words_take_no_time_for_each_pair() -> None:
     locks = [Lock(f"/d/{number}", True, True, "", "", str(number), number) for number in range(limits.LEASES_MAX)]
     assert len(Locks._in_force(locks)) == limits.LEASES_MAX
-    assert forms._PARAMETER.findall("a" * 10 * limits.S3_FORM_BYTES_MAX) == []
+    assert post_forms._PARAMETER.findall("a" * 10 * limits.S3_FORM_BYTES_MAX) == []

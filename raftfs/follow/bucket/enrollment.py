@@ -9,7 +9,7 @@ from functools import partial
 
 from raftfs import paths
 from raftfs.client import AsyncClient
-from raftfs.disk.fileattributes import MTIME
+from raftfs.disk.file_attributes import MTIME
 from raftfs.errors import Forbidden, InvalidRequest
 from raftfs.follow import advice
 from raftfs.follow.batch import is_followed
@@ -17,10 +17,10 @@ from raftfs.follow.bucket.marker import NAME, Record, StoredRecord, load
 from raftfs.follow.bucket.object_headers import legacy_form
 from raftfs.follow.bucket.objects import key_of, path_of
 from raftfs.follow.bucket.requests import Bucket
-from raftfs.follow.comparing import Side
 from raftfs.follow.source_check import verify_source, versions_at
 from raftfs.follow.target import read_status
-from raftfs.markers import Marker
+from raftfs.follow.tree_comparison import Side
+from raftfs.models.replication import Marker
 
 log = logging.getLogger(__name__)
 

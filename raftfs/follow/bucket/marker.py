@@ -14,7 +14,7 @@ from raftfs import limits
 from raftfs.errors import BadAnswer, NotFound, PreconditionFailed
 from raftfs.follow.bucket.requests import Bucket, ProviderError
 from raftfs.follow.failures import FailureList
-from raftfs.markers import FailedPath, Marker
+from raftfs.models.replication import FailedPath, Marker
 
 NAME: Final = ".raftfs-follow.json"
 _LEGACY_LEFT_OUT_MAX: Final = 100  # earlier releases did not record further files

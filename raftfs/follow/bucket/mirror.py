@@ -15,16 +15,16 @@ from functools import partial
 from typing import Final
 
 from raftfs import paths
-from raftfs.client.transfer import each
-from raftfs.client.tree import TreeEntry
+from raftfs.client.api.transfer import each
+from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import InvalidRequest, NotFound, PreconditionFailed, Unavailable, UploadNotFound
 from raftfs.follow.batch import OF_ONE_ENTRY, changed_paths, is_followed, outermost
 from raftfs.follow.bucket.marker import NAME, StoredRecord
 from raftfs.follow.bucket.objects import Objects, key_fits, key_of, path_of
 from raftfs.follow.bucket.requests import Bucket, ProviderError
-from raftfs.follow.comparing import Side
 from raftfs.follow.contents import UNREADABLE, describe_unreadable
 from raftfs.follow.failures import too_long
+from raftfs.follow.tree_comparison import Side
 from raftfs.models import Change
 
 log = logging.getLogger(__name__)

@@ -13,10 +13,10 @@ import msgspec
 from blake3 import blake3
 
 from raftfs import limits
-from raftfs.client.chunks import Chunk, locate_chunks
-from raftfs.client.leases import HeldLease
-from raftfs.client.transfer import each
-from raftfs.client.tree import TreeEntry
+from raftfs.client.api.leases import HeldLease
+from raftfs.client.api.transfer import each
+from raftfs.client.export_pages import TreeEntry
+from raftfs.client.synchronization.chunk_lists import Chunk, locate_chunks
 from raftfs.errors import InvalidRequest, NotFound
 from raftfs.follow.bucket.marker import StoredRecord
 from raftfs.follow.bucket.object_headers import Headers, stored_digest

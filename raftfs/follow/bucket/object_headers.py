@@ -11,8 +11,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from blake3 import blake3
 
-from raftfs.client.tree import TreeEntry
-from raftfs.disk.fileattributes import MTIME, OWNERSHIP, S3_SUMS, time_text
+from raftfs.client.export_pages import TreeEntry
+from raftfs.disk.file_attributes import MTIME, OWNERSHIP, S3_SUMS, time_text
 
 _DIGEST: Final = "raftfs-digest"
 _OTHERS: Final = "raftfs-metadata"  # JSON with the metadata that no header can carry

@@ -10,9 +10,9 @@ from functools import partial
 from typing import Any, Final
 
 from raftfs import limits
-from raftfs.client.chunks import locate_chunks
-from raftfs.client.leases import HeldLease
-from raftfs.client.tree import TreeEntry
+from raftfs.client.api.leases import HeldLease
+from raftfs.client.export_pages import TreeEntry
+from raftfs.client.synchronization.chunk_lists import locate_chunks
 from raftfs.errors import InvalidRequest, PreconditionFailed, Pruned, Unavailable
 from raftfs.follow.bucket import object_headers
 from raftfs.follow.bucket.marker import NAME, StoredRecord
@@ -20,8 +20,8 @@ from raftfs.follow.bucket.multipart import PART_BYTES, PART_BYTES_MIN, Multipart
 from raftfs.follow.bucket.object_headers import Headers, digest, legacy_digest, matches, stored_digest
 from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
 from raftfs.follow.bucket.verification import has_bytes
-from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
+from raftfs.follow.tree_comparison import Side
 
 _KEY_BYTES_MAX: Final = 1024
 _COPY_BYTES_MAX: Final = 1024**3  # in one request

@@ -14,21 +14,21 @@ from blake3 import blake3
 from raftfs import limits
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
-from raftfs.client.leases import HeldLease
+from raftfs.client.api.leases import HeldLease
 from raftfs.errors import Diverged, InvalidRequest, Pruned, Unavailable
 from raftfs.follow import advice, feed
+from raftfs.follow.bandwidth_limit import Pace, Rate
 from raftfs.follow.batch import OF_ONE_ENTRY, choose_tops, followed_changes, is_worth_moving, make_batches
 from raftfs.follow.bucket.enrollment import BucketEnrollment
 from raftfs.follow.bucket.marker import Record, StoredRecord, load, read_record
 from raftfs.follow.bucket.mirror import Mirror
 from raftfs.follow.bucket.objects import Objects, path_of
 from raftfs.follow.bucket.requests import Bucket
-from raftfs.follow.comparing import Side
 from raftfs.follow.contents import Link
 from raftfs.follow.failures import RetrySchedule
 from raftfs.follow.lag import has_reached, report_divergence, report_lag, reporting
-from raftfs.follow.rate import Pace, Rate
-from raftfs.follow.running import LEASE, end_lease, keep_trying, run_with_lease, take_over
+from raftfs.follow.retry_loop import LEASE, end_lease, keep_trying, run_with_lease, take_over
+from raftfs.follow.tree_comparison import Side
 from raftfs.models import Change, WatchEvent
 from raftfs.paths import StorePath
 

@@ -12,7 +12,7 @@ from typing import Final, Literal, NamedTuple
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.models import Entry, WatchEvent
-from raftfs.s3 import attributes
+from raftfs.s3.protocol import attributes
 
 _WITH_ALL_IN_IT: Final = ("removed", "renamed", "copied", "restored")
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from raftfs import errors, limits, paths
 from raftfs.client import AsyncClient
-from raftfs.client.leases import AsyncLease, while_held
+from raftfs.client.api.leases import AsyncLease, while_held
 from raftfs.errors import RaftfsError
 from raftfs.models import WatchEvent
 from raftfs.outgoing.webhook import Webhook

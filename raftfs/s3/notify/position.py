@@ -14,11 +14,11 @@ import msgspec
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.client.leases import HeldLease
-from raftfs.client.request import Request
-from raftfs.client.storesync import find_cluster_id
-from raftfs.markers import FollowStatus
+from raftfs.client.api.leases import HeldLease
+from raftfs.client.http.request import Request
+from raftfs.client.synchronization.remote_sync import find_cluster_id
 from raftfs.models import Bookmark
+from raftfs.models.replication import FollowStatus
 
 log = logging.getLogger(__name__)
 

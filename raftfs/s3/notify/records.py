@@ -13,13 +13,14 @@ import msgspec
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.models import WatchEvent
-from raftfs.s3 import attributes, buckets, xml
-from raftfs.s3.buckets import BucketSettings
+from raftfs.s3 import bucket_settings
+from raftfs.s3.bucket_settings import BucketSettings
 from raftfs.s3.call import OWNER, is_bucket
 from raftfs.s3.notify import rules
 from raftfs.s3.notify.changes import ObjectChange, Place, changes_at, order, places_of
 from raftfs.s3.notify.position import Position
 from raftfs.s3.notify.rules import Rule
+from raftfs.s3.protocol import attributes, xml
 
 log = logging.getLogger(__name__)
 
@@ -101,8 +102,10 @@ class Records:
         except errors.NotFound:
             return _Bucket(BucketSettings(), [])
         try:
-            found = rules.load(entry.metadata.get(buckets.NOTIFICATION, ""))
-            return _Bucket(buckets.settings_of(entry.metadata), [one for one in found if one.receiver == self._name])
+            found = rules.load(entry.metadata.get(bucket_settings.NOTIFICATION, ""))
+            return _Bucket(
+                bucket_settings.settings_of(entry.metadata), [one for one in found if one.receiver == self._name]
+            )
         except ValueError as error:
             log.error("no notifications are sent for bucket %s, because its settings cannot be read: %s", name, error)
             return _Bucket(BucketSettings(), [])

@@ -9,8 +9,8 @@ from typing import Final
 
 import msgspec
 
-from raftfs.s3.errors import S3Error, not_implemented
-from raftfs.s3.xml import Element, Value
+from raftfs.s3.protocol.errors import S3Error, not_implemented
+from raftfs.s3.protocol.xml import Element, Value
 from raftfs.wording import decoding_problem
 
 PUT: Final = "ObjectCreated:Put"

@@ -14,11 +14,11 @@ from pydantic.json_schema import GenerateJsonSchema, JsonSchemaMode, models_json
 
 import raftfs
 from raftfs import models
-from raftfs.http import Request, Response, names
+from raftfs.http import Request, Response, header_names
 from raftfs.http.response import PROBLEM_TYPE
 from raftfs.http.routes import Need
 from raftfs.models import Problem
-from raftfs.server.api.operations import (
+from raftfs.server.api.protocol.operations import (
     Answer,
     Content,
     Operation,
@@ -28,7 +28,7 @@ from raftfs.server.api.operations import (
     operation,
     operations,
 )
-from raftfs.server.api.parameters import FORWARD, IN_PATHS, TIMEOUT
+from raftfs.server.api.protocol.parameters import FORWARD, IN_PATHS, TIMEOUT
 
 _JSON: Final = "application/json"
 _LOCATION: Final = Parameter("Location", "In a 307 response, the URL at which to repeat the request.", required=True)
@@ -45,7 +45,7 @@ class DocumentRoute(Routes):
     )
     async def get(self, request: Request) -> Response:
         shown = await asyncio.to_thread(document)
-        folder = request.client.folder or request.headers.get(names.FOLDER, "")
+        folder = request.client.folder or request.headers.get(header_names.FOLDER, "")
         if folder and folder.isascii():  # JSON cannot hold other bytes
             shown = shown | {"servers": [{"url": folder}]}
         return Response(msgspec.json.encode(shown), content_type=_JSON)

@@ -9,20 +9,25 @@ node, remove an entry that equals the leader's, report an unknown outcome as a k
 network or the disk.
 """
 
-from raftfs.server.consensus.clocks import Clocks, wall_ms
-from raftfs.server.consensus.compatibility import our_versions
-from raftfs.server.consensus.entries import NO_OP, Entry, decode_entry
-from raftfs.server.consensus.journal import BEGUN, Journal
+from raftfs.server.consensus.cluster_time import Clocks, wall_ms
+from raftfs.server.consensus.interfaces import ConsensusStatus, LogSizes, PeerStatus
+from raftfs.server.consensus.log.entries import NO_OP, Entry, decode_entry
+from raftfs.server.consensus.log.journal import BEGUN, Journal
+from raftfs.server.consensus.log.membership import (
+    Configuration,
+    MemberRecord,
+    decode_configuration,
+    encode_configuration,
+)
+from raftfs.server.consensus.log.segments import verify_segment
+from raftfs.server.consensus.log.term_file import TermFile
 from raftfs.server.consensus.member import Consensus
-from raftfs.server.consensus.membership import Configuration, MemberRecord, decode_configuration, encode_configuration
-from raftfs.server.consensus.parts import ConsensusStatus, LogSizes, PeerStatus
-from raftfs.server.consensus.peers import PeerTransport
-from raftfs.server.consensus.positionfile import PositionFile
-from raftfs.server.consensus.rejoin import Stage
-from raftfs.server.consensus.rejoinfile import RejoinFile
-from raftfs.server.consensus.roster import Roster
-from raftfs.server.consensus.segments import verify_segment
-from raftfs.server.consensus.termfile import TermFile
+from raftfs.server.consensus.recovery.position_file import PositionFile
+from raftfs.server.consensus.recovery.rejoin import Stage
+from raftfs.server.consensus.recovery.rejoin_file import RejoinFile
+from raftfs.server.consensus.transport.compatibility import our_versions
+from raftfs.server.consensus.transport.peer_port import PeerTransport
+from raftfs.server.consensus.transport.roster import Roster
 
 __all__ = [
     "BEGUN",

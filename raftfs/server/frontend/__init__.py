@@ -11,7 +11,7 @@ outlives its deadline, or a guess about an outcome. The package stores nothing a
 
 from raftfs.server.frontend.app import Frontend, FrontendApp
 from raftfs.server.frontend.forward import Forwarder
-from raftfs.server.frontend.nodedirectory import NodeDirectory
-from raftfs.server.frontend.writing import LocalWriter
+from raftfs.server.frontend.node_directory import NodeDirectory
+from raftfs.server.frontend.write_forwarding import LocalWriter
 
 __all__ = ["Forwarder", "Frontend", "FrontendApp", "LocalWriter", "NodeDirectory"]

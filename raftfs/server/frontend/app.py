@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING, Final, Self
 
 from msgspec.structs import replace
 
+from raftfs.dashboard.routes import page_response
 from raftfs.errors import Unavailable
 from raftfs.http import HttpMetrics, HttpServer, Proxies, Request, Response
-from raftfs.http.hostnames import HostNames
-from raftfs.http.page import page_response
-from raftfs.http.rates import AddressRateLimiter
+from raftfs.http.host_names import HostNames
+from raftfs.http.rate_limits import AddressRateLimiter
 from raftfs.http.request import FLAG
 from raftfs.http.response import health_response
 from raftfs.http.routes import Need
 from raftfs.net.tls import Credentials, dialing_credentials, frontend_credentials, watching
+from raftfs.server.frontend.fast_path import FrontendLane
 from raftfs.server.frontend.forward import Forwarder
-from raftfs.server.frontend.lane import FrontendLane
-from raftfs.server.frontend.nodedirectory import NodeDirectory
+from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
 
 if TYPE_CHECKING:

@@ -14,15 +14,15 @@ from typing import Final
 import aiohttp
 
 from raftfs import errors, limits
-from raftfs.http import Request, Response, json_response, names
+from raftfs.http import Request, Response, header_names, json_response
 from raftfs.http.routes import ROUTES
-from raftfs.net.fileparts import SocketPart
+from raftfs.net.file_parts import SocketPart
 from raftfs.outgoing.liveness import Health, Heartbeat, postpone
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, Answer, next_piece, take_socket
-from raftfs.server.frontend.explanations import more_telling
-from raftfs.server.frontend.nodedirectory import NodeDirectory
+from raftfs.server.frontend.error_details import more_telling
+from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream, answer_headers, forward_headers, read_response
-from raftfs.server.frontend.writing import Begun, LocalWriter, Write
+from raftfs.server.frontend.write_forwarding import Begun, LocalWriter, Write
 
 _FRAMED: Final = ("files", "dirs")  # routes whose short answers to reads may come in a frame
 
@@ -63,7 +63,7 @@ class Forwarder:
         while True:
             node = self.directory.pick(tried, leads=current) if begun is None else begun.node
             if node is None:
-                if last is not None and last.headers.get(names.ERROR) not in ("unavailable", "not_leader"):
+                if last is not None and last.headers.get(header_names.ERROR) not in ("unavailable", "not_leader"):
                     break
                 if request.remaining_s() <= pause_s:
                     break
@@ -171,7 +171,7 @@ def _broken_off(answer: Answer, error: aiohttp.ClientPayloadError) -> errors.Una
 
 
 def _check_hops(request: Request) -> None:
-    if request.hops() >= names.HOPS_MAX:
+    if request.hops() >= header_names.HOPS_MAX:
         raise errors.Unavailable(
             "the request was forwarded too many times: the servers are forwarding it in a loop", outcome="not_applied"
         )

@@ -18,18 +18,18 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.errors import Overloaded, Unavailable
-from raftfs.http import Request, Response, names
-from raftfs.http.framed import FramedAnswer
+from raftfs.http import Request, Response, header_names
+from raftfs.http.multiplexed_connection import FramedAnswer
 from raftfs.http.request import Client
-from raftfs.lateness import Backlog
+from raftfs.net.overload import Backlog
 from raftfs.net.tls import Contexts, explain
-from raftfs.outgoing.links import Link, Links, Tell
 from raftfs.outgoing.liveness import PROBE_TARGET, Liveness
+from raftfs.outgoing.multiplexing import Link, Links, Tell
 from raftfs.outgoing.sessions import Answer, Connector, new_session, read_body
 
 log = logging.getLogger(__name__)
 
-_NOT_FORWARDED = names.HOP_BY_HOP | {"host", "content-length", "expect", "raftfs-timeout", "raftfs-forwarded",
+_NOT_FORWARDED = header_names.HOP_BY_HOP | {"host", "content-length", "expect", "raftfs-timeout", "raftfs-forwarded",
                                      "raftfs-certificate", "raftfs-client",
                                      "forwarded", "x-forwarded-for", "x-forwarded-host"}  # fmt: skip
 
@@ -232,7 +232,7 @@ def forward_headers(request: Request, *, timeout_s: float, guarded: bool) -> CIM
     if (connection := headers.get("Connection")) is not None:
         # RFC 9110, 7.6.1, forbids to name headers here that are meant for the final server. If such a one were dropped,
         # a precondition could be lost, or the key under which a write may be repeated.
-        dropped = dropped | ({name.strip().lower() for name in connection.split(",")} - names.END_TO_END)
+        dropped = dropped | ({name.strip().lower() for name in connection.split(",")} - header_names.END_TO_END)
     out = CIMultiDict((name, _utf8(value)) for name, value in headers.items() if name.lower() not in dropped)
     out.update(hop_headers(request.client, request.hops(), timeout_s=timeout_s, guarded=guarded))
     return out
@@ -241,17 +241,17 @@ def forward_headers(request: Request, *, timeout_s: float, guarded: bool) -> CIM
 def hop_headers(client: Client, hops: int, *, timeout_s: float, guarded: bool) -> dict[str, str]:
     """Return raftfs's own headers for the next node, of a request that came through ``hops`` forwarders. The other
     arguments are those of ``forward_headers``."""
-    out = {names.FORWARDED: str(hops + 1), names.CLIENT: client.address}
+    out = {header_names.FORWARDED: str(hops + 1), header_names.CLIENT: client.address}
     if client.folder:
-        out[names.FOLDER] = client.folder
+        out[header_names.FOLDER] = client.folder
     if client.certificate is not None:
-        out[names.CERTIFICATE] = client.certificate
+        out[header_names.CERTIFICATE] = client.certificate
     if guarded or client.unknown_host:
-        out[names.AUTH] = names.REQUIRED
+        out[header_names.AUTH] = header_names.REQUIRED
     if client.unknown_host:
-        out[names.HOST] = client.unknown_host
+        out[header_names.HOST] = client.unknown_host
     # A little less than the time left, so that the node's own answer still arrives in time.
-    out[names.TIMEOUT] = f"{max(0.01, timeout_s - min(0.25, timeout_s / 10)):.3f}"
+    out[header_names.TIMEOUT] = f"{max(0.01, timeout_s - min(0.25, timeout_s / 10)):.3f}"
     return out
 
 
@@ -263,7 +263,7 @@ def _utf8(value: str) -> str:
 
 def answer_headers(response: Answer) -> CIMultiDict[str]:
     """Return the headers of an answer without those of its connection."""
-    dropped = names.HOP_BY_HOP
+    dropped = header_names.HOP_BY_HOP
     return CIMultiDict((name, value) for name, value in response.headers.items() if name.lower() not in dropped)
 
 

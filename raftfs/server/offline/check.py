@@ -15,7 +15,7 @@ from raftfs.errors import ConfigError, CorruptData
 from raftfs.net.certificates import read
 from raftfs.net.tls import node_credentials, peer_credentials
 from raftfs.server.consensus import RejoinFile
-from raftfs.server.datadir import read_identity
+from raftfs.server.data_directory import read_identity
 from raftfs.server.state import refuse_newer
 from raftfs.settings import NodeSettings
 

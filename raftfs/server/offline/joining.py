@@ -16,7 +16,7 @@ from typing import Final
 from raftfs.disk import fsync
 from raftfs.errors import Conflict, NotFound, RaftfsError
 from raftfs.server.consensus import Journal
-from raftfs.server.datadir import Identity, lock, read_identity
+from raftfs.server.data_directory import Identity, lock, read_identity
 from raftfs.server.offline.recovery import recovered
 from raftfs.server.offline.survey import newest_configuration
 

@@ -25,10 +25,10 @@ from raftfs.disk import fsync
 from raftfs.errors import ConfigError, Conflict, CorruptData, NotFound
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile, encode_configuration
-from raftfs.server.consensus.rejoinfile import NAME as REJOIN
-from raftfs.server.datadir import Identity, check_identity, lock, read_identity, write_identity
+from raftfs.server.consensus.recovery.rejoin_file import NAME as REJOIN
+from raftfs.server.data_directory import Identity, check_identity, lock, read_identity, write_identity
 from raftfs.server.offline.survey import Lost, OpenChange, Survey, SurveyMember, choose, take_survey
-from raftfs.server.service.snapshots import install
+from raftfs.server.service.repair.state_transfer import install
 
 if TYPE_CHECKING:
     from raftfs.settings import NodeSettings

@@ -20,7 +20,7 @@ from raftfs import limits
 from raftfs.errors import ConfigError, Conflict
 from raftfs.server.chunks import is_whole
 from raftfs.server.consensus import Configuration, Entry, Journal, decode_configuration, decode_entry
-from raftfs.server.datadir import Identity
+from raftfs.server.data_directory import Identity
 from raftfs.server.state import ChunkUse, Code, Reader, Result, StateMachine, commands, copy_database, decode_envelope
 
 _BEGINNING: Final = 6  # bytes of a digest: enough to tell millions of chunks apart

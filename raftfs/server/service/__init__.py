@@ -8,9 +8,9 @@ passed in. This package must never hold a whole body in memory, acknowledge a wr
 unverified byte, or turn a client's path into a path of the machine's file system.
 """
 
-from raftfs.server.service.files import Files
+from raftfs.server.service.files.operations import Files
+from raftfs.server.service.files.uploads import Progress, Uploads
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.service.service import Service
-from raftfs.server.service.uploads import Progress, Uploads
 
 __all__ = ["Files", "Progress", "ReadOptions", "Service", "Uploads", "WriteOptions"]

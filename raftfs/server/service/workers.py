@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Any, ParamSpec, TypeVar
 
 from raftfs.server.state import Reader
-from raftfs.server.state.cancellation import CANCELLED
+from raftfs.server.state.storage.cancellation import CANCELLED
 
 _log = logging.getLogger(__name__)
 P = ParamSpec("P")

@@ -10,8 +10,6 @@ network or the environment: times and ids come from the commands and the state. 
 exception. An exception means a full or damaged disk, or a bug, and then nothing of the entry is applied.
 """
 
-from raftfs.server.state.chunkuses import ChunkUse
-from raftfs.server.state.claims import Claim, Lease
 from raftfs.server.state.commands import (
     Append,
     ChunkRef,
@@ -79,17 +77,19 @@ from raftfs.server.state.commands import (
     decode_result,
     encode,
 )
-from raftfs.server.state.copies import check_copy, check_state, copied_bytes, copy_database
-from raftfs.server.state.events import Change, Event, seen_from
-from raftfs.server.state.export import Exported, ExportPage
-from raftfs.server.state.keyhistory import KeyHistoryPage
-from raftfs.server.state.listing import cursor_revision
+from raftfs.server.state.database_copies import check_copy, check_state, copied_bytes, copy_database
+from raftfs.server.state.formats import required_version
+from raftfs.server.state.lease_claims import Claim, Lease
 from raftfs.server.state.machine import Reclaimed, StateMachine
-from raftfs.server.state.pages import PAGE_BYTES
-from raftfs.server.state.pathhistory import HistoryPage, PastVersion, Removal
+from raftfs.server.state.queries.chunk_usage import ChunkUse
+from raftfs.server.state.queries.events import Change, Event, seen_from
+from raftfs.server.state.queries.export import Exported, ExportPage
+from raftfs.server.state.queries.key_history import KeyHistoryPage
+from raftfs.server.state.queries.listing import cursor_revision
+from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, Removal
 from raftfs.server.state.reader import Reader
-from raftfs.server.state.schema import Applied, refuse_newer
-from raftfs.server.state.versions import required_version
+from raftfs.server.state.storage.page_checksums import PAGE_BYTES
+from raftfs.server.state.storage.schema import Applied, refuse_newer
 
 __all__ = [
     "PAGE_BYTES",

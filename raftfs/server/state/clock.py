@@ -12,9 +12,9 @@ import sqlite3
 from typing import Final, NamedTuple
 
 from raftfs.server.state.commands import Code, Result, SetClock
-from raftfs.server.state.refusals import check_range
-from raftfs.server.state.schema import Meta
-from raftfs.server.state.versions import COMMANDS_SINCE
+from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.rejections import check_range
+from raftfs.server.state.storage.schema import Meta
 
 CLOCKS_SINCE: Final = COMMANDS_SINCE[SetClock]
 """The first data format with ``SetClock``, and with leaps of the members' clocks in envelopes."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftfs.follow.merging import Merge
+from raftfs.follow.failback_merge import Merge
 from raftfs_cli.main import main
 
 

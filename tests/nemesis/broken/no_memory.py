@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftfs.server.state.commands import Code
-from raftfs.server.state.sessions import Sessions
+from raftfs.server.state.storage.idempotency import Sessions
 from raftfs_cli.main import main
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftfs.server.consensus.roster import Roster
+from raftfs.server.consensus.transport.roster import Roster
 from raftfs_cli.main import main
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftfs.server.state.repacking import Repacking
+from raftfs.server.state.storage.repacking import Repacking
 from raftfs_cli.main import main
 
 

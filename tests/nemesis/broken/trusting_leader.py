@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftfs.server.consensus.readindex import ReadIndex, _answer
+from raftfs.server.consensus.core.read_index import ReadIndex, _answer
 from raftfs_cli.main import main
 
 

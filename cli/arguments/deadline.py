@@ -1,0 +1,34 @@
+"""The time limit of a command that waits for work of the cluster, such as a new member that is catching up."""
+
+from __future__ import annotations
+
+import asyncio
+
+from raftfs import limits
+from raftfs.errors import DeadlineExceeded
+from raftfs_cli.arguments import connection
+
+
+class Patience:
+    """Counts the time from its creation. The limit is ``--timeout``, or without that, one hour without any progress."""
+
+    def __init__(self) -> None:
+        self._timeout_s: float | None = connection.options().get("deadline_s")
+        self._begun_s = self._moved_s = asyncio.get_running_loop().time()
+        self._seen: object = None
+
+    async def pause(self, pause_s: float, seen: object, awaited: str) -> None:
+        """Sleep before the next check. ``seen`` is the progress of the work, as any value that changes with it. Raises
+        DeadlineExceeded, with ``awaited`` in its message, when the time is over."""
+        now_s = asyncio.get_running_loop().time()
+        if seen != self._seen:
+            self._seen, self._moved_s = seen, now_s
+        if self._timeout_s is None:
+            left_s, over = self._moved_s + limits.WAIT_STILL_S_MAX - now_s, "no progress for an hour"
+        else:
+            left_s, over = self._begun_s + self._timeout_s - now_s, f"timed out after {self._timeout_s:g} s (--timeout)"
+        if left_s <= 0:
+            raise DeadlineExceeded(
+                f"{over}; still pending: {awaited}. The cluster continues this work in the background"
+            )
+        await asyncio.sleep(min(pause_s, left_s))

@@ -1,0 +1,48 @@
+"""The values of ``--revision`` and ``--at``: a revision number or a time, or the name of a snapshot."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from raftfs.client.time_parsing import TIME_EXAMPLES, is_time
+from raftfs.errors import InvalidRequest
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+
+AT_VALUES: Final = 'a time (2h, "2 hours ago", "yesterday 14:00", 2026-12-01) or a snapshot name'
+"""The accepted values of ``--at``, for its help text."""
+
+At = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Like --revision, but takes {AT_VALUES}.")]
+"""The option of a command that has a --revision of its own."""
+
+
+async def resolve(client: AsyncClient, revision: int | str | None, at: str | None) -> int | None:
+    """Return the revision that ``--revision`` or ``--at`` selects, or None without both. A number or a time takes
+    precedence over a snapshot of that name. Raises InvalidRequest."""
+    if revision is not None and at is not None:
+        raise InvalidRequest("--revision and --at cannot be used together", outcome="not_applied")
+    if not names_snapshot(revision, at):
+        return await client.revision_at(at) if at is not None else None if revision is None else int(revision)
+    name = revision if at is None else at
+    for snapshot in await client.snapshot_list():
+        if snapshot.name == name:
+            return snapshot.revision
+    option, other = ("--revision", "a revision number") if at is None else ("--at", "a time")
+    examples = "" if at is None else f"use a time such as {TIME_EXAMPLES}; "
+    raise InvalidRequest(
+        f"{option} {name!r} is neither {other} nor a snapshot name ({examples}`raftfs snapshot list` shows the "
+        "snapshots)",
+        outcome="not_applied",
+    )
+
+
+def names_snapshot(revision: int | str | None, at: str | None) -> bool:
+    """Return True if ``--revision`` is given and is not a number, or ``--at`` is given and is not a time."""
+    try:
+        int(0 if revision is None else revision)
+    except ValueError:
+        return True
+    return at is not None and not is_time(at)

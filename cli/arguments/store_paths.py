@@ -1,0 +1,78 @@
+"""Arguments that are paths in the store: with or without ``raftfs:``, with completion, and with patterns."""
+
+from __future__ import annotations
+
+import re
+from glob import escape
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import typer
+
+from raftfs.errors import NotADirectory, NotFound
+from raftfs_cli.arguments.completion import remote_paths
+from raftfs_cli.terminal.file_names import in_store
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from raftfs.client import AsyncClient
+
+Given = TypeVar("Given", str, "list[str]", None)
+
+_WILD: Final = re.compile(r"[*?]")
+"""Characters that make a word a pattern. A ``[`` alone does not: many names contain one, and `rm` of such a file must
+not remove others."""
+
+
+def argument(*, metavar: str | None = None, help: str | None = None) -> Any:
+    """Declare an argument that is a path in the store, or several."""
+    return typer.Argument(metavar=metavar, help=help, autocompletion=remote_paths, callback=plain)
+
+
+def plain(given: Given) -> Given:
+    """Return the paths without ``raftfs:``. Raises InvalidPath."""
+    if given is None or isinstance(given, str):
+        return given if given is None else in_store(given) or given
+    return [in_store(word) or word for word in given]
+
+
+async def expand(client: AsyncClient, words: Iterable[str], **freshness: Any) -> list[str]:
+    """Return the paths for words that may be patterns.
+
+    A word that is the name of an existing file stands for itself. Otherwise ``*`` and ``?`` match characters, ``**``
+    matches any directories, and ``[ab]`` is valid together with these. Raises NotFound if a pattern matches nothing.
+    """
+    found: list[str] = []
+    options = {name: value for name, value in freshness.items() if name == "revision" or value == "stale"}
+    for word in words:
+        pattern = await _pattern(client, word, options) if _WILD.search(word) else None
+        if pattern is None:
+            found.append(word)
+            continue
+        matches = sorted([entry.path async for entry in client.glob(pattern, **options)])
+        if not matches:
+            raise NotFound(f"no files match {word}")
+        found += matches
+    return found
+
+
+async def _pattern(client: AsyncClient, word: str, options: dict[str, Any]) -> str | None:
+    """Return the pattern for a word, in which existing names are escaped; None if the word is the name of an existing
+    file."""
+    parts = word.split("/")
+    for number, part in enumerate(parts):
+        if _WILD.search(part) and not await _exists(client, "/".join(parts[: number + 1]), options):
+            return "/".join([*map(escape, parts[:number]), *_escape_names(parts[number:])])
+    return None
+
+
+def _escape_names(parts: list[str]) -> list[str]:
+    return [part if _WILD.search(part) else escape(part) for part in parts]
+
+
+async def _exists(client: AsyncClient, path: str, options: dict[str, Any]) -> bool:
+    try:
+        await client.stat(path, **options)
+    except (NotFound, NotADirectory):
+        return False
+    return True

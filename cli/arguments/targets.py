@@ -1,0 +1,162 @@
+"""Finds out where ``put``, ``get``, ``mv`` and ``cp`` write each source, by the rules of cp, before anything is sent.
+
+Sources go *into* the target if it ends with a slash, if there are several sources, or if the target is an existing
+directory. Otherwise the only source gets the target's name. Missing directories above the target are created.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import stat
+import sys
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from raftfs import paths
+from raftfs.client.local.names import local_path
+from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory
+from raftfs_cli.terminal.file_names import in_store
+
+STDIO = "-"
+
+
+@dataclass(frozen=True)
+class Upload:
+    """One source of ``put``, a local path or ``-``, and its normal path in the store."""
+
+    source: str
+    target: str
+    directory: bool
+
+
+def split(arguments: list[str], default_target: str) -> tuple[list[str], str]:
+    """Return the sources and the target of a command line. With a single argument, the target is ``default_target``."""
+    return (arguments[:-1], arguments[-1]) if len(arguments) > 1 else (arguments, default_target)
+
+
+def local_sources(words: list[str]) -> list[str]:
+    """Return the local files that words name. Shells of Windows leave ``*.txt`` and ``~`` to the program."""
+    if sys.platform == "win32":
+        words = [name for word in words for name in sorted(glob.glob(os.path.expanduser(word))) or [word]]
+    return words
+
+
+def is_into(sources: list[str], target: str) -> bool:
+    """Return True if the arguments alone show that the target is a directory into which the sources go."""
+    return len(sources) > 1 or target.endswith("/") or target == ""
+
+
+def plan_uploads(
+    sources: list[str],
+    target: str,
+    *,
+    into: bool,
+    recursive: bool,
+    on_error: Callable[[str, Exception], object] | None = None,
+) -> list[Upload]:
+    """Check all sources and return the target of each.
+
+    Raises OSError, IsADirectory (without ``recursive``), InvalidPath and InvalidRequest. If one of several sources
+    exists but cannot be sent, ``on_error`` is called instead.
+    """
+    target, uploads = paths.normalize(target), []
+    for source in sources:
+        try:
+            uploads.append(_plan_upload(source, target, into, recursive))
+        except (OSError, InvalidPath) as error:
+            if on_error is None or len(sources) == 1 or not os.path.lexists(source):
+                raise
+            on_error(source, error)
+    refuse_twice([upload.target for upload in uploads])
+    return uploads
+
+
+def is_mistakable(sources: list[str], target: str) -> bool:
+    """Return True if the target of ``put``, a path in the store, is also the name of a local file like the sources. The
+    user may have meant it as one more source."""
+    if target.startswith("/") or not os.path.exists(target):
+        return False
+    here = [source for source in sources if source != STDIO]
+    same = any(os.path.samefile(source, target) for source in here if os.path.exists(source))
+    return not same and any(os.path.isdir(source) == os.path.isdir(target) for source in here)
+
+
+def refuse_twice(goals: Iterable[object]) -> None:
+    """Raise InvalidRequest if two sources have the same target, as cp and mv do: the second would replace the first."""
+    seen = set()
+    for goal in goals:
+        if goal in seen:
+            raise InvalidRequest(f"two sources have the same destination {goal}, so one would overwrite the other")
+        seen.add(goal)
+
+
+def _plan_upload(source: str, target: str, into: bool, recursive: bool) -> Upload:
+    if source == STDIO:
+        if into:
+            raise InvalidRequest("standard input has no file name: specify the full destination path")
+        return Upload(source, target, directory=False)
+    mode = os.stat(source).st_mode
+    directory = stat.S_ISDIR(mode)
+    if directory and not recursive:
+        raise IsADirectory(f"{source} is a directory")
+    # "dir/." and ".." stand for the entries of a directory, without its name.
+    name = os.path.basename(source.rstrip(f"/{os.sep}"))
+    if into and name not in ("", ".", ".."):
+        target = paths.normalize(paths.join(target, name))
+    return Upload(source, target, directory)
+
+
+def refuse_local(arguments: Iterable[str]) -> None:
+    """Raise InvalidRequest if an argument of ``mv`` or ``cp`` names an existing local file. Both work inside the store,
+    so the user most likely meant another command."""
+    for word in arguments:
+        if not word.startswith("/") and os.path.lexists(word):
+            raise InvalidRequest(
+                f"{word} is a local path, but both paths must be in the store: use `raftfs put` to upload, "
+                "`raftfs get` to download, or `raftfs cp` with the prefix raftfs:/ on paths in the store"
+            )
+
+
+def within_store(arguments: list[str]) -> list[str] | None:
+    """Return the paths of ``mv`` or ``cp`` if all are in the store: ``raftfs:`` stands before all of them, or before
+    none. Returns None if only some have it. Raises InvalidRequest for a local file, and InvalidPath."""
+    named = [in_store(word) for word in arguments]
+    if None not in named:
+        return [path for path in named if path is not None]
+    if any(path is not None for path in named):
+        return None
+    refuse_local(arguments)
+    return arguments
+
+
+def goes_to_store(arguments: list[str]) -> bool:
+    """For arguments of which only some begin with ``raftfs:``: return True if the target is in the store and all
+    sources are local, False for the other direction. Raises InvalidRequest for other mixtures."""
+    *sources, target = (in_store(word) is not None for word in arguments)
+    if target in sources:
+        raise InvalidRequest("cannot mix local sources and sources in the store: copy them with separate commands")
+    return target
+
+
+def opened(source: str) -> str | None:
+    """Return the directory if ``source`` stands for its entries: ``/a`` for ``/a/.``. Else None."""
+    return source[:-2] or paths.ROOT if source.endswith("/.") else None
+
+
+def remote_target(source: str, target: str, *, into: bool) -> str:
+    """Return the path to which ``mv`` and ``cp`` write a source in the store."""
+    name = paths.split(paths.normalize(source))[1]
+    if not name:
+        raise InvalidRequest("the root directory cannot be moved or copied: specify its entries instead")
+    return paths.join(paths.normalize(target), name) if into else paths.normalize(target)
+
+
+def local_target(source: str, target: str, *, into: bool) -> Path:
+    """Return the local path to which ``get`` writes a source. The entries of the root, or of ``dir/.``, go directly
+    into the target."""
+    if opened(source) is not None:
+        return Path(target)
+    name = paths.split(paths.normalize(source))[1]
+    return local_path(Path(target), name) if into and name else Path(target)

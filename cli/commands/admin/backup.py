@@ -1,0 +1,236 @@
+"""``raftfs backup``: create, verify, restore, list and prune backups of the whole tree."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+from contextlib import closing
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from raftfs import limits
+from raftfs.errors import InvalidRequest
+from raftfs.wording import plural
+from raftfs_cli.arguments import connection, store_paths
+from raftfs_cli.terminal import exit_codes, output
+from raftfs_cli.terminal.progress import Quiet, metering
+
+if TYPE_CHECKING:
+    from raftfs.backup import Created, Report, Restored
+    from raftfs.client import AsyncClient
+
+STDIO: Final = "-"
+TAR: Final = ".tar"
+
+app = typer.Typer(help="Back up and restore the whole file tree.")
+
+Name = Annotated[str | None, typer.Option("--backup", metavar="NAME", help="Name of the backup. Default: the newest.")]
+Where = Annotated[Path, typer.Argument(metavar="SRC", help="A backup directory or a .tar file.")]
+Folder = Annotated[Path, typer.Argument(metavar="DIR", help="A backup directory.")]
+Jobs = Annotated[
+    int,
+    typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel requests."),
+]
+
+
+@app.command()
+@connection.asking
+def create(
+    target: Annotated[
+        str, typer.Argument(metavar="DEST", help="A backup directory, a new .tar file, or - for a tar stream.")
+    ],
+    jobs: Jobs = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
+    quiet: Quiet = False,
+) -> None:
+    """Create a point-in-time backup of the whole file tree of a running cluster.
+
+    Backups to a directory are incremental and deduplicated: each one downloads only the data that the directory does
+    not have yet. A .tar file holds one full backup. To resume an interrupted backup to a directory, run the command
+    again.
+    """
+    from raftfs import backup
+
+    with metering("saved", quiet=quiet, to_stdout=True) as meter:
+        report = meter.transfer()
+
+        async def work(client: AsyncClient) -> Created:
+            if target == STDIO:
+                if sys.stdout.isatty():
+                    raise InvalidRequest(
+                        "cannot write a tar stream to a terminal: redirect it to a file or pipe it to a program"
+                    )
+                return await backup.create_tar(client, sys.stdout.buffer, report=report, concurrency=jobs)
+            if target.endswith(TAR):
+                return await backup.create_tar_file(client, Path(target), report=report, concurrency=jobs)
+            return await backup.create(client, Path(target), report=report, concurrency=jobs)
+
+        with output.reader_may_leave():
+            done = connection.run(work)
+    _show_created(done, to_stdout=target == STDIO)
+
+
+def _show_created(done: Created, *, to_stdout: bool) -> None:
+    info, added = done.backup, {"new_objects": done.new_objects, "new_bytes": done.new_bytes}
+    if done.diverged:
+        output.say(
+            "warning: the store was rolled back or replaced since the last backup. The new backup is complete and "
+            "starts a new history; `raftfs backup prune` keeps the earlier backups separately"
+        )
+    output.result(
+        {**dataclasses.asdict(info), **added, "diverged": done.diverged},
+        f"{info.name}: revision {info.revision} of cluster {info.cluster_id}, {plural(info.files, 'file')} and "
+        f"{plural(info.directories, 'directory', 'directories')}, {output.human_bytes(info.size)}; new: "
+        f"{output.human_bytes(done.new_bytes)} in {plural(done.new_objects, 'object')}",
+        to_stderr=to_stdout,
+    )
+
+
+@app.command()
+def verify(source: Where, json: output.Json = False) -> None:
+    """Check backups for missing, corrupt or unexpected data. Does not need a cluster.
+
+    Reads all backup data. Exits with status 1 if it finds a problem.
+    """
+    from raftfs import backup
+    from raftfs.errors import CorruptData
+
+    try:
+        opened = backup.open_source(source)
+    except CorruptData as error:
+        report = backup.Report([backup.Finding("damaged", str(source), error.detail)])
+    else:
+        with closing(opened):
+            report = backup.verify(opened)
+    output.result(report, *_report_lines(source, report))
+    if report.findings:
+        raise typer.Exit(exit_codes.FAILURE)
+
+
+def _report_lines(source: Path, report: Report) -> list[str]:
+    lines = [f"{finding.kind}: {finding.what}: {finding.detail}" for finding in report.findings]
+    lines += [f"note: {note}" for note in report.notes]
+    looked = (
+        f"{plural(len(report.backups), 'backup')}, {plural(report.objects, 'object')}, "
+        f"{output.human_bytes(report.size)}"
+    )
+    if report.findings:
+        return [*lines, f"{source} failed verification: {plural(len(report.findings), 'problem')} ({looked} read)"]
+    return [*lines, f"{source} is intact: {looked} read"]
+
+
+@app.command()
+@connection.asking
+def restore(
+    source: Where,
+    path: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--path",
+            metavar="PATH",
+            help="Restore only this path; the cluster need not be empty. Repeatable.",
+            callback=store_paths.plain,
+        ),
+    ] = None,
+    to: Annotated[
+        str | None,
+        typer.Option(
+            "--to", metavar="PATH", help="Restore the single --path to this path instead.", callback=store_paths.plain
+        ),
+    ] = None,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Overwrite existing files that differ from the backup.")
+    ] = False,
+    skip: Annotated[bool, typer.Option("--skip", help="Keep existing files that differ from the backup.")] = False,
+    backup: Name = None,
+    jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    quiet: Quiet = False,
+) -> None:
+    """Restore a backup to an empty cluster, or use --path to restore selected files to a cluster in use.
+
+    Existing files are overwritten only with --replace, and nothing is ever deleted. Every restored file is then
+    verified against the backup. To resume an interrupted restore, run the command again.
+    """
+    from raftfs import backup as backups
+
+    if (to or replace or skip) and not path:
+        raise typer.BadParameter("--to, --replace and --skip require --path")
+    if replace and skip:
+        raise typer.BadParameter("--replace and --skip are mutually exclusive")
+    with closing(backups.open_source(source)) as opened, metering("restored", quiet=quiet, to_stdout=True) as meter:
+        report = meter.transfer()
+
+        async def work(client: AsyncClient) -> Restored:
+            if not path:
+                return await backups.restore(client, opened, name=backup, report=report, concurrency=jobs)
+            return await backups.restore_paths(
+                client, opened, path, to=to, existing="replace" if replace else "skip" if skip else "refuse",
+                name=backup, report=report, concurrency=jobs,
+            )  # fmt: skip
+
+        done = connection.run(work)
+    output.result(
+        done,
+        f"restored {done.backup.name}: {done.written} written, {done.same} already present, {done.skipped} "
+        f"skipped; verified against the backup at revision {done.revision}",
+    )
+
+
+@app.command("list")
+def list_(directory: Folder, json: output.Json = False) -> None:
+    """List the backups in a directory, oldest first."""
+    from raftfs import backup
+
+    infos = backup.list_backups(directory)
+    rows: list[tuple[object, ...]] = [
+        (info.name, info.revision, _utc_time(info.created_ms), info.files, info.directories, info.size)
+        for info in infos
+    ]
+    heads = ("NAME", "REVISION", "TIME", "FILES", "DIRECTORIES", "BYTES")
+    output.result({"backups": infos}, *output.columns([heads, *rows], right=[1, 3, 4, 5]))
+
+
+@app.command()
+def prune(
+    directory: Folder,
+    keep: Annotated[int, typer.Option(metavar="N", min=0, help="Keep the N newest backups.")] = 0,
+    keep_daily: Annotated[int, typer.Option(metavar="N", min=0, help="Also keep one backup per day, for N days.")] = 0,
+    keep_weekly: Annotated[
+        int, typer.Option(metavar="N", min=0, help="Also keep one backup per week, for N weeks.")
+    ] = 0,
+    keep_monthly: Annotated[
+        int, typer.Option(metavar="N", min=0, help="Also keep one backup per month, for N months.")
+    ] = 0,
+    across_histories: Annotated[
+        bool,
+        typer.Option(
+            "--across-histories", help="Apply the rules to backups from before and after a rollback together."
+        ),
+    ] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be removed.")] = False,
+    json: output.Json = False,
+) -> None:
+    """Delete old backups, and the data that only they reference.
+
+    The newest backup is always kept. Days, weeks and months are in UTC. If the store was rolled back or replaced, the
+    retention rules apply separately to the backups from before and after that event.
+    """
+    from raftfs import backup
+
+    policy = backup.Policy(keep, keep_daily, keep_weekly, keep_monthly)
+    done = backup.prune(directory, policy, dry_run=dry_run, across_histories=across_histories)
+    histories = len({info.history for info in done.kept})
+    verb = "would remove" if dry_run else "removed"
+    output.result(
+        {**dataclasses.asdict(done), "dry_run": dry_run},
+        *(f"{verb} {info.name}" for info in done.removed),
+        f"{verb} {plural(len(done.removed), 'backup')} and {plural(done.objects, 'object')}, "
+        f"{output.human_bytes(done.size)}; {plural(len(done.kept), 'backup')} kept"
+        + (f", from {histories} histories (see --across-histories)" * (histories > 1)),
+    )
+
+
+def _utc_time(time_ms: int) -> str:
+    return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

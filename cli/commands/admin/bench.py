@@ -1,0 +1,239 @@
+"""``raftfs bench``: measure how fast a cluster reads and writes small files for programs that use the client library.
+
+Each client writes a file, waits for the answer, and writes the next; afterwards all clients read the files. The cost of
+the library is included. It can limit the rate if all clients share one process; then the result says so.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import random
+import signal
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Annotated, Any, Literal
+
+import typer
+
+from raftfs import limits, paths
+from raftfs.errors import CorruptData, RaftfsError
+from raftfs_cli.arguments import connection
+from raftfs_cli.arguments.connection import Level
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+
+Work = Literal["put", "get"]
+_START_S = 0.5  # from the order to start until the start, so that all processes start together
+_BUSY = 0.9  # share of a CPU core from which on the client process may be what limits the rate
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The work of one process. ``clients`` are the numbers of its clients, which work at the same time. Each has
+    ``files`` files of its own in the directory ``top``. ``options`` are those of ``AsyncClient``, and ``begin_s`` is
+    the start in ``time.monotonic``."""
+
+    options: dict[str, Any]
+    top: str
+    work: Work
+    clients: range
+    files: int
+    size_bytes: int
+    seconds: float
+    consistency: Level
+    begin_s: float = 0.0
+
+
+@dataclass(frozen=True)
+class Sample:
+    """The result of one process: the seconds of each successful call, the seconds until the end of the last call, the
+    number of errors, the first error, and the share of a CPU core that the process used."""
+
+    latencies_s: list[float]
+    seconds: float
+    errors: int
+    first: RaftfsError | None
+    busy: float
+
+
+@connection.asking
+def bench(
+    size: Annotated[
+        int, typer.Option(metavar="BYTES", min=1, max=limits.BENCH_FILE_BYTES_MAX, help="File size.")
+    ] = 4096,
+    clients: Annotated[
+        int, typer.Option("--clients", "-c", min=1, max=limits.BENCH_CLIENTS_MAX, help="Number of concurrent clients.")
+    ] = 16,
+    seconds: Annotated[
+        float, typer.Option(min=0.1, max=limits.BENCH_S_MAX, help="Duration of each phase (write and read).")
+    ] = 5.0,
+    processes: Annotated[
+        int, typer.Option(min=1, max=limits.BENCH_PROCESSES_MAX, help="Number of client processes.")
+    ] = 1,
+    consistency: Annotated[Level, typer.Option(help="Consistency level of the reads.")] = "linearizable",
+) -> None:
+    """Measure the write and read throughput and latency of a cluster.
+
+    The benchmark uses the client library, including its retries. All clients run in one process unless you raise
+    --processes; a warning is printed if that process was the bottleneck.
+
+    The test files are written to a new directory under /, which is deleted afterwards. Their last versions remain in
+    the history. For each version that the history settings retain, they use up to 256 MiB, or one file per client if
+    that is more.
+    """
+    top = f"/bench-{os.urandom(4).hex()}"
+    plan = Plan(
+        connection.options(), top, "put", range(clients), _files_per_client(size, clients), size, seconds, consistency
+    )
+    connection.run(lambda client: client.mkdir(top))
+    if not output.json_wanted():
+        output.say(f"writing to {top} for {seconds:g} s, then reading for {seconds:g} s")
+    try:
+        found = _measure(plan, min(processes, clients))
+    finally:
+        connection.run(lambda client: _remove_directory(client, top))
+    asked = {"size": size, "clients": clients, "processes": processes, "seconds": seconds}
+    heads = ("OPERATION", "OPS/S", "MIB/S", "P50 MS", "P90 MS", "P99 MS", "MAX MS", "ERRORS")
+    lines = output.columns([heads, *map(_row, found)], right=range(1, len(heads)))
+    output.result({**asked, "results": found}, *lines)
+    if not output.json_wanted() and any(one["client_busy"] >= _BUSY for one in found):
+        output.say(
+            "a client process saturated a CPU core and may have limited the throughput; try a higher --processes"
+        )
+
+
+def _files_per_client(size: int, clients: int) -> int:
+    """Return the number of files for each client. The clients replace them again and again, so this number limits the
+    data that stay in the history."""
+    return max(1, min(limits.BENCH_FILES_MAX, limits.BENCH_FILES_BYTES_MAX // (size * clients)))
+
+
+async def _remove_directory(client: AsyncClient, top: str) -> None:
+    try:
+        await client.remove(top, recursive=True)
+    except RaftfsError as error:
+        output.say(f"could not delete {top} ({error}); delete it with `raftfs rm -r {top}`")
+
+
+def _measure(plan: Plan, processes: int) -> list[dict[str, Any]]:
+    """Measure writes, then reads. Raises the error of a call if no call succeeded."""
+    shares = [range(number, len(plan.clients), processes) for number in range(processes)]
+    plans = [replace(plan, clients=share) for share in shares]
+    if processes == 1:
+        return [_result(work, plan, [_run(replace(plan, work=work))]) for work in ("put", "get")]
+    from concurrent.futures import ProcessPoolExecutor
+    from multiprocessing import get_context
+
+    # Not a fork, which would inherit the connections of this process.
+    quiet = (signal.SIGINT, signal.SIG_DFL)  # Ctrl-C ends them without a traceback
+    with ProcessPoolExecutor(processes, get_context("spawn"), signal.signal, quiet) as pool:
+        list(pool.map(time.sleep, [_START_S] * processes))  # until all processes have started
+        found = []
+        for work in ("put", "get"):
+            begin_s = time.monotonic() + _START_S
+            samples = list(pool.map(_run, [replace(each, work=work, begin_s=begin_s) for each in plans]))
+            found.append(_result(work, plan, samples))
+        return found
+
+
+def _result(work: str, plan: Plan, samples: Sequence[Sample]) -> dict[str, Any]:
+    latencies_ms = sorted(latency_s * 1000 for sample in samples for latency_s in sample.latencies_s)
+    first = next((sample.first for sample in samples if sample.first is not None), None)
+    if not latencies_ms:
+        assert first is not None, "each client makes a call at least"
+        raise first
+    rate = len(latencies_ms) / max(sample.seconds for sample in samples)
+    return {
+        "what": work,
+        "count": len(latencies_ms),
+        "rate_per_s": round(rate, 1),
+        "bytes_per_s": round(rate * plan.size_bytes),
+        "latency_ms": {
+            name: round(latencies_ms[math.ceil(share * len(latencies_ms)) - 1], 3)
+            for name, share in (("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("max", 1.0))
+        },
+        "errors": sum(sample.errors for sample in samples),
+        "error": None if first is None else str(first),
+        "client_busy": round(max(sample.busy for sample in samples), 2),
+    }
+
+
+def _row(result: dict[str, Any]) -> tuple[object, ...]:
+    times = (f"{value:.2f}" for value in result["latency_ms"].values())
+    rate, mib = f"{result['rate_per_s']:.0f}", f"{result['bytes_per_s'] / 2**20:.1f}"
+    return (result["what"], rate, mib, *times, result["errors"])
+
+
+def _run(plan: Plan) -> Sample:
+    """Do the work of one process."""
+    return asyncio.run(_run_clients(plan))
+
+
+async def _run_clients(plan: Plan) -> Sample:
+    from raftfs.client import AsyncClient
+
+    latencies_s: list[float] = []
+    errors: list[RaftfsError] = []
+
+    async def client(turn: Callable[[], Awaitable[None]]) -> None:
+        now_s = begun_s
+        while now_s < end_s:
+            try:
+                await turn()
+            except RaftfsError as error:
+                errors.append(error)
+                await asyncio.sleep(0.01)
+            else:
+                latencies_s.append(time.monotonic() - now_s)
+            now_s = time.monotonic()
+
+    async with AsyncClient(**plan.options) as fs:
+        names, block = [entry.name async for entry in fs.list(plan.top)], os.urandom(limits.CHUNK_BYTES)
+        turns = [
+            _make_get(plan, fs, names) if plan.work == "get" else _make_put(plan, fs, number, block)
+            for number in plan.clients
+        ]
+        await asyncio.gather(*(fs.exists(plan.top) for _ in plan.clients))  # opens a connection for each client
+        await asyncio.sleep(plan.begin_s - time.monotonic())
+        begun_s, cpu_s = time.monotonic(), time.process_time()
+        end_s = begun_s + plan.seconds
+        await asyncio.gather(*map(client, turns))
+        took_s = time.monotonic() - begun_s
+        busy = (time.process_time() - cpu_s) / took_s
+    return Sample(latencies_s, took_s, len(errors), errors[0] if errors else None, busy)
+
+
+def _make_put(plan: Plan, fs: AsyncClient, number: int, block: bytes) -> Callable[[], Awaitable[None]]:
+    """Return a function that writes the next file of a client."""
+    count = 0
+
+    async def put() -> None:
+        nonlocal count
+        name, count = f"{number}-{count % plan.files}", count + 1
+        await fs.write(paths.join(plan.top, name), _unique_content(f"{name} {count}", block, plan.size_bytes))
+
+    return put
+
+
+def _make_get(plan: Plan, fs: AsyncClient, names: Sequence[str]) -> Callable[[], Awaitable[None]]:
+    """Return a function that reads a random file."""
+
+    async def get() -> None:
+        name = random.choice(names)
+        data = await fs.read(paths.join(plan.top, name), consistency=plan.consistency)
+        mark = f"{name} ".encode()[: plan.size_bytes]
+        if len(data) != plan.size_bytes or not data.startswith(mark):
+            raise CorruptData(f"the content read from {name} differs from what was written")
+
+    return get
+
+
+def _unique_content(mark: str, block: bytes, size_bytes: int) -> bytes:
+    """Return ``size_bytes`` bytes in which each chunk is unique. Equal chunks would be sent and stored only once."""
+    marks = [f"{mark} {at} ".encode() for at in range(0, size_bytes, len(block))]
+    return b"".join(mark + block[len(mark) :] for mark in marks)[:size_bytes]

@@ -1,0 +1,95 @@
+"""``raftfs certs``: make a CA and certificates for a cluster, for operators who have none."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from raftfs import limits
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.net.certificates import Certificate
+
+app = typer.Typer(help="Create and inspect TLS certificates.")
+
+Folder = Annotated[Path, typer.Argument(metavar="DIR", help="Directory of the CA, which holds ca.crt and ca.key.")]
+
+
+@app.command()
+def ca(
+    folder: Folder,
+    name: Annotated[str, typer.Option(help="Name of the CA.")] = "raftfs CA",
+    days: Annotated[float, typer.Option(help="Validity period in days.")] = limits.CA_DAYS_DEFAULT,
+    json: output.Json = False,
+) -> None:
+    """Create a certificate authority (CA) in DIR/ca.crt and DIR/ca.key.
+
+    The key is not encrypted, and anyone who has it can impersonate any member of the cluster. Do not store it on the
+    servers.
+    """
+    from raftfs.net.certificates import make_ca
+
+    _report_made(make_ca(folder, subject=name, days=days))
+
+
+@app.command()
+def issue(
+    folder: Folder,
+    name: Annotated[str, typer.Argument(help="A member ID, `frontend`, or a client name.")],
+    host: Annotated[
+        list[str] | None,
+        typer.Option("--host", metavar="HOST", help="Host name or IP address of the server; repeatable."),
+    ] = None,
+    days: Annotated[float, typer.Option(help="Validity period in days.")] = limits.CERTIFICATE_DAYS_DEFAULT,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Overwrite an existing certificate and key of this name.")
+    ] = False,
+    json: output.Json = False,
+) -> None:
+    """Issue a server or client certificate as DIR/NAME.crt and DIR/NAME.key.
+
+    The certificate is valid for NAME and every HOST. The key is an unencrypted EC P-256 key that only its owner can
+    read. Existing files are overwritten only with --replace.
+    """
+    from raftfs.net.certificates import issue as make
+
+    _report_made(make(folder, name, hosts=host or [], days=days, replace=replace))
+
+
+@app.command()
+def show(
+    files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="PEM files with certificates.")],
+    json: output.Json = False,
+) -> None:
+    """Show the subject, names, issuer and expiry date of certificates."""
+    from raftfs.net.certificates import read
+
+    found = [(file, certificate) for file in files for certificate in read(file)]
+    rows = [
+        (file, c.subject, ",".join(c.names) or "-", c.issuer, output.day(c.not_after_ms), _days_left(c))
+        for file, c in found
+    ]
+    heads = ("FILE", "SUBJECT", "NAMES", "ISSUER", "EXPIRES", "DAYS LEFT")
+    output.result([_as_json(*one) for one in found], *output.columns([heads, *rows], right=[5]))
+
+
+def _report_made(path: Path) -> None:
+    from raftfs.net.certificates import read
+
+    certificate = read(path)[0]
+    key = path.with_suffix(".key")
+    made = f"created {path} and {key}, valid until {output.day(certificate.not_after_ms)}"
+    output.result(_as_json(path, certificate) | {"key": str(key)}, made)
+
+
+def _as_json(file: Path, certificate: Certificate) -> dict[str, Any]:
+    return {"file": str(file)} | asdict(certificate) | {"names": list(certificate.names)}
+
+
+def _days_left(certificate: Certificate) -> str:
+    left = certificate.days_left()
+    return f"{left:.0f}" if left > 0 else "expired"

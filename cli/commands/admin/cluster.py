@@ -1,0 +1,413 @@
+"""``raftfs cluster``: show and change the members, the leader and the settings of a cluster."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable
+from datetime import timedelta
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from raftfs import limits
+from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Unavailable
+from raftfs.wording import plural
+from raftfs_cli.arguments import connection
+from raftfs_cli.arguments.deadline import Patience
+from raftfs_cli.commands.erasure_wait import wait_until_erased
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import ClusterStatus, FormatRange, Member, PlacementReport
+
+_STATUS_HEADS: Final = ("ID", "ROLE", "REACHABLE", "APPLIED", "LAG", "MISSING", "FORMATS", "URL", "PEER")
+_POLL_S: Final = 0.5
+_QUIET_S: Final = 3.0  # before the first reason for waiting is shown, and between two of them
+
+app = typer.Typer(help="Show cluster status, and manage members, placement and settings.")
+
+
+@app.command()
+@connection.asking
+def status() -> None:
+    """Show the leader and the state of each member, as seen by the responding node. Also works without a quorum.
+
+    ROLE: a learner does not vote yet; a rejoining member is fetching data again after corruption. APPLIED: index of the
+    last applied Raft log entry. LAG: number of log entries that the member is behind the leader. MISSING: number of
+    chunks that the member has yet to fetch. FORMATS: data format versions that the member's release supports.
+    """
+    found = connection.run(lambda client: client.cluster_status())
+    output.result(found, *_status_lines(found))
+
+
+@app.command()
+@connection.asking
+def capacity() -> None:
+    """Show the storage capacity of the cluster and how large files are distributed over its members.
+
+    Metadata, small files and the Raft log are stored on every member. The chunks of large files are divided into 256
+    placement slots. SLOTS: number of slots assigned to the member. MISSING: data in those slots that the member has yet
+    to fetch.
+    """
+    found = connection.run(lambda client: client.cluster_placement())
+    output.result(found, *_placement_lines(found))
+
+
+@app.command()
+@connection.asking
+def place(
+    copies: Annotated[
+        str | None, typer.Option(metavar="N", help='Replication factor of large files, or "all" for every member.')
+    ] = None,
+    without: Annotated[
+        list[str] | None, typer.Option(metavar="ID", help="Drain this member before removing it; repeatable.")
+    ] = None,
+    with_members: Annotated[
+        list[str] | None, typer.Option("--with", metavar="ID", help="Cancel the drain of this member; repeatable.")
+    ] = None,
+    with_all: Annotated[bool, typer.Option("--with-all", help="Cancel all drains.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the rebalancing plan without applying it.")] = False,
+) -> None:
+    """Set the replication factor of large files, drain members, and rebalance data.
+
+    With a replication factor below the number of members, the cluster can store more than its smallest disk. Run this
+    command after adding members and before removing one. Rebalancing runs in the background, and files remain readable
+    and writable. Settings that you omit are unchanged: a member keeps draining until you cancel that with --with or
+    --with-all.
+    """
+    if without and with_all:
+        raise typer.BadParameter("--without and --with-all cannot be used together")
+    number, leaving = _parse_copies(copies), [] if with_all else without or None
+    call = connection.run(
+        lambda client: (
+            client.cluster_placement(copies=number, without=leaving, with_members=with_members or (), plan=True)
+            if dry_run
+            else client.cluster_place(copies=number, without=leaving, with_members=with_members or ())
+        )
+    )
+    output.result(call, *_placement_lines(call))
+
+
+def _parse_copies(text: str | None) -> int | None:
+    if text is None:
+        return None
+    if text == "all":
+        return 0
+    if not (text.isascii() and text.isdigit()):
+        raise typer.BadParameter(f'--copies takes a number or "all", not {text!r}')
+    return int(text)
+
+
+Force = Annotated[
+    bool,
+    typer.Option(
+        "--force", help="Proceed even if other members are missing chunks. Chunks stored only on this member are lost."
+    ),
+]
+Wait = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the member has caught up and is a voter.")]
+Peer = Annotated[
+    str | None, typer.Option(metavar="HOST:PORT", help="New peer address of the member. Default: unchanged.")
+]
+Url = Annotated[str | None, typer.Option(metavar="URL", help="New HTTP API URL of the member. Default: unchanged.")]
+
+
+@app.command()
+@connection.asking
+def add(
+    member: Annotated[
+        str, typer.Argument(metavar="ID", help="ID of the new member, as set in its configuration file.")
+    ],
+    peer: Annotated[str, typer.Option(metavar="HOST:PORT", help="Peer address of the member.")],
+    url: Annotated[str, typer.Option(metavar="URL", help="HTTP API URL of the member.")],
+    wait: Wait = True,
+) -> None:
+    """Add a member to the cluster. Start its node with an empty data directory. It joins as a learner, and becomes a
+    voter once it has caught up."""
+    _change_and_wait(lambda client: client.cluster_add(member, peer, url), wait)
+
+
+@app.command()
+@connection.asking
+def replace(
+    member: Annotated[str, typer.Argument(metavar="ID", help="ID of the member whose host or disk was lost.")],
+    peer: Peer = None,
+    url: Url = None,
+    force: Force = False,
+    wait: Wait = True,
+) -> None:
+    """Replace a lost member with a node that has an empty data directory. The cluster permanently rejects the old data
+    directory."""
+    _change_and_wait(
+        lambda client: client.cluster_replace(member, peer, url, force=force, on_wait=_Reasons().show), wait
+    )
+
+
+@app.command()
+@connection.asking
+def move(
+    member: Annotated[str, typer.Argument(metavar="ID", help="ID of the member whose address has changed.")],
+    peer: Peer = None,
+    url: Url = None,
+) -> None:
+    """Change the addresses of a member, keeping its data. Start its node with the new addresses first."""
+    if peer is None and url is None:
+        raise InvalidRequest("specify the member's new address with --peer, --url or both")
+    found = connection.run(lambda client: client.cluster_move(member, peer, url))
+    output.result(found, f"{found.id}: {found.peer}, {found.url}")
+
+
+@app.command()
+@connection.asking
+def remove(
+    member: Annotated[str, typer.Argument(metavar="ID", help="ID of the member to remove.")], force: Force = False
+) -> None:
+    """Remove a member from the cluster. Afterwards, stop its node and delete its data directory.
+
+    The command first waits, for at most --timeout, until all of the member's chunks are replicated to other members.
+    """
+    connection.run(lambda client: client.cluster_remove(member, force=force, on_wait=_Reasons().show))
+    output.result({"removed": member}, f"{member}: removed")
+
+
+@app.command()
+@connection.asking
+def transfer(
+    to: Annotated[
+        str | None, typer.Argument(metavar="ID", help="ID of the new leader. Default: the most up-to-date follower.")
+    ] = None,
+) -> None:
+    """Transfer leadership to another member. No writes are lost."""
+
+    async def work(client: AsyncClient) -> ClusterStatus:
+        await client.cluster_transfer(to)
+        return await client.cluster_status()
+
+    found = connection.run(work)
+    output.result({"leader": found.leader}, f"leader: {found.leader.id if found.leader else 'not elected yet'}")
+
+
+@app.command()
+@connection.asking
+def wait(
+    away: Annotated[
+        list[str] | None, typer.Option("--away", metavar="ID", help="Do not wait for this member; repeatable.")
+    ] = None,
+    erased: Annotated[
+        bool,
+        typer.Option(
+            "--erased", help="Wait instead until all members have erased the versions deleted with `history --forget`."
+        ),
+    ] = False,
+) -> None:
+    """Wait until all members are reachable and have caught up. Only then is it safe to stop the next member."""
+    if erased:
+        if away:
+            raise typer.BadParameter("--erased and --away cannot be used together")
+        output.result(connection.run(wait_until_erased), "all forgotten versions have been erased from all members")
+        return
+    found = connection.run(lambda client: client.cluster_wait(away or (), on_wait=_Reasons().show))
+    there = ", ".join(member.id for member in found.members if member.id not in (away or ()))
+    lost = max((member.lost_chunks or 0 for member in found.members), default=0)
+    but = f", except for at least {plural(lost, 'chunk')} lost on all members (see `raftfs doctor`)" if lost else ""
+    output.result(found, f"{there}: up to date{but}")
+
+
+@app.command()
+@connection.asking
+def settings(
+    changes: Annotated[
+        list[str] | None, typer.Argument(metavar="NAME=NUMBER...", help="Settings to change. NAME= restores a default.")
+    ] = None,
+) -> None:
+    """Show or change the history retention settings.
+
+    Overwritten and deleted versions are kept for history_age_s seconds, up to history_versions versions per file.
+    """
+    wanted = dict(map(_parse_setting, changes or []))
+    found = connection.run(
+        lambda client: client.cluster_configure(wanted) if wanted else client.cluster_settings()
+    ).model_dump()
+    output.result(found, *(f"{name}={value}" for name, value in found.items()))
+
+
+def _parse_setting(text: str) -> tuple[str, int | None]:
+    name, equals, value = text.partition("=")
+    if not equals or (value and not (value.isascii() and value.isdigit())):
+        raise InvalidRequest(f"{text!r} is not of the form NAME=NUMBER, such as history_age_s=86400")
+    return name, int(value) if value else None
+
+
+class _Reasons:
+    """Shows why a command waits, at a pace that can be read."""
+
+    def __init__(self) -> None:
+        self._shown, self._shown_s = "", time.monotonic()
+
+    def show(self, reason: str) -> None:
+        if reason != self._shown and time.monotonic() - self._shown_s >= _QUIET_S:
+            self._shown, self._shown_s = reason, time.monotonic()
+            output.say(f"waiting: {reason}")
+
+
+def _change_and_wait(change: Callable[[AsyncClient], Awaitable[Member]], wait: bool) -> None:
+    """Make the change, and show the progress of the new member until it votes."""
+
+    async def work(client: AsyncClient) -> Member:
+        patience, said = Patience(), ""
+        member = await change(client)
+        line = _progress_text(member)
+        while wait and member.role == "learner":
+            if line != said:
+                output.say(line)
+                said = line
+            await patience.pause(_POLL_S, line, line)
+            try:
+                found = {one.id: one for one in (await client.cluster_status()).members}
+            except (Unavailable, DeadlineExceeded) as error:
+                line = f"{member.id}: progress unknown: {error.detail}"
+                continue
+            if member.id not in found:
+                raise NotFound(f"{member.id} was removed from the cluster while it was catching up")
+            member = found[member.id]
+            line = _progress_text(member)
+        return member
+
+    member = connection.run(work)
+    later = ", becomes a voter when it has caught up" if member.role == "learner" else ""
+    output.result(member, f"{member.id}: {member.role}{later}")
+
+
+def _progress_text(member: Member) -> str:
+    if not member.reachable:
+        reason = f" ({member.refused})" if member.refused else ""
+        return f"{member.id}: waiting for its node at {member.peer}{reason}"
+    behind = plural(member.lag or 0, "log entry", "log entries")
+    if member.missing_chunks is None:
+        return f"{member.id}: {behind} behind, missing chunks not counted yet"
+    full = "; its disk is full" if member.full else ""
+    return f"{member.id}: {behind} and {plural(member.missing_chunks, 'chunk')} behind{full}"
+
+
+def _status_lines(found: ClusterStatus) -> list[str]:
+    leader = found.leader.id if found.leader else "none"
+    health = "yes" if found.quorum else "NO (writes are unavailable; only stale reads are served)"
+    rows: list[tuple[object, ...]] = [
+        (
+            member.id,
+            "rejoining" if member.rejoining else member.role,
+            "yes" if member.reachable else "NO",
+            *("-" if value is None else value for value in (member.applied_index, member.lag, member.missing_chunks)),
+            _format_range(member.formats),
+            member.url,
+            member.peer,
+        )
+        for member in found.members
+    ]
+    return [
+        f"cluster {found.cluster_id}: leader {leader}, term {found.term}, revision {found.revision}, "
+        f"format {'-' if found.format is None else found.format}, quorum {health}"
+        + (f", identity {found.identity}" if found.identity else ""),
+        *output.columns([_STATUS_HEADS, *rows], right=[3, 4, 5]),
+        *_problem_lines(found),
+    ]
+
+
+def _problem_lines(found: ClusterStatus) -> list[str]:
+    reachable, refusing = {m.id for m in found.members if m.reachable}, {m.id for m in found.members if m.refused}
+    return [
+        *(f"{m.id} rejects connections from the responding node: {m.refused}" for m in found.members if m.refused),
+        *(
+            f"{m.id} cannot connect to {peer}: {reason}"
+            for m in found.members
+            for peer, reason in (m.cannot_connect or {}).items()
+            if peer in reachable or (found.node is not None and found.node.id == m.id and peer not in refusing)
+        ),
+        *(f"{m.id} is rejoining: {m.rejoining}" for m in found.members if m.rejoining),
+        *(f"{m.id} has a running clone on {m.clone_host}: stop it" for m in found.members if m.clone_host),
+        *(one.text for one in (found.node.checks if found.node else ()) if one.name == "members" and not one.ok),
+        *(
+            f"{m.id} has a state database that differs from that of the responding node"
+            for m in found.members
+            if m.differs
+        ),
+        *(
+            f"the clock of {m.id} is {_span(m.clock_ahead_ms)} {'ahead of' if m.clock_ahead_ms > 0 else 'behind'} the "
+            "cluster's time"
+            for m in found.members
+            if m.clock_ahead_ms is not None and abs(m.clock_ahead_ms) > limits.CLOCK_WRONG_MS
+        ),
+        *(f"the disk of {m.id} is full: the member cannot store new data" for m in found.members if m.full),
+        *(f"{m.id} has not erased all forgotten versions: {m.erasing}" for m in found.members if m.erasing),
+        *(
+            [f"snapshots prevent the erasure of {plural(found.forgotten_in_snapshots, 'forgotten version')}"]
+            if found.forgotten_in_snapshots
+            else []
+        ),
+        *(f"{m.id} is draining: no new chunks are placed on it" for m in found.members if m.leaving),
+        *([f"under-replicated placement slots: {found.slots_short} of 256"] if found.slots_short else []),
+        *(
+            f"{m.id} is missing {output.human_bytes(m.missing_bytes)}; that data has one replica fewer than it should"
+            for m in found.members
+            if m.missing_bytes
+        ),
+        *(
+            f"{m.id} is missing {plural(m.lost_chunks, 'chunk')} with no intact replica on any member: see its log"
+            for m in found.members
+            if m.lost_chunks
+        ),
+        *(
+            [f"stored timestamps are {_span(found.time_ahead_ms)} ahead of the members' clocks: expiry is paused"]
+            if found.time_ahead_ms
+            else []
+        ),
+    ]
+
+
+def _placement_lines(found: PlacementReport) -> list[str]:
+    def size(count: int | None) -> str:
+        return "unknown (a member is not responding)" if count is None else output.human_bytes(count)
+
+    plan = found.plan
+    where = plural(found.copies, "member") if found.copies else "every member"
+    rows: list[tuple[object, ...]] = [
+        (
+            member.id,
+            "-" if member.disk_bytes is None else output.human_bytes(member.disk_bytes),
+            member.slots,
+            "-" if member.missing_bytes is None else output.human_bytes(member.missing_bytes),
+            *(() if plan is None else (member.planned_slots, output.human_bytes(member.fetch_bytes or 0))),
+            "draining" if member.leaving else "",
+        )
+        for member in found.members
+    ]
+    head = ("ID", "DISK", "SLOTS", "MISSING", *(() if plan is None else ("PLANNED", "TO FETCH")), "")
+    lines = [
+        f"large files are stored on {where}: {output.human_bytes(found.used_bytes)} used, capacity "
+        f"{size(found.capacity_bytes)}",
+        *output.columns([head, *rows], right=[*range(1, len(head) - 1)]),
+    ]
+    if plan is not None:
+        lines.append(
+            f"with replication factor {plan.copies or 'all'}: capacity {size(plan.capacity_bytes)}; "
+            f"rebalancing moves {output.human_bytes(plan.moved_bytes)} and takes about "
+            f"{timedelta(seconds=plan.moved_s)}"
+        )
+        if plan.capacity_bytes is not None and plan.capacity_bytes < found.used_bytes:
+            lines.append(
+                "warning: the stored data exceeds this capacity, so disks will fill up; add a member or delete files"
+            )
+    if found.with_one_more_bytes is not None:
+        lines.append(f"with one more member: capacity {output.human_bytes(found.with_one_more_bytes)}")
+    return lines
+
+
+def _span(ms: int) -> str:
+    """Return a time span in words: "1:30:00"."""
+    return str(timedelta(seconds=abs(ms) // 1000))
+
+
+def _format_range(understood: FormatRange | None) -> str:
+    if understood is None:
+        return "-"
+    return str(understood.max) if understood.min == understood.max else f"{understood.min}-{understood.max}"

@@ -1,0 +1,83 @@
+"""``raftfs doctor``: find problems of a cluster, and say what to do about them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from raftfs.errors import DeadlineExceeded, RaftfsError, Unavailable
+from raftfs.wording import plural
+from raftfs_cli.arguments import connection
+from raftfs_cli.terminal import exit_codes, output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.client.doctor import Diagnosis, Finding
+
+
+@connection.asking
+def doctor(
+    config: Annotated[
+        Path | None,
+        typer.Option("--config", "-c", help="Also check this node configuration file and the files that it refers to."),
+    ] = None,
+) -> None:
+    """Check the health of every member, and report each problem with a suggested fix. Exits with code 1 if there are
+    problems.
+
+    This host must be able to reach the client port of every member. Problems that may be transient are checked again
+    before they are reported.
+    """
+    here = [] if config is None else _check_config(config)
+    try:
+        found = connection.run(lambda client: _diagnose(client, here))
+    except (Unavailable, DeadlineExceeded):
+        for line in (line for finding in here for line in _finding_lines(finding)):  # may explain why no server answers
+            output.say(line)
+        raise
+    output.result(found.as_json(), *_report_lines(found))
+    if found.findings:
+        raise typer.Exit(exit_codes.FAILURE)
+
+
+async def _diagnose(client: AsyncClient, here: list[Finding]) -> Diagnosis:
+    from raftfs.client.doctor import diagnose
+
+    return await diagnose(client, here)
+
+
+def _check_config(config: Path) -> list[Finding]:
+    """Return the problems in the configuration of a node on this machine, and in the files that it names."""
+    from raftfs.client.doctor import Finding
+    from raftfs.server.offline.check import check_files
+    from raftfs.settings import NodeSettings
+
+    try:
+        notes = check_files(NodeSettings.load(config))
+    except RaftfsError as error:
+        do = (
+            "fix this before restarting the node, or it will fail to start; `raftfs node check --files` repeats only "
+            "this check"
+        )
+        return [Finding("critical", "config", str(config), error.detail, do)]
+    return [
+        Finding("warning", "config", str(config), note, "change the configuration if this is not intended")
+        for note in notes
+    ]
+
+
+def _report_lines(found: Diagnosis) -> list[str]:
+    answering = sum(view.status is not None for view in found.views)
+    head = f"cluster {found.cluster_id}: {answering} of {len(found.views)} members responding; "
+    if not found.findings:
+        return [head + "no problems found"]
+    return [
+        head + f"{plural(len(found.findings), 'problem')} found",
+        *(line for one in found.findings for line in _finding_lines(one)),
+    ]
+
+
+def _finding_lines(finding: Finding) -> tuple[str, str]:
+    return f"{finding.severity}: {finding.where}: {finding.what}", f"  fix: {finding.do}"

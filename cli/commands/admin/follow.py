@@ -1,0 +1,320 @@
+"""``raftfs follow``: keep a second site as the first one is, tell how far it is, and change their roles."""
+
+from __future__ import annotations
+
+import datetime
+import logging
+import re
+import time
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from raftfs import limits
+from raftfs.errors import InvalidRequest, NotFound
+from raftfs_cli.arguments import amounts, connection
+from raftfs_cli.terminal import exit_codes, output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.follow import FailedPath, FollowStatus, Lag, Marker, Rate
+
+_FOLLOWING: Final = {"--from", "--to", "PATH", "--rate", "--with", "--once"}
+_GOES_WITH: Final = {
+    "--status": {"--from", "--to"},
+    "--promote": {"--from", "--to"},
+    "--forget": {"--from"},
+    "--detach": {"--from", "--to"},
+    "--back": {"--from", "--to", "--rate", "--with", "--once", "--force"},
+    "--reseed": _FOLLOWING,
+    "--change-paths": _FOLLOWING,
+    "--delete-before": _FOLLOWING,
+}
+"""Option that chooses what to do → the others that it takes, besides those for connections."""
+
+
+def _text(*names: str, metavar: str, help: str) -> Any:
+    return typer.Option(*names, metavar=metavar, help=help, show_default=False)
+
+
+def _flag(name: str, help: str) -> Any:
+    return typer.Option(name, help=help)
+
+
+@connection.asking
+def follow(
+    paths: Annotated[
+        list[str] | None, typer.Argument(metavar="[PATH]...", help="Paths to replicate. Default: /.")
+    ] = None,
+    source: Annotated[
+        str | None, _text("--from", metavar="URL", help="The source cluster. Default: as for --endpoint.")
+    ] = None,
+    to: Annotated[str | None, _text("--to", metavar="URL", help="The standby cluster, or s3://BUCKET/PREFIX.")] = None,
+    to_token: Annotated[str | None, _text(metavar="TOKEN", help="Access token for the target, or @FILE.")] = None,
+    to_ca: Annotated[str | None, _text(metavar="FILE", help="CA certificate of the target. Default: --ca.")] = None,
+    to_cert: Annotated[str | None, _text(metavar="FILE", help="Client certificate for the target.")] = None,
+    to_key: Annotated[str | None, _text(metavar="FILE", help="Private key for --to-cert.")] = None,
+    rate: Annotated[
+        list[str] | None,
+        _text(metavar="[TIMES=]SIZE", help="Bandwidth limit in bytes per second: 50M, or 08:00-18:00=5M. Repeatable."),
+    ] = None,
+    jobs: Annotated[
+        int, typer.Option(min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel transfers.")
+    ] = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    extras: Annotated[
+        list[str] | None, _text("--with", metavar="KIND", help="Also replicate tokens, quotas or settings. Repeatable.")
+    ] = None,
+    once: Annotated[bool, typer.Option("--once", help="Exit once the target has caught up with the source.")] = False,
+    compare: Annotated[
+        bool, typer.Option("--compare", help="Compare all files first, for example after a recovery of the source.")
+    ] = False,
+    status: Annotated[bool, typer.Option("--status", help="Show the replication status and lag, and exit.")] = False,
+    promote: Annotated[
+        bool, typer.Option("--promote", help="Promote the standby to a writable cluster (failover or switchover).")
+    ] = False,
+    back: Annotated[
+        bool, typer.Option("--back", help="Fail back: make the old source a standby of the promoted cluster.")
+    ] = False,
+    force: Annotated[bool, _flag("--force", "With --back: accept a cluster that was not the original source.")] = False,
+    change_paths: Annotated[bool, _flag("--change-paths", "Change the replicated paths to those given.")] = False,
+    reseed: Annotated[
+        bool, _flag("--reseed", "Replace all files on the target with a fresh copy of the source.")
+    ] = False,
+    delete_before: Annotated[
+        bool, _flag("--delete-before", "Apply deletions first, to free space on a full target.")
+    ] = False,
+    detach: Annotated[bool, _flag("--detach", "Stop replication permanently, leaving both clusters writable.")] = False,
+    forget: Annotated[
+        str | None, _text(metavar="NAME", help="Remove a retired target from the source's status and metrics.")
+    ] = None,
+) -> None:
+    """Replicate a cluster asynchronously to a standby cluster or an S3 bucket.
+
+    For disaster recovery, the replicator copies all files and then applies each change from the source to the target,
+    exactly once and in order. It stores no local state and resumes where it stopped. If you run two replicators for the
+    same target, only one is active at a time. --token, --ca and --cert apply to the source.
+
+    Failover: if the source is lost, run --promote with only --to. Switchover: with --from as well, the source becomes
+    read-only first, so no writes are lost. Failback: --back --from PROMOTED --to OLD merges the changes that only the
+    old source has, and then replicates to it.
+    """
+    given = {"--from": source, "--to": to, "PATH": paths, "--rate": rate, "--with": extras, "--once": once}
+    given |= {"--compare": compare, "--status": status, "--promote": promote, "--back": back, "--forget": forget}
+    given |= {"--force": force, "--detach": detach}
+    given |= {"--change-paths": change_paths, "--reseed": reseed, "--delete-before": delete_before}
+    mode = _choose_mode({name for name, value in given.items() if value})
+    if source is not None:
+        connection.choose([source])
+    kinds = [kind.strip() for text in extras for kind in text.split(",")] if extras else None if back else []
+    how: dict[str, Any] = {"jobs": jobs, "extras": kinds, "compare": compare, "once": once}
+    how |= {"change_paths": change_paths, "reseed": reseed, "delete_before": delete_before, "rates": rate or ()}
+    secrets = {"token": to_token, "ca": to_ca, "cert": to_cert, "key": to_key}
+    connection.run(partial(_run, mode=mode, given=given, secrets=secrets, how=how), talks=False)
+
+
+async def _run(
+    client: AsyncClient, *, mode: str | None, given: dict[str, Any], secrets: dict[str, Any], how: dict[str, Any]
+) -> None:
+    """``given``: the options by name. ``secrets``: those for the target. ``how``: the arguments of ``follow``."""
+    logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s")
+    logging.getLogger("raftfs.follow").setLevel(logging.INFO)
+    to, paths, has_source = given["--to"], given["PATH"] or ["/"], given["--from"] is not None
+    if to is None:
+        return await _ask_source(client, given["--forget"])
+    how["rates"] = [_read_rate(text) for text in how["rates"]]
+    if to.lower().startswith("s3://"):
+        refused = {f"--to-{name}": secrets[name] for name in ("token", "cert", "key")}
+        refused |= {name: given[name] for name in ("--with", "--back", "--delete-before")}
+        refused |= {"--promote with --from": given["--promote"] and has_source}
+        if names := [name for name, value in refused.items() if value]:
+            raise typer.BadParameter(f"a bucket target does not support {', '.join(names)}")
+        return await _use_bucket(client, to, secrets["ca"], mode, paths, how, has_source=has_source)
+    async with _connect(client, to, **secrets) as target:
+        return await _Sites(client, target, has_source).do(mode, paths, how, force=given["--force"])
+
+
+def _choose_mode(given: set[str]) -> str | None:
+    """Return the option that chooses what to do; None for following. Raises BadParameter."""
+    mode = next((name for name in _GOES_WITH if name in given), None)
+    if mode is not None and (others := given - {mode} - _GOES_WITH[mode]):
+        raise typer.BadParameter(f"{mode} cannot be combined with {', '.join(sorted(others))}")
+    if "--force" in given and mode != "--back":
+        raise typer.BadParameter("--force requires --back")
+    if "--to" not in given and mode not in ("--status", "--forget"):
+        raise typer.BadParameter("specify the target with --to")
+    return mode
+
+
+def _connect(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
+    """Return a client for the target. The source's token and certificate are never shown there."""
+    from raftfs.client.options import exactly, resolve_endpoints
+
+    options = replace(source.options, endpoints=resolve_endpoints(url), ca=ca or source.options.ca, **secrets)
+    return exactly(type(source), options)
+
+
+@dataclass
+class _Sites:
+    """Two clusters. ``has_source``: the user has named the source, so it can be reached."""
+
+    source: AsyncClient
+    target: AsyncClient
+    has_source: bool
+
+    async def do(self, mode: str | None, paths: list[str], how: dict[str, Any], *, force: bool) -> None:
+        from raftfs import follow as following
+
+        if mode == "--status":
+            return await self._show_status()
+        if mode == "--promote":
+            return await self._promote(how["jobs"])
+        if mode == "--detach":
+            marker = await following.detach(self.target, self.source if self.has_source else None)
+            lines = [] if self.has_source else ["if the source is still running, repeat this command with --from"]
+            return _show(marker, await self._failures(), *lines)
+        if mode == "--back":
+            paths = await following.go_back(self.source, self.target, force=force)
+        marker = await following.follow(self.source, self.target, paths, **how)
+        _show(marker, failures := await self._failures())
+        if failures and how["once"]:
+            raise typer.Exit(exit_codes.FAILURE)
+        return None
+
+    async def _failures(self) -> list[FailedPath]:
+        from raftfs.follow import read_status
+
+        return (await read_status(self.target)).failures or []
+
+    async def _show_status(self) -> None:
+        from raftfs.follow import measure_lag, read_status
+
+        status = await read_status(self.target)
+        if (marker := status.marker) is None:
+            raise NotFound(f"the cluster {status.cluster_id} is not a standby, and never has been")
+        lag, age_s = _last_report(status)
+        if self.has_source and not marker.is_promoted and not marker.is_returning:
+            lag = await measure_lag(self.source, marker, self.target)
+            lag.failed_files = sum(one.files for one in status.failures or ())
+            lines = [f"replication lag: {_describe_lag(lag)}"]
+        else:
+            lines = [] if lag is None else [f"last report, {age_s:.0f} s ago: {_describe_report(lag)}"]
+        if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
+            lines.append(f"NO replicator has reached both clusters for {age_s:.0f} s")
+        _show(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
+
+    async def _promote(self, jobs: int) -> None:
+        from raftfs.follow import change_sites, promote, read_status
+
+        if self.has_source:
+            marker = await change_sites(self.source, self.target, jobs=jobs)
+            line = f"the cluster {marker.source} is now read-only; use --back to make it a standby"
+            return _show(marker, await self._failures(), line)
+        lag, age_s = _last_report(await read_status(self.target))
+        when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
+        lines = [] if lag is None else [f"last report, at {when}: {_describe_report(lag)}"]
+        return _show(await promote(self.target), await self._failures(), *lines, lag=lag, report_age_s=age_s)
+
+
+async def _use_bucket(
+    source: AsyncClient, url: str, ca: str | None, mode: str | None, paths: list[str], how: dict[str, Any], *,
+    has_source: bool,
+) -> None:  # fmt: skip
+    from raftfs.follow import forget_target, measure_lag
+    from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record, verify_bucket
+
+    del how["extras"], how["delete_before"]
+    lag = None
+    with Bucket(url, ca=ca) as bucket:
+        if mode in ("--promote", "--detach"):
+            record = await promote_bucket(bucket)
+            if has_source:
+                with suppress(NotFound):
+                    await forget_target(source, bucket.url)
+        elif mode != "--status":
+            record = await follow_to_bucket(source, bucket, paths, **how)
+        else:
+            record = await read_record(bucket)
+            if has_source:
+                lag = await measure_lag(source, await verify_bucket(source, bucket, record.marker))
+    failures, lines = record.failures().entries, []
+    if lag is not None:
+        lag.failed_files = sum(one.files for one in failures)
+        lines = [f"replication lag: {_describe_lag(lag)}"]
+    _show(record.marker, failures, *lines, lag=lag)
+    if mode not in ("--status", "--promote", "--detach") and record.left_out:
+        raise typer.Exit(exit_codes.FAILURE)
+
+
+async def _ask_source(source: AsyncClient, forget: str | None) -> None:
+    """Show the reports that a site has, after deleting one."""
+    from raftfs.follow import forget_target, read_status
+
+    if forget is not None:
+        await forget_target(source, forget)
+    status = await read_status(source)
+    lines = [
+        f"{one.target} replicates from {one.source}; last report, {one.age_s:.0f} s ago: {_describe_report(one.lag)}"
+        for one in status.lags
+    ]
+    output.result({"lags": status.lags}, *lines or [f"no replicator is reporting to the cluster {status.cluster_id}"])
+
+
+def _last_report(status: FollowStatus) -> tuple[Lag, float] | tuple[None, None]:
+    """Return the lag of a target as a replicator has reported it, and the age of that report."""
+    return next(((one.lag, one.age_s) for one in status.lags if one.target == status.cluster_id), (None, None))
+
+
+def _read_rate(text: str) -> Rate:
+    from raftfs.follow import Rate
+
+    found = re.fullmatch(r"(?:([01]?[0-9]|2[0-3]):([0-5][0-9])-([01]?[0-9]|2[0-4]):([0-5][0-9])=)?(.*)", text)
+    if found is None or not (size := amounts.read_bytes(found[5].upper())):
+        raise InvalidRequest(
+            f"--rate {text} is not a valid rate: specify bytes per second, such as 50M or 08:00-18:00=5M"
+        )
+    first, minute, last, last_minute = (int(number or 0) for number in found.groups()[:4])
+    return Rate(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
+
+
+def _describe_report(lag: Lag) -> str:
+    if lag.is_diverged:
+        return (
+            "replication STOPPED: the source has lost changes. Run --status with --from and --to to see the next steps"
+        )
+    return f"the replication lag was {_describe_lag(lag)}"
+
+
+def _describe_lag(lag: Lag) -> str:
+    failed = f"{lag.failed_files} skipped file{'s' * (lag.failed_files != 1)}" if lag.failed_files else ""
+    if not lag.revisions:
+        return failed or "zero"
+    revisions = f"{lag.revisions} revision{'s' * (lag.revisions != 1)}"
+    behind = f"{revisions} ({output.human_bytes(lag.bytes)}, {lag.seconds:.0f} s)"
+    return f"{behind}, and {failed}" if failed else behind
+
+
+def _describe_failure(failure: FailedPath) -> str:
+    what = failure.path if failure.files == 1 else f"{failure.files} files in {failure.path}"
+    return f"NOT replicated: {what}: {failure.reason}"
+
+
+def _show(marker: Marker, failures: list[FailedPath], *more: str, **fields: object) -> None:
+    """Print a marker, and the files that were skipped. ``more``: further lines; ``fields``: the same for --json."""
+    what = f"{', '.join(marker.paths)} of the cluster {marker.source}"
+    role = f"is promoted; it used to replicate {what}" if marker.is_promoted else f"replicates {what}"
+    if marker.is_returning:
+        state = "it is the former source and is read-only; a replicator still has to merge its last changes"
+    elif marker.revision is not None:
+        state = f"it has all changes up to revision {marker.revision}"
+        state += f" ({output.local_time(marker.time_ms)})" if marker.time_ms else ""
+        state += ", EXCEPT for the files listed below" if failures else ""
+    elif marker.turn:
+        state = "the initial copy is NOT complete: files are missing"
+    else:
+        state = "it has only its own earlier files, and NO changes from the other cluster"
+    fields |= {"left_out": {one.path: one.reason for one in failures}}
+    fields |= {"failed_files": sum(one.files for one in failures)}
+    output.result(marker.model_dump() | fields, f"the target {role}", state, *more, *map(_describe_failure, failures))

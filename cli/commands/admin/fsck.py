@@ -1,0 +1,155 @@
+"""``raftfs fsck``: read all data of a running cluster, or of one stopped node, and repair damage."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from raftfs import limits
+from raftfs.errors import DeadlineExceeded, Unavailable
+from raftfs.wording import plural
+from raftfs_cli.arguments import connection
+from raftfs_cli.arguments.deadline import Patience
+from raftfs_cli.terminal import exit_codes, output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import ScrubReport
+    from raftfs.server.offline.fsck import Report
+
+
+@connection.asking
+def fsck(
+    config: Annotated[Path | None, typer.Option("--config", "-c", help="Configuration file of a stopped node.")] = None,
+    data_dir: Annotated[
+        Path | None, typer.Option(help="Data directory of a stopped node, instead of --config.")
+    ] = None,
+    repair: Annotated[
+        bool,
+        typer.Option(
+            "--repair",
+            help="Move corrupt data aside. At its next start, the node fetches that data from the other members.",
+        ),
+    ] = False,
+    chunks: Annotated[bool, typer.Option("--chunks", help="Also verify the content of every chunk.")] = False,
+) -> None:
+    """Check all stored data for corruption.
+
+    In a running cluster, every member verifies its data and repairs corruption from the other replicas. With --config
+    or --data-dir, the command checks one stopped node instead, and modifies it only with --repair.
+
+    Exits with code 9 if corruption remains, and with code 5 if a member is unreachable.
+    """
+    from raftfs.server.data_directory import lock
+    from raftfs.server.offline.fsck import as_json, examine
+    from raftfs.server.offline.fsck import repair as repair_all
+    from raftfs_cli.commands.admin.recover import stopped_node
+
+    if config is None and data_dir is None:
+        if repair or chunks:
+            raise typer.BadParameter(
+                "--repair and --chunks apply only to a stopped node: specify it with --config or --data-dir"
+            )
+        return _check_cluster()
+    folder, values = stopped_node(config, data_dir)
+    if not folder.is_dir():
+        raise FileNotFoundError(f"the data directory {folder} does not exist")
+    held = lock(folder)
+    try:
+        report = examine(folder, chunks=chunks)
+        done = repair_all(report, values) if repair and report.findings else []
+    finally:
+        os.close(held)
+    output.result(as_json(report, done), *_report_lines(report, done))
+    if report.findings and not repair:
+        raise typer.Exit(exit_codes.DAMAGED)
+
+
+def _check_cluster() -> None:
+    reports = connection.run(_scrub_members)
+    output.result({"members": reports}, *(line for report in reports for line in _member_lines(report)))
+    if any(report.lost_chunks or _open_damages(report) for report in reports):
+        raise typer.Exit(exit_codes.DAMAGED)
+    if not all(report.reachable for report in reports):
+        raise typer.Exit(exit_codes.UNAVAILABLE)
+
+
+async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
+    """Let every member read all its data. Then give members with damage some time for the repair."""
+    patience, said, left = Patience(), "", round(limits.FSCK_REPAIR_S_MAX / limits.FSCK_POLL_S)
+    reports = await client.cluster_scrub(start=True)
+    while any(report.running for report in reports) or (left > 0 and any(map(_may_change, reports))):
+        left -= not any(report.running for report in reports)
+        awaited = ", ".join(report.id for report in reports if report.running or _may_change(report))
+        read = [report.bytes for report in reports]
+        await patience.pause(limits.FSCK_POLL_S, read, f"verification of the data on {awaited}")
+        failure = ""
+        try:
+            reports = await client.cluster_scrub()
+        except (Unavailable, DeadlineExceeded) as error:
+            failure = f"progress unknown: {error.detail}"
+        busy = [report for report in reports if report.running and report.bytes > limits.CHUNK_BYTES]
+        line = failure or ", ".join(f"{report.id}: {output.human_bytes(report.bytes)}" for report in busy)
+        if line and line != said:
+            output.say(f"reading: {line}")
+            said = line
+    return reports
+
+
+def _may_change(report: ScrubReport) -> bool:
+    """Return True if the report of a member may still change. A node that gets a new database restarts, and cannot be
+    reached for a moment."""
+    return not report.reachable or _open_damages(report) > report.lost_chunks + report.lost_contents
+
+
+def _open_damages(report: ScrubReport) -> int:
+    return sum(damage.repaired_from is None for damage in report.damages)
+
+
+def _member_lines(report: ScrubReport) -> list[str]:
+    if not report.reachable:
+        return [f"{report.id}: unreachable, not checked"]
+    found = plural(len(report.damages), "corrupt item") if report.damages else "no corruption found"
+    lines = [f"{report.id}: {output.human_bytes(report.bytes)} read, {found}"]
+    for damage in report.damages:
+        source = damage.repaired_from
+        lines.append(f"  {damage.what}: {f'repaired from {source}' if source else 'NOT REPAIRED YET'}")
+    if report.lost_chunks:
+        lines.append(
+            f"  no member has an intact replica of {plural(report.lost_chunks, 'chunk')}: the log of "
+            f"{report.id} lists the affected files"
+        )
+    if report.lost_contents:
+        lines.append(
+            f"  no member has an intact replica of {plural(report.lost_contents, 'small file version')}: restore the "
+            "affected files from a backup, overwrite them or delete them, then remove their old versions with `raftfs "
+            "history --forget`"
+        )
+    return lines
+
+
+def _report_lines(report: Report, done: list[str]) -> list[str]:
+    lines = [f"corrupt {finding.part}: {finding.detail}" for finding in report.findings]
+    lines += [f"note: {note}" for note in report.notes]
+    if report.log is not None:
+        lines.append(f"log: entries {report.log[0]} to {report.log[1]}")
+    if report.applied is not None:
+        lines.append(f"state: applied up to entry {report.applied.index}")
+    if report.chunks is not None:
+        lines.append(f"chunks: {report.chunks} read")
+    lines += done
+    if done:
+        lines.append(
+            "start the node: it will fetch the missing data from the other members; `raftfs cluster status` shows the "
+            "progress"
+        )
+    elif report.findings:
+        lines.append(
+            f"{report.data_dir} is corrupt; run with --repair so that the node fetches the data from the other members"
+        )
+    else:
+        lines.append(f"no corruption found in {report.data_dir}")
+    return lines

@@ -1,0 +1,289 @@
+"""``raftfs recover``: make a cluster of one from a surviving node, after a majority of the members was lost for
+good."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import msgspec
+import typer
+
+from raftfs import limits
+from raftfs.disk import text_files
+from raftfs.errors import ConfigError, Conflict, InvalidRequest
+from raftfs.wording import decoding_problem, plural
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from raftfs.server.offline.recovery import Lost, Recovery, Survey, Survivor
+    from raftfs.settings import NodeSettings
+
+
+def recover(
+    config: Annotated[Path | None, typer.Option("--config", "-c", help="The node's configuration file.")] = None,
+    data_dir: Annotated[
+        Path | None, typer.Option("--data-dir", help="The node's data directory, instead of --config.")
+    ] = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Report what could be lost, without changing anything.")
+    ] = False,
+    verify: Annotated[bool, typer.Option("--verify", help="Also verify the content of every chunk.")] = False,
+    compare: Annotated[
+        list[Path] | None,
+        typer.Option(help="Output file of --dry-run --json from another surviving node; repeatable."),
+    ] = None,
+    join: Annotated[
+        bool,
+        typer.Option("--join", help="Prepare another surviving node to join the recovered cluster with its chunks."),
+    ] = False,
+    yes: Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")] = False,
+    json: output.Json = False,
+) -> None:
+    """Recover from a permanent loss of quorum by turning a stopped, surviving node into a single-node cluster.
+
+    Use this only if a majority of the voters cannot be brought back. Writes that they acknowledged without this node
+    are lost. Never restart the other members with their old data.
+
+    Use --join on each other surviving node so that it can join the recovered cluster as a new member. It keeps its
+    chunks, which may be the only replicas. Its Raft log and state database belong to the old cluster and are moved
+    aside.
+
+    Exits with code 4 if there is nothing to recover or if another surviving node has more data. If the command rejects
+    the recovery, it changes nothing.
+    """
+    from raftfs.server.offline.recovery import choose, survivor
+
+    where, values = stopped_node(config, data_dir)
+    if join:
+        if dry_run or verify or compare:
+            raise typer.BadParameter("--join cannot be combined with --dry-run, --verify or --compare")
+        _join(where, yes)
+        return
+    with _log_errors_only(), survivor(where, values) as found:
+        if found.begun is not None:
+            _resume(found, found.begun, dry_run)
+            return
+        others = [*map(_load_survey, compare or [])]
+        survey = found.survey(read_chunks=verify, others=others)
+        surveys = [survey, *others]
+        if not json:
+            output.emit(*_survey_lines(survey, found.last))
+        best = choose(surveys)
+        if not json:
+            output.emit(*_comparison_lines(surveys, best))
+        if dry_run:
+            if json:
+                seen = msgspec.to_builtins(survey)
+                output.result({**seen, "choose": best.id, "recovered": msgspec.to_builtins(found.last)})
+            return
+        if best is not survey:
+            raise Conflict(f"{best.id} has more data than {survey.id}: recover {best.id} instead. Nothing was changed")
+        if survey.is_alone:
+            raise Conflict(f"{survey.id} is already the only voter of its cluster and needs no recovery: start it")
+        if not yes:
+            _confirm(survey)
+        done = found.recover(survey)
+    _show_done(done)
+
+
+@contextmanager
+def _log_errors_only() -> Iterator[None]:
+    """Print only errors of the server's code, without its log messages."""
+    logger = logging.getLogger("raftfs")
+    before = logger.level
+    logger.setLevel(logging.ERROR)
+    try:
+        yield
+    finally:
+        logger.setLevel(before)
+
+
+def stopped_node(config: Path | None, data_dir: Path | None) -> tuple[Path, NodeSettings | None]:
+    """Return the data directory of a node, and its configuration if that is given."""
+    from raftfs.settings import NodeSettings
+
+    if (config is None) == (data_dir is None):
+        raise typer.BadParameter("specify either --config FILE or --data-dir DIRECTORY")
+    if config is None:
+        assert data_dir is not None
+        return data_dir, None
+    values = NodeSettings.load(config)
+    return values.data_dir, values
+
+
+def _load_survey(path: Path) -> Survey:
+    from raftfs.server.offline.recovery import Survey
+
+    try:
+        return msgspec.json.decode(text_files.read(path), type=Survey)
+    except (msgspec.MsgspecError, text_files.NotText) as error:
+        problem = decoding_problem(error) if isinstance(error, msgspec.MsgspecError) else error
+        raise ConfigError(f"{path} is not the output of `raftfs recover --dry-run --json`: {problem}") from error
+
+
+def _resume(found: Survivor, begun: Recovery, dry_run: bool) -> None:
+    if dry_run:
+        raise Conflict(
+            f"a recovery of {begun.id} was started at {_utc(begun.time_ms)} and interrupted. To finish it, run "
+            "`raftfs recover` without --dry-run, or start the node"
+        )
+    output.say(f"finishing the recovery that was started at {_utc(begun.time_ms)}")
+    _show_done(found.resume())
+
+
+def _join(data_dir: Path, yes: bool) -> None:
+    from raftfs.server.offline.joining import joiner
+
+    with _log_errors_only(), joiner(data_dir) as found:
+        if not yes:
+            output.say(
+                f"{found.identity.id} will discard its Raft log and state database, and keep its chunks. Continue "
+                "only if the "
+                f"recovered cluster is running.\nType the name of the cluster ({found.identity.cluster_id}) to "
+                "continue:"
+            )
+            _require_typed(found.identity.cluster_id)
+        aside = found.let_go()
+    output.result(
+        {"ready": found.identity.id, "aside": str(aside)},
+        f"{found.identity.id} is ready to join. Its old Raft log and state database are in {aside}; delete that "
+        "directory once the cluster is healthy",
+        "next: start it (raftfs node run), and add it to the recovered cluster (raftfs cluster add)",
+    )
+
+
+def _confirm(survey: Survey) -> None:
+    others = ", ".join(member.id for member in survey.members if member.id != survey.id) or "no others"
+    output.say(
+        f"{survey.id} will become a single-node cluster with the data described above. The other members ({others}) "
+        "must never be "
+        "started again with their old data: together they could continue as the old cluster (split brain) and "
+        "acknowledge writes that this one will never have.\n"
+        f"Type the name of the cluster ({survey.cluster_id}) to continue:"
+    )
+    _require_typed(survey.cluster_id)
+
+
+def _require_typed(cluster_id: str) -> None:
+    if not sys.stdin.isatty():
+        text_files.recode(sys.stdin)
+    if sys.stdin.readline().strip() != cluster_id:
+        raise InvalidRequest(
+            "the input does not match the cluster name; nothing was changed (use --yes to skip the confirmation)"
+        )
+
+
+def _show_done(done: Recovery) -> None:
+    others = ", ".join(member.id for member in done.former if member.id != done.id) or "none"
+    output.result(
+        {"recovered": msgspec.to_builtins(done)},
+        f"{done.id} is a single-node cluster as of log entry {done.index} (term {done.term}); its data directory has "
+        "the new "
+        f"uuid {done.uuid}",
+        f"never restart these members with their old data: {others}",
+        "next: start it (raftfs node run), then add new members (raftfs cluster add), with empty data directories or, "
+        "for other surviving nodes, after raftfs recover --join",
+    )
+
+
+def _survey_lines(survey: Survey, last: Recovery | None) -> list[str]:
+    """Return the report of a survey: the node's log and members, changes that may not have been committed, and data
+    that are lost."""
+    lines = [
+        f"node {survey.id} of cluster {survey.cluster_id}, uuid {survey.uuid}, data in {survey.data_dir}",
+        f"log: term {survey.term}; last entry (term {survey.last_term}, index {survey.last_index}); applied up to "
+        f"index {survey.applied_index}, revision {survey.revision}",
+        f"time of the last write in the log: {_utc(survey.last_entry_ms)}",
+        f"members since entry {survey.members_index}:",
+        *(
+            f"  {m.id}  {'voter' if m.voter else 'learner'}  {m.peer}  {m.url}{'  this node' * (m.id == survey.id)}"
+            for m in survey.members
+        ),
+    ]
+    if last is not None:
+        lines.append(f"previously recovered at {_utc(last.time_ms)}, at entry {last.index}")
+    if survey.role == "learner":
+        lines.append(
+            f"CAUTION: {survey.id} was a learner, not a voter. It may be missing writes that were acknowledged long ago"
+        )
+    if survey.role == "removed":
+        lines.append(
+            f"CAUTION: {survey.id} had been removed from the cluster. It is missing all writes since its removal"
+        )
+    return [*lines, *_uncommitted_lines(survey), *_loss_lines(survey), *_caution_lines(survey)]
+
+
+def _uncommitted_lines(survey: Survey) -> list[str]:
+    if not survey.open_entries:
+        return ["in doubt: nothing. All log entries were applied, so all were committed"]
+    head = (
+        f"in doubt: {plural(survey.open_entries, 'log entry', 'log entries')} not known to be committed. Recovery "
+        "commits "
+        f"all such entries, which advances the store to revision {survey.revision_after}. Changes affected: "
+        f"{len(survey.open_changes)}"
+    )
+    shown = [f"  entry {c.index}  {_utc(c.time_ms)}  {c.text}: {c.result}" for c in survey.open_changes]
+    return [head, *_shorten(shown)]
+
+
+def _loss_lines(survey: Survey) -> list[str]:
+    looked = "checksums verified" if survey.chunks_read else "checksums not verified; use --verify"
+    if not (survey.missing_chunks or survey.lost_files or survey.lost_versions):
+        return [f"lost: nothing that this node's log and state refer to. All chunks are present ({looked})"]
+    lines = [
+        f"lost: {plural(survey.missing_chunks, 'chunk')}, {plural(survey.missing_bytes, 'byte')} ({looked}). "
+        "Incomplete or corrupt:"
+    ]
+    kinds = {"files": survey.lost_files, "old versions": survey.lost_versions, "uploads": survey.lost_uploads}
+    for what, lost in kinds.items():
+        lines.append(f"  {what}: {len(lost)}")
+        lines += _shorten(f"    {_lost_text(one)}" for one in lost)
+    return lines
+
+
+def _lost_text(one: Lost) -> str:
+    at = f", revision {one.revision}" if one.revision else ""
+    return f"{one.path}  {plural(one.size, 'byte')}{at}: {plural(one.missing_bytes, 'byte')} missing"
+
+
+def _caution_lines(survey: Survey) -> list[str]:
+    return [
+        "unknown: this node cannot detect writes that the other members acknowledged after its last log entry. "
+        f"If it was partitioned or stopped before the others failed, all writes after {_utc(survey.last_entry_ms)} "
+        "are lost",
+        f"(last term, last index) of this node: {survey.rank}. If several members survived, use --compare to choose "
+        "one: "
+        "the node with the highest values may be missing entries that another knows to be committed",
+    ]
+
+
+def _comparison_lines(surveys: Sequence[Survey], best: Survey) -> list[str]:
+    if len(surveys) == 1:
+        return []
+    shown = ", ".join(
+        f"{s.id} {s.rank}, applied {s.applied_index}, missing {plural(s.missing_bytes, 'byte')}" for s in surveys
+    )
+    return [f"survivors, by (last term, last index): {shown}. Recover {best.id}"]
+
+
+def _shorten(lines: Iterable[str]) -> list[str]:
+    shown = list(lines)
+    more = len(shown) - limits.RECOVERY_LINES_MAX
+    return [
+        *shown[: limits.RECOVERY_LINES_MAX],
+        *([f"    and {more} more (use --json to list all)"] if more > 0 else []),
+    ]
+
+
+def _utc(time_ms: int | None) -> str:
+    """Return a time in milliseconds since 1970 in UTC, for people."""
+    if time_ms is None:
+        return "-"
+    return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3] + " UTC"

@@ -1,0 +1,231 @@
+"""``raftfs token``: create, list and revoke tokens, and show your own rights."""
+
+from __future__ import annotations
+
+import sys
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from raftfs.errors import ConfigError
+from raftfs_cli.arguments import connection
+from raftfs_cli.arguments.amounts import read_seconds
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import ShareEntry, TokenEntry, Whoami
+
+_SHARES_SHOWN: Final = 20
+
+app = typer.Typer(help="Manage access tokens, S3 access keys and permissions.")
+
+
+@app.command()
+def new(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="Token file, created readable only by you.")],
+    json: output.Json = False,
+) -> None:
+    """Generate a token in FILE, unless the file exists, and print its SHA-256 digest for root_tokens in the node
+    configuration."""
+    _, digest = _keep_token(file)
+    output.result({"file": str(file), "sha256": digest}, digest)
+
+
+@app.command()
+@connection.asking
+def create(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the client, for the audit log.")],
+    grants: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[ROLE:PATH...]",
+            help="Permissions: the role reader, writer or admin on PATH and its contents. Without any, the token can "
+            "only read the cluster status.",
+        ),
+    ] = None,
+    file: Annotated[
+        Path | None,
+        typer.Option(
+            help="Save the token to this file instead of printing it. If the file exists, its token is registered."
+        ),
+    ] = None,
+    certificate: Annotated[
+        bool,
+        typer.Option(
+            "--certificate", help="Instead of creating a token, authorize client certificates issued for NAME."
+        ),
+    ] = False,
+    s3: Annotated[
+        bool,
+        typer.Option("--s3", help="Create an S3 access key with the ID NAME, and print its secret."),
+    ] = False,
+    expires: Annotated[
+        str | None, typer.Option(metavar="TIME", help="Expire after this time, such as 90s, 15m, 12h or 30d.")
+    ] = None,
+    rate: Annotated[
+        int, typer.Option(metavar="N", min=0, help="Rate limit in requests per second per node; 0 means no limit.")
+    ] = 0,
+) -> None:
+    """Create an access token or an S3 access key, or authorize a client certificate. The secret is shown only once."""
+    if certificate and file is not None:
+        raise typer.BadParameter("cannot be combined with --certificate, which creates no token", param_hint="--file")
+    if s3 and (certificate or file is not None):
+        raise typer.BadParameter("cannot be combined with --certificate or --file", param_hint="--s3")
+    expires_s, given = _parse_seconds(expires), None if file is None else _keep_token(file)[0]
+
+    async def work(client: AsyncClient) -> tuple[str | None, bool]:
+        if certificate:
+            await client.certificate_allow(name, grants or [], expires_s=expires_s, requests_per_s=rate)
+            return None, await _has_access_control(client)
+        made = await client.token_create(
+            name, grants or [], token=given, expires_s=expires_s, requests_per_s=rate, s3=s3
+        )
+        return made, await _has_access_control(client)
+
+    token, is_guarded = connection.run(work)
+    where = {} if certificate else {"secret" if s3 else "token": token} if file is None else {"file": str(file)}
+    shown = f"authorized client certificates for {name}" if file is None else f"created token {name} (saved in {file})"
+    if token is not None and file is None:
+        shown = token
+    output.result({"name": name, "grants": grants or [], **where, "access_control": is_guarded}, shown)
+    _warn_if_open(is_guarded)
+
+
+@app.command("list")
+@connection.asking
+def list_tokens() -> None:
+    """List the tokens and certificates that you have permission to revoke."""
+
+    async def work(client: AsyncClient) -> tuple[list[TokenEntry], bool]:
+        return await client.token_list(), await _has_access_control(client)
+
+    found, is_guarded = connection.run(work)
+    rows = [
+        (
+            one.name,
+            one.type,
+            _grants_text(one),
+            output.day(one.created_ms),
+            output.day(one.expires_ms),
+            one.requests_per_s or "unlimited",
+        )
+        for one in found
+    ]
+    heads = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S")
+    output.result(found, *output.columns([heads, *rows], right=[5]))
+    _warn_if_open(is_guarded)
+
+
+@app.command()
+@connection.asking
+def revoke(
+    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names as in `raftfs token list`.")],
+    shares: Annotated[
+        bool | None,
+        typer.Option(
+            "--shares/--keep-shares",
+            help="Also revoke the share links and public paths that the token created, or keep them. "
+            "Default: ask on a terminal, otherwise keep them.",
+            show_default=False,
+        ),
+    ] = None,
+) -> None:
+    """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
+    works after the token has been revoked."""
+    asks = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.json_wanted()
+    is_guarded = connection.run(_has_access_control)  # first, as the caller may revoke its own token
+    revoked: dict[str, list[ShareEntry]] = {}
+    kept: dict[str, list[ShareEntry]] = {}
+    for name in names:
+        found = connection.run(partial(_find_shares, name))
+        with_shares = bool(shares) or (asks and bool(found) and _confirm_shares(name, found))
+        connection.run(partial(_revoke, name, with_shares))
+        revoked[name], kept[name] = (found, []) if with_shares else ([], found)
+    fields = {
+        "revoked": names,
+        "revoked_shares": [one.name for found in revoked.values() for one in found],
+        "kept_shares": [one.name for found in kept.values() for one in found],
+    }
+    output.result(
+        fields, *(f"{name}: revoked" + (f", with {_count(found)}" if found else "") for name, found in revoked.items())
+    )
+    for name, found in kept.items():
+        if found and shares is None and not output.json_wanted():
+            output.say(
+                f"raftfs: {_count(found)} created by {name} can still be used. If the token was stolen, run: "
+                f"raftfs token revoke --shares {name}"
+            )
+    _warn_if_open(is_guarded)
+
+
+async def _find_shares(name: str, client: AsyncClient) -> list[ShareEntry]:
+    return await client.shares(token=name)
+
+
+async def _revoke(name: str, with_shares: bool, client: AsyncClient) -> None:
+    from raftfs.client.api.shares import revoke_with_shares
+
+    await (revoke_with_shares(client, name) if with_shares else client.token_revoke(name))
+
+
+def _confirm_shares(name: str, found: list[ShareEntry]) -> bool:
+    output.say(f"{name} created {_count(found)}:")
+    for line in output.columns([(f"  {one.name}", one.type, one.path) for one in found[:_SHARES_SHOWN]]):
+        output.say(line)
+    if len(found) > _SHARES_SHOWN:
+        output.say(f"  and {len(found) - _SHARES_SHOWN:,} more")
+    return typer.confirm("Revoke the shares too? Do so if the token was stolen", err=True)
+
+
+def _count(shares: list[ShareEntry]) -> str:
+    return "1 share" if len(shares) == 1 else f"{len(shares):,} shares"
+
+
+@app.command()
+@connection.asking
+def whoami() -> None:
+    """Show your authenticated name and your permissions."""
+    found = connection.run(lambda client: client.whoami())
+    output.result(found, f"{found.name or 'anonymous (access control is disabled)'}: {_grants_text(found)}")
+
+
+async def _has_access_control(client: AsyncClient) -> bool:
+    """Return True if the cluster has access control."""
+    return (await client.whoami()).name is not None
+
+
+def _warn_if_open(is_guarded: bool) -> None:
+    if not is_guarded and not output.json_wanted():
+        output.say(
+            "raftfs: this cluster runs without access control: every client has full access, and tokens, keys "
+            "and certificates are not enforced until you add an [auth] section to the configuration of every node"
+        )
+
+
+def _keep_token(file: Path) -> tuple[str, str]:
+    """Return the token in a file, and its SHA-256 in hexadecimal. A missing file gets a new token."""
+    from raftfs.net.tokens import digest_of, keep_token
+
+    token = keep_token(file)
+    digest = digest_of(token)
+    if digest is None:
+        raise ConfigError(
+            f"{file} does not contain a raftfs token: specify a file that does not exist yet to generate one"
+        )
+    return token, digest.hex()
+
+
+def _parse_seconds(text: str | None) -> float | None:
+    if text is None:
+        return None
+    found = read_seconds(text)
+    if found is None:
+        raise typer.BadParameter(f"{text!r} is not a duration such as 12h or 30d", param_hint="--expires")
+    return found
+
+
+def _grants_text(of: TokenEntry | Whoami) -> str:
+    return " ".join(f"{grant.role}:{grant.prefix}" for grant in of.grants) or "cluster status only"

@@ -1,0 +1,41 @@
+"""Waiting until the bytes of forgotten versions have left all members, for ``history`` and ``cluster wait``."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from raftfs.errors import Conflict, DeadlineExceeded, Unavailable
+from raftfs.wording import plural
+from raftfs_cli.arguments.deadline import Patience
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import ClusterStatus
+
+_POLL_S: Final = 1.0
+
+
+async def wait_until_erased(client: AsyncClient, *, ignores_snapshots: bool = False) -> ClusterStatus:
+    """Show the progress until all members are finished. Raises Conflict if snapshots keep forgotten versions then."""
+    from raftfs.client.erasure_status import ErasureWatch
+
+    watch, patience, lines = ErasureWatch(), Patience(), list[str]()
+    while True:
+        with contextlib.suppress(Unavailable, DeadlineExceeded):
+            status = await client.cluster_status()
+            said, lines = lines, watch.unfinished(status)
+            if not lines:
+                break
+            for line in lines:
+                if line not in said:
+                    output.say(line)
+        await patience.pause(_POLL_S, lines, "; ".join(lines) or "no node is responding")
+    if status.forgotten_in_snapshots and not ignores_snapshots:
+        raise Conflict(
+            f"snapshots still contain {plural(status.forgotten_in_snapshots, 'forgotten version')}; all others are "
+            "erased: "
+            "delete those snapshots (`raftfs snapshot list`), then run `raftfs cluster wait --erased`"
+        )
+    return status

@@ -1,0 +1,131 @@
+"""``raftfs tx``, ``raftfs meta`` and ``raftfs quota``: transactions, metadata, and limits for directories."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from raftfs.disk import text_files
+from raftfs.errors import InvalidRequest
+from raftfs_cli.arguments import connection, store_paths
+from raftfs_cli.arguments.amounts import read_bytes
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import Quota
+    from raftfs.models.transactions import TransactionResult
+
+
+@connection.asking
+def tx(
+    file: Annotated[str, typer.Argument(metavar="[FILE]", help="JSON file, or - for standard input.")] = "-",
+) -> None:
+    """Apply several changes atomically, as a transaction described in JSON.
+
+        {"if": [{"path": "/lock", "revision": 12}],
+         "do": [{"op": "write", "path": "/a", "text": "hello"},
+                {"op": "remove", "path": "/b"}]}
+
+    The operations in "do" are applied only if all conditions in "if" hold. The HTTP API reference lists all operations
+    under Transactions.
+    """
+    from pydantic import ValidationError
+
+    from raftfs.client import Transaction
+    from raftfs.models import wrong_fields
+    from raftfs.models.transactions import TransactionRequest
+
+    data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+    try:
+        asked = TransactionRequest.model_validate_json(text_files.decode(data))
+    except ValidationError as error:
+        raise InvalidRequest(f"invalid transaction: {wrong_fields(error, TransactionRequest)}") from None
+    except text_files.NotText as error:
+        raise InvalidRequest(f"invalid transaction: {error}") from None
+
+    async def commit(client: AsyncClient) -> TransactionResult:
+        return await client.commit(Transaction(asked))
+
+    done = connection.run(commit)
+    output.result(done, f"committed at revision {done.revision}")
+
+
+@connection.asking
+def meta(
+    path: Annotated[str, store_paths.argument(help="A file or directory.")],
+    changes: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[KEY=VALUE...]", help="Keys to set; KEY= deletes a key. Other keys are unchanged."),
+    ] = None,
+    content_type: Annotated[str | None, typer.Option(metavar="TYPE", help="Change the content type of a file.")] = None,
+    if_match: Annotated[
+        int | None, typer.Option(metavar="REVISION", help="Fail unless PATH is at this revision.")
+    ] = None,
+) -> None:
+    """Show or change the metadata of a file or directory."""
+    wanted: dict[str, str | None] = {}
+    for change in changes or []:
+        key, equals, value = change.partition("=")
+        if not key or not equals:
+            raise InvalidRequest(f"{change!r} is not of the form KEY=VALUE")
+        wanted[key] = value or None
+    entry = connection.run(
+        lambda client: client.set_metadata(path, wanted, content_type=content_type, if_match=if_match)
+    )
+    output.result(entry, *(f"{key}={value}" for key, value in sorted(entry.metadata.items())))
+
+
+@connection.asking
+def quota(
+    path: Annotated[str, store_paths.argument(help="A directory.")] = "/",
+    files: Annotated[
+        str | None, typer.Option(metavar="N", help="Maximum number of files in the directory tree, or `none`.")
+    ] = None,
+    size: Annotated[
+        str | None,
+        typer.Option("--bytes", metavar="N", help="Maximum total size, such as 500000 or 10G, or `none`."),
+    ] = None,
+    all_: Annotated[bool, typer.Option("--all", help="List all directories that have a quota.")] = False,
+) -> None:
+    """Show the usage and quota of a directory, or set its quota. Use `none` to remove a limit."""
+    if all_:
+        if (path, files, size) != ("/", None, None):
+            raise InvalidRequest("--all lists all quotas and cannot be combined with a path, --files or --bytes")
+        _show_all(connection.run(lambda client: client.quota_list()))
+        return
+    wanted = {
+        name: _parse_limit(text) for name, text in (("files_max", files), ("bytes_max", size)) if text is not None
+    }
+
+    async def change(client: AsyncClient) -> Quota:
+        found = await client.quota(path)
+        if not wanted:
+            return found
+        return await client.set_quota(path, **{"files_max": found.files_max, "bytes_max": found.bytes_max, **wanted})
+
+    found = connection.run(change)
+    rows = [("files", found.files, found.files_max), ("bytes", found.bytes, found.bytes_max)]
+    shown = [(what, there, "(no limit)" if most is None else f"of {most}") for what, there, most in rows]
+    output.result(found, *output.columns(shown, right=[1]))
+
+
+def _limit_text(limit: int | None) -> int | str:
+    return "none" if limit is None else limit
+
+
+def _show_all(quotas: list[Quota]) -> None:
+    rows = [(one.files, _limit_text(one.files_max), one.bytes, _limit_text(one.bytes_max), one.path) for one in quotas]
+    output.result({"quotas": quotas}, *output.table(("FILES", "LIMIT", "BYTES", "LIMIT", "PATH"), rows, right=range(4)))
+
+
+def _parse_limit(text: str) -> int | None:
+    if text == "none":
+        return None
+    found = read_bytes(text)
+    if found is None:
+        raise InvalidRequest(f"invalid limit {text!r}: use a number such as 500000 or 10G, or `none`")
+    return found

@@ -1,0 +1,55 @@
+"""``raftfs ls --deleted``: removed files and directories that can be brought back."""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+from typing import TYPE_CHECKING
+
+from raftfs.limits import PAGE_ENTRIES_MAX
+from raftfs_cli.arguments import connection
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import Version
+
+_HEADS = ("DELETED", "SIZE", "REVISION", "PATH")
+
+
+def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> None:
+    """Print what was removed below a directory, page by page, the newest first."""
+
+    async def show(client: AsyncClient) -> None:
+        as_json, before, revision, heads = output.JsonEntries() if output.json_wanted() else None, None, 0, True
+        while True:
+            page = await client.removed(path, limit=PAGE_ENTRIES_MAX, before=before)
+            found = [one for one in page.versions if glob is None or fnmatchcase(one.name, glob)]
+            before, revision = page.next, page.revision
+            if as_json:
+                as_json.add(one.model_dump() for one in found)
+            elif null:
+                output.emit_names(one.path for one in found)
+            elif found:
+                output.emit(*_lines(found, human=human)[not heads :])
+                heads = False
+            if before is None:
+                break
+        if as_json:
+            as_json.end(next=None, revision=revision)
+        elif not heads:
+            output.say("to restore an entry, run `raftfs undelete PATH`")
+
+    connection.run(show)
+
+
+def _lines(found: list[Version], *, human: bool) -> list[str]:
+    rows = [
+        (
+            output.local_time(one.ended_ms),
+            "-" if one.type == "directory" else output.human_bytes(one.size) if human else one.size,
+            one.at,
+            one.path + "/" * (one.type == "directory"),
+        )
+        for one in found
+    ]
+    return output.table(_HEADS, rows, right=[1, 2])

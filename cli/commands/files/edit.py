@@ -1,0 +1,131 @@
+"""``raftfs edit``: edit a file of the store in a text editor, without losing the user's text or overwriting changes
+that others make meanwhile."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+from raftfs import paths
+from raftfs.client.local.names import local_path
+from raftfs.disk import portability
+from raftfs.errors import InvalidRequest, IsADirectory, NotFound, RaftfsError
+from raftfs_cli.arguments import connection, store_paths
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import Entry
+
+_EDITOR: Final = "notepad" if sys.platform == "win32" else "vi"
+_OPEN_S_MIN: Final = 2.0
+"""An editor that ends earlier was probably not used: it may have passed the file to a window that is still open."""
+
+
+class NotSaved(RaftfsError):
+    """The user's text is in a file on this machine, but not in the store."""
+
+    code = "not_saved"
+    title = "The file was not saved"
+
+
+@connection.asking
+def edit(path: Annotated[str, store_paths.argument(help="A file. If it does not exist, it is created.")]) -> None:
+    """Edit a file with $VISUAL, $EDITOR or vi.
+
+    The file is saved only if no other client has changed it in the meantime. If saving fails, your edits are kept in a
+    local file, which the error message names.
+    """
+    name = paths.normalize(path)
+    copy = local_path(_make_directory(), paths.split(name)[1] or "root")
+    try:
+        before = connection.run(lambda client: _fetch(client, name, copy))
+    except BaseException:
+        _remove_copy(copy)
+        raise
+    old, started_s = copy.read_bytes(), time.monotonic()
+    _run_editor(copy)
+    new = copy.read_bytes() if copy.exists() else old
+    if new == old and (before is not None or not new):
+        if time.monotonic() - started_s < _OPEN_S_MIN:
+            output.say(f"no changes. If the editor is still open, save the file there, then {_put_command(copy, name)}")
+        else:
+            _remove_copy(copy)
+            output.say("no changes")
+        return
+    try:
+        entry = connection.run(lambda client: _save(client, name, new, before))
+    except (Exception, KeyboardInterrupt) as error:
+        kept = f"your edits are in {copy}; {_put_command(copy, name)}"
+        if not isinstance(error, RaftfsError):
+            raise NotSaved(f"{name} was not saved ({str(error) or 'interrupted'}): {kept}") from error
+        error.detail = f"{name} was not saved: {error.detail}; {kept}"
+        raise
+    _remove_copy(copy)
+    output.result(entry, f"saved {entry.path}")
+
+
+def _make_directory() -> Path:
+    """Create a directory for one file, which survives a restart of this machine. Raises OSError."""
+    top = portability.state_folder() / "raftfs" / "edits"
+    top.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return Path(tempfile.mkdtemp(dir=top))
+
+
+async def _fetch(client: AsyncClient, path: str, copy: Path) -> Entry | None:
+    """Copy the present file to ``copy``, and return its entry. None if there is no file."""
+    try:
+        entry = await client.stat(path)
+    except NotFound:
+        copy.touch()
+        return None
+    if entry.type == "directory":
+        raise IsADirectory(f"{path} is a directory")
+    await client.get(path, copy, revision=entry.revision)
+    return entry
+
+
+def _run_editor(copy: Path) -> None:
+    command = os.environ.get("VISUAL") or os.environ.get("EDITOR") or _EDITOR
+    is_windows = sys.platform == "win32"  # where many editors are started by a script, for which it takes a shell
+    words: str | list[str] = f'{command} "{copy}"' if is_windows else [*shlex.split(command), str(copy)]
+    before = signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C goes to the editor as well, and is left to it
+    try:
+        code = subprocess.run(words, shell=is_windows, check=False).returncode
+    except OSError as error:
+        _remove_copy(copy)
+        raise InvalidRequest(
+            f"the editor {command!r} could not be started ({error.strerror}): set EDITOR to an installed editor"
+        ) from None
+    finally:
+        signal.signal(signal.SIGINT, before)
+    if code:
+        raise NotSaved(f"the editor exited with code {code}, so the file was not uploaded. Your edits are in {copy}")
+
+
+async def _save(client: AsyncClient, path: str, data: bytes, before: Entry | None) -> Entry:
+    from raftfs.client.http.encoding import guess_type
+    from raftfs.disk.file_attributes import for_new_contents
+
+    condition: dict[str, Any] = {"if_absent": True, "parents": True, "content_type": guess_type(path)}
+    if before is not None:
+        metadata = for_new_contents(before.metadata)
+        condition = {"if_match": before.revision, "content_type": before.content_type, "metadata": metadata}
+    return await client.write(path, data, **condition)
+
+
+def _put_command(copy: Path, path: str) -> str:
+    return f"run `raftfs put {shlex.quote(str(copy))} {shlex.quote(path)}` to overwrite the stored file"
+
+
+def _remove_copy(copy: Path) -> None:
+    """Remove the copy, and other files that the editor has left in its directory."""
+    shutil.rmtree(copy.parent, ignore_errors=True)

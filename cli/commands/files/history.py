@@ -1,0 +1,178 @@
+"""``raftfs history``, ``undelete`` and ``snapshot``: old versions, removed files, and snapshots of the tree."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from raftfs.errors import NotFound, Pruned
+from raftfs.limits import PAGE_ENTRIES_MAX
+from raftfs_cli.arguments import connection, revisions, store_paths
+from raftfs_cli.commands.erasure_wait import wait_until_erased
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import Entry, Forgotten, SnapshotEntry, Version, VersionList
+
+snapshot_app = typer.Typer(help="Manage named, read-only snapshots of the whole file tree.")
+
+Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the snapshot.")]
+
+
+@connection.asking
+def history(
+    path: Annotated[str, store_paths.argument(help="A file or directory, which may have been deleted.")],
+    limit: Annotated[int, typer.Option(min=1, max=PAGE_ENTRIES_MAX, help="Maximum number of versions.")] = 100,
+    before: Annotated[
+        int | None, typer.Option(metavar="REVISION", help="Show only versions before this revision.")
+    ] = None,
+    forget: Annotated[
+        int | None,
+        typer.Option(metavar="REVISION", help="Permanently delete the version at this revision."),
+    ] = None,
+    as_replicator: Annotated[
+        bool,
+        typer.Option("--as-replicator", help="With --forget: delete an old version on a standby. Requires admin:/."),
+    ] = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="With --forget: wait until the data is erased from all members.")
+    ] = False,
+    at: Annotated[
+        str | None,
+        typer.Option("--at", metavar="TIME", help=f"Start with the version as of {revisions.AT_VALUES}."),
+    ] = None,
+) -> None:
+    """List the versions of a file with their revisions, newest first.
+
+    Read a version with `raftfs cat PATH --revision N` or `raftfs get PATH --revision N`, and restore it with `raftfs
+    undelete PATH --revision N`. --forget N deletes a version permanently. If that is the current version, the previous
+    version is restored.
+    """
+    if (as_replicator or wait) and forget is None:
+        raise typer.BadParameter("this option requires --forget", param_hint="--wait" if wait else "--as-replicator")
+    if forget is not None:
+        _forget_version(path, forget, as_replicator=as_replicator, wait=wait)
+        return
+
+    async def ask(client: AsyncClient) -> VersionList:
+        revision = await revisions.resolve(client, None, at)
+        end = before if revision is None else revision + 1
+        return await client.history(path, limit=limit, before=end)
+
+    found = connection.run(ask)
+    if not found.versions and found.next is None and before is None:
+        raise NotFound(f"no history for {path}: the path never existed, or its history has expired")
+    rows = [(one.at, one.size, output.recorded_time(one.modified_ms), _end_text(one)) for one in found.versions]
+    output.result(found, *output.table(("REVISION", "SIZE", "MODIFIED", "UNTIL"), rows, right=[0, 1]))
+    if found.next is not None and not output.json_wanted():
+        output.say(f"to see older versions, add --before {found.next}")
+
+
+def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool) -> None:
+    async def ask(client: AsyncClient) -> Forgotten:
+        try:
+            exact = (await client.stat(path, revision=revision)).revision
+        except Pruned:  # a version that is still there may be older than the oldest readable revision
+            exact = revision
+        return await client.forget(path, exact, as_replicator=as_replicator)
+
+    done = connection.run(ask)
+    if not done.versions:
+        raise NotFound(f"the history has no version of {path} at revision {revision}")
+    output.result(
+        done,
+        f"permanently deleted the version of {path} at revision {revision}",
+        *([done.detail] if done.detail else []),
+    )
+    if wait:
+        # Without a detail, no snapshot shows this version.
+        connection.run(lambda client: wait_until_erased(client, ignores_snapshots=not done.detail))
+        if not output.json_wanted():
+            output.say("erased from all members")
+
+
+def _end_text(version: Version) -> str:
+    if version.ended_ms is None:
+        return "now"
+    return f"{output.local_time(version.ended_ms)} {'deleted' if version.removed else 'replaced'}"
+
+
+@connection.asking
+def undelete(
+    path: Annotated[str, store_paths.argument(help="The file or directory to restore.")],
+    target: Annotated[
+        str | None, store_paths.argument(metavar="DST", help="Restore it to this path. Default: its original path.")
+    ] = None,
+    revision: Annotated[
+        str | None,
+        typer.Option(
+            "--revision",
+            metavar="REVISION",
+            help="Restore from this revision number or snapshot name. Default: the latest version.",
+        ),
+    ] = None,
+    at: revisions.At = None,
+    replace: Annotated[bool, typer.Option("--replace", help="Replace an existing file or directory.")] = False,
+) -> None:
+    """Restore a deleted file or directory, or an older version of one.
+
+    No data is copied, so this is fast even for large files. Missing parent directories are created.
+    """
+
+    async def restore(client: AsyncClient) -> Entry:
+        chosen = await revisions.resolve(client, revision, at)
+        return await client.undelete(path, target, revision=chosen, replace=replace, parents=True)
+
+    entry = connection.run(restore)
+    output.result(entry, f"restored {entry.path}")
+
+
+@snapshot_app.command()
+@connection.asking
+def create(
+    name: Name,
+    revision: Annotated[
+        str | None,
+        typer.Option(
+            "--revision",
+            metavar="REVISION",
+            help="Take the snapshot of this revision number or snapshot name. Default: the current revision.",
+        ),
+    ] = None,
+    at: revisions.At = None,
+    expires: Annotated[
+        float | None, typer.Option(metavar="SECONDS", min=1, help="Delete the snapshot automatically after this time.")
+    ] = None,
+) -> None:
+    """Create a snapshot of the whole file tree. To read from it, pass its name to --at or --revision."""
+
+    async def take(client: AsyncClient) -> SnapshotEntry:
+        chosen = await revisions.resolve(client, revision, at)
+        return await client.snapshot_create(name, revision=chosen, expires_s=expires)
+
+    _show_snapshots([connection.run(take)])
+
+
+@snapshot_app.command("list")
+@connection.asking
+def list_() -> None:
+    """List all snapshots with their revisions."""
+    _show_snapshots(connection.run(lambda client: client.snapshot_list()))
+
+
+def _show_snapshots(snapshots: list[SnapshotEntry]) -> None:
+    rows = [
+        (one.name, one.revision, output.local_time(one.created_ms), output.local_time(one.expires_ms))
+        for one in snapshots
+    ]
+    output.result({"snapshots": snapshots}, *output.table(("NAME", "REVISION", "CREATED", "EXPIRES"), rows, right=[1]))
+
+
+@snapshot_app.command()
+@connection.asking
+def delete(name: Name) -> None:
+    """Delete a snapshot. Versions that were kept only for this snapshot then expire under the history settings."""
+    connection.run(lambda client: client.snapshot_delete(name))
+    output.result({"deleted": name}, f"deleted snapshot {name}")

@@ -1,0 +1,195 @@
+"""``raftfs lease``: run a command on only one machine at a time, and show or release leases."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ctypes
+import os
+import signal
+import sys
+import time
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from raftfs.client.procfs import Stat
+from raftfs.errors import ConfigError, LeaseLost
+from raftfs.limits import LEASE_MS_MAX, LEASE_MS_MIN, LEASE_S_DEFAULT
+from raftfs_cli.arguments import connection
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.client.api.leases import AsyncLease
+
+END_S_MAX: Final = 10.0
+"""Processes that have not ended this long after SIGTERM are killed."""
+
+_LOOK_S: Final = 0.05
+_PR_SET_CHILD_SUBREAPER: Final = 36
+
+app = typer.Typer(help="Use leases (distributed locks) to run a command on one client at a time.")
+
+Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the lease; may contain slashes.")]
+
+
+@app.command()
+@connection.asking
+def run(
+    name: Name,
+    command: Annotated[list[str], typer.Argument(metavar="COMMAND...", help="Command to run, after --.")],
+    ttl: Annotated[
+        float,
+        typer.Option(
+            metavar="SECONDS", min=LEASE_MS_MIN / 1000, max=LEASE_MS_MAX / 1000,
+            help="Time to live: if this host fails, other clients can acquire the lease after this time.",
+        ),
+    ] = LEASE_S_DEFAULT,
+    wait: Annotated[
+        float | None, typer.Option(metavar="SECONDS", min=0, help="Stop waiting for the lease after this time.")
+    ] = None,
+) -> None:  # fmt: skip
+    """Acquire the lease NAME, run a command while holding it, and exit with the command's exit code.
+
+    If the lease is lost, the cluster rejects further writes from the command. The command and all its child processes
+    receive SIGTERM, then SIGKILL after 10 seconds, and the exit code is 4.
+
+    SIGTERM, SIGHUP and SIGQUIT are forwarded to the command, and the lease is released once all its processes have
+    exited. On Ctrl-C, the command decides whether to exit.
+    """
+    if sys.platform != "linux":
+        raise ConfigError(
+            "`raftfs lease run` requires Linux, where it can track all child processes of the command. On other "
+            "systems, "
+            "use the Python library: `with raftfs.connect().lease(NAME): ...`"
+        )
+
+    async def hold(client: AsyncClient) -> int:
+        async with client.lease(name, ttl_s=ttl, timeout=wait) as lease:
+            return await _run_under(lease, command)
+
+    raise typer.Exit(connection.run(hold))
+
+
+async def _run_under(lease: AsyncLease, command: list[str]) -> int:
+    from raftfs.client.environment import LEASE_VARIABLE
+
+    children, stopped = Children(), list[int]()
+
+    def stop(number: int) -> None:
+        stopped.append(number)
+        children.send(number)
+
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+        if signal.getsignal(number) is not signal.SIG_IGN:  # ignored under nohup, and then the command ignores it, too
+            loop.add_signal_handler(number, stop, number)  # set before any process exists that could be left running
+    loop.add_signal_handler(signal.SIGINT, children.interrupt)
+    process = await asyncio.create_subprocess_exec(*command, env={**os.environ, LEASE_VARIABLE: lease.claim})
+    loop.add_signal_handler(signal.SIGCHLD, children.reap, process.pid)
+    for early in stopped:
+        children.send(early)
+    ended, lost = asyncio.ensure_future(process.wait()), asyncio.ensure_future(lease.wait_lost())
+    try:
+        await asyncio.wait((ended, lost), return_when=asyncio.FIRST_COMPLETED)
+        if not ended.done():
+            raise LeaseLost(f"the lease {lease.name} was lost, so {command[0]} and its child processes were terminated")
+    finally:
+        lost.cancel()
+        if stopped or not ended.done():
+            await children.end()  # before the lease is given back
+    code = await ended
+    return code if code >= 0 else 128 - code
+
+
+@app.command("list")
+@connection.asking
+def list_() -> None:
+    """List all leases with their fencing tokens and holders."""
+    found = connection.run(lambda client: client.lease_list())
+    rows = [
+        (one.name, one.token, one.holder, output.local_time(one.acquired_ms), output.local_time(one.expires_ms))
+        for one in found
+    ]
+    output.result({"leases": found}, *output.table(("NAME", "TOKEN", "HOLDER", "ACQUIRED", "EXPIRES"), rows, right=[1]))
+
+
+@app.command()
+@connection.asking
+def release(name: Name) -> None:
+    """Forcibly release a lease. Further writes that its holder makes under the lease are rejected."""
+    connection.run(lambda client: client.lease_release(name))
+    output.result({"released": name}, f"released {name}")
+
+
+class Children:
+    """All processes that a command has started, directly or through others. If the parent of such a process ends, this
+    process becomes its parent (a "subreaper"), so that none is lost.
+
+    The command stays in the process group of this process. Ctrl-C, Ctrl-Z, ``fg`` and a pager behind a pipe therefore
+    work as without ``raftfs lease``. In a process group of its own, the command would lose the terminal. That group
+    would also miss the jobs of shells, which each get another one.
+    """
+
+    def __init__(self) -> None:
+        ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        self._others = _children_of({os.getpid()}, Stat.of_all())
+
+    def reap(self, command: int) -> None:
+        """Reap adopted processes that have ended. ``command`` is left out, as asyncio waits for it."""
+        processes = Stat.of_all()
+        for child in _children_of({os.getpid()}, processes) - self._others - {command}:
+            if processes[child].state == "Z":
+                with contextlib.suppress(ChildProcessError):
+                    os.waitpid(child, os.WNOHANG)
+
+    def send(self, number: int) -> None:
+        """Send a signal to all running processes."""
+        for child in self._running_descendants():
+            _send_signal(child, number)
+
+    async def end(self) -> None:
+        """Send SIGTERM, later SIGKILL, and return when all processes have ended, except those of other users."""
+        kill_s = time.monotonic() + END_S_MAX
+        asked: set[int] = set()
+        while running := self._running_descendants():
+            if time.monotonic() < kill_s:
+                asked |= {child for child in running - asked if _send_signal(child, signal.SIGTERM)}
+            else:
+                asked = {child for child in running if _send_signal(child, signal.SIGKILL)}
+            if not running & asked:
+                break
+            await asyncio.sleep(_LOOK_S)
+
+    def interrupt(self) -> None:
+        """Pass on a SIGINT, unless it came from Ctrl-C: then the command got it as well."""
+        with contextlib.suppress(OSError), open("/dev/tty", "rb", buffering=0) as terminal:
+            if os.tcgetpgrp(terminal.fileno()) == os.getpgrp():
+                return
+        self.send(signal.SIGINT)
+
+    def _running_descendants(self) -> set[int]:
+        """Return the pids of all running descendants."""
+        processes, found = Stat.of_all(), set[int]()
+        parents = _children_of({os.getpid()}, processes) - self._others
+        while parents:
+            found |= parents
+            parents = _children_of(parents, processes)
+        return {child for child in found if processes[child].state not in "ZX"}
+
+
+def _send_signal(child: int, number: int) -> bool:
+    """Send a signal to a process. Return False if it belongs to another user. A process that has just ended counts as
+    signalled, as it may have left others."""
+    try:
+        os.kill(child, number)
+    except ProcessLookupError:
+        return True
+    except PermissionError:
+        return False
+    return True
+
+
+def _children_of(parents: set[int], processes: dict[int, Stat]) -> set[int]:
+    return {child for child, process in processes.items() if process.parent in parents}

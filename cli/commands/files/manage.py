@@ -1,0 +1,233 @@
+"""Commands that rearrange files in the store: ``raftfs mkdir``, ``rm``, ``mv``, ``cp`` and ``compose``."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import AsyncIterator, Callable
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from raftfs import paths
+from raftfs.errors import InvalidRequest, IsADirectory, NotFound
+from raftfs_cli.arguments import connection, store_paths, targets
+from raftfs_cli.arguments.completion import remote_paths
+from raftfs_cli.commands.files import transfer
+from raftfs_cli.commands.files.transfer import is_directory
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import Entry
+
+Sources = Annotated[
+    list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=remote_paths)
+]
+Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories and their contents.")]
+_PART: Final = re.compile(r"(.*?)(?:@([0-9]{1,15})(?:\+([0-9]{1,15}))?)?", re.DOTALL)
+NoReplace = Annotated[bool, typer.Option("--no-replace", "-n", help="Fail if DST is an existing file.")]
+
+
+@connection.asking
+def mkdir(
+    directories: Annotated[list[str], store_paths.argument(metavar="PATH...")],
+    parents: Annotated[
+        bool,
+        typer.Option(
+            "--parents", "-p", help="Create missing parent directories, and do not fail if the directory exists."
+        ),
+    ] = False,
+) -> None:
+    """Create directories."""
+
+    async def make(client: AsyncClient) -> AsyncIterator[Entry]:
+        for path in directories:
+            yield await client.mkdir(path, parents=parents, exist_ok=parents)
+
+    _change(make, "created")
+
+
+@connection.asking
+def rm(
+    removed: Annotated[list[str], store_paths.argument(metavar="PATH...")],
+    recursive: Recursive = False,
+    force: Annotated[bool, typer.Option("--force", "-f", help="Ignore files that do not exist.")] = False,
+    if_match: Annotated[
+        int | None, typer.Option(metavar="REVISION", help="Fail unless PATH is at this revision.")
+    ] = None,
+) -> None:
+    """Delete files, or directories with -r.
+
+    A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
+    """
+
+    async def remove(client: AsyncClient) -> AsyncIterator[str]:
+        for path in await _expand_patterns(client, removed, recursive=recursive, force=force):
+            try:
+                await client.remove(path, recursive=recursive, if_match=if_match)
+            except NotFound:
+                if not force:
+                    raise
+            else:
+                yield paths.normalize(path)
+
+    _change(remove, "removed", "removed")
+
+
+async def _expand_patterns(client: AsyncClient, words: list[str], *, recursive: bool, force: bool) -> list[str]:
+    """Return the paths to remove. All patterns are expanded before anything is removed."""
+    found = []
+    for word in words:
+        try:
+            matches = await store_paths.expand(client, [word])
+        except NotFound:
+            if not force:
+                raise
+            continue
+        if matches != [word] and not recursive:
+            for path in matches:
+                if await client.isdir(path):
+                    raise IsADirectory(f"{path} is a directory")
+        found += matches
+    return found
+
+
+@connection.asking
+def mv(arguments: Sources, no_replace: NoReplace = False) -> None:
+    """Rename or move files and directories.
+
+    As with Unix mv, SRC is moved into DST if DST is a directory or ends with a slash. Otherwise SRC is renamed to DST,
+    replacing any existing file. Missing parent directories are created. Each SRC is moved atomically.
+    """
+
+    within = targets.within_store(arguments)
+    if within is None:
+        raise InvalidRequest("mv works only within the store: use `raftfs cp` to upload or download files")
+
+    async def move(client: AsyncClient) -> AsyncIterator[Entry]:
+        for source, target in await _plan_targets(client, within):
+            yield await client.rename(source, target, replace=not no_replace, parents=True)
+
+    _change(move, "moved to")
+
+
+@connection.asking
+def cp(arguments: Sources, recursive: Recursive = False, no_replace: NoReplace = False) -> None:
+    """Copy files within the store, or between the store and the local file system.
+
+    A copy within the store shares its data with the original, so it is fast and uses no additional space. SRC is copied
+    into DST if DST is a directory or ends with a slash. Otherwise the copy is named DST, replacing any existing file.
+    Missing parent directories are created. Each SRC is copied atomically and can contain up to 100,000 entries. To copy
+    more, create DST and copy `SRC/.` into it.
+
+    If only one side starts with `raftfs:`, the other side is local: `cp a.txt raftfs:/docs/` is equivalent to `put`,
+    and `cp raftfs:/docs/a.txt .` to `get`.
+    """
+    within = targets.within_store(arguments)
+    if within is None:
+        if targets.goes_to_store(arguments):
+            transfer.put(arguments=arguments, recursive=recursive, if_absent=no_replace)
+        elif no_replace:
+            raise InvalidRequest("-n is not supported for downloads, only for uploads and copies within the store")
+        else:
+            transfer.get(arguments=arguments, recursive=recursive)
+        return
+
+    async def copy(client: AsyncClient) -> AsyncIterator[Entry]:
+        if not recursive and (folder := next(filter(None, map(targets.opened, within[:-1])), None)):
+            raise IsADirectory(f"{folder} is a directory")
+        moves = await _plan_targets(client, within, contents=True)
+        for source, _ in moves:
+            if not recursive and await is_directory(client, source):
+                raise IsADirectory(f"{source} is a directory")
+        for source, target in moves:
+            yield await client.copy(source, target, replace=not no_replace, parents=True)
+
+    _change(copy, "created")
+
+
+@connection.asking
+def compose(
+    target: Annotated[str, store_paths.argument(metavar="DST", help="A path in the store.")],
+    parts: Annotated[
+        list[str],
+        store_paths.argument(
+            metavar="PART...",
+            help="A file in the store. PATH@OFFSET+LENGTH selects a byte range, and PATH@OFFSET everything from "
+            "OFFSET on. "
+            "Use - for standard input.",
+        ),
+    ],
+) -> None:
+    """Concatenate files or byte ranges into a new file, without copying data that is already stored.
+
+    DST can be one of the parts: `raftfs compose /log /log /log.1` appends /log.1 to /log. If a file name itself ends in
+    @ and a number, add @0, as in PATH@5@0.
+    """
+    from raftfs.client import Slice
+    from raftfs.client.http.body import make_body, spooled
+
+    async def join(client: AsyncClient) -> AsyncIterator[Entry]:
+        found: list[Any] = []
+        for part in parts:
+            path, offset, length = _PART.fullmatch(part).groups()  # type: ignore[union-attr]  # it fits everything
+            new = await spooled(make_body(sys.stdin.buffer)) if part == "-" else None
+            found.append(new or Slice(path, int(offset or 0), None if length is None else int(length)))
+        yield await client.compose(target, found, parents=True)
+
+    targets.refuse_local([target])
+    _change(join, "created")
+
+
+async def _plan_targets(client: AsyncClient, arguments: list[str], *, contents: bool = False) -> list[tuple[str, str]]:
+    """Return each source of ``mv`` or ``cp`` with its target. With ``contents``, ``dir/.`` stands for the entries of
+    ``dir``."""
+    if len(arguments) < 2:
+        raise InvalidRequest("two paths are required: SRC and DST")
+    sources, target = targets.split(arguments, "")
+    sources = await store_paths.expand(client, sources)
+    into = targets.is_into(sources, target) or await is_directory(client, target)
+    plan = []
+    for source in sources:
+        if contents and (folder := targets.opened(source)) is not None:
+            plan += await _plan_contents(client, paths.normalize(folder), paths.normalize(target))
+        else:
+            plan.append((paths.normalize(source), targets.remote_target(source, target, into=into)))
+    targets.refuse_twice(goal for _, goal in plan)
+    return plan
+
+
+async def _plan_contents(client: AsyncClient, folder: str, target: str) -> list[tuple[str, str]]:
+    """Return the sources and targets that add the entries of a directory to an existing one, as cp does."""
+    entries = [entry async for entry in client.list(folder)]
+    if folder != paths.ROOT and not await is_directory(client, target):
+        return [(folder, target)]
+    plan = []
+    for entry in entries:
+        goal = paths.join(target, entry.name)
+        if entry.type == "directory" and await is_directory(client, goal):
+            plan += await _plan_contents(client, entry.path, goal)
+        else:
+            plan.append((entry.path, goal))
+    return plan
+
+
+def _change(changes: Callable[[AsyncClient], AsyncIterator[Entry | str]], word: str, field: str = "entries") -> None:
+    """Make changes one by one, and print them, also if a later one fails. ``field``: what --json calls them."""
+    done: list[Entry | str] = []
+
+    async def make(client: AsyncClient) -> None:
+        async for one in changes(client):
+            done.append(one)
+
+    def show() -> None:
+        output.result({field: done}, *(f"{word} {one if isinstance(one, str) else one.path}" for one in done))
+
+    try:
+        connection.run(make)
+    except BaseException:
+        if done:
+            show()
+        raise
+    show()

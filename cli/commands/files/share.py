@@ -1,0 +1,116 @@
+"""``raftfs share``: links for people without a token, and paths that everybody may read."""
+
+from __future__ import annotations
+
+import math
+import sys
+from typing import TYPE_CHECKING, Annotated
+from urllib.parse import urlsplit
+
+import typer
+
+from raftfs import limits
+from raftfs.errors import ConfigError
+from raftfs.net.addresses import names_this_machine
+from raftfs_cli.arguments import connection, store_paths
+from raftfs_cli.arguments.amounts import read_seconds
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import ShareEntry
+
+
+@connection.asking
+def share(
+    path: Annotated[str | None, store_paths.argument(metavar="[PATH]", help="A file or directory.")] = None,
+    lasts: Annotated[
+        str | None,
+        typer.Option(
+            "--for", metavar="TIME", help="Expire after this time, such as 12h or 30d (at most 365d). Default: 7d."
+        ),
+    ] = None,
+    password: Annotated[
+        bool,
+        typer.Option("--password", help="Protect the link with a password, read from the terminal or standard input."),
+    ] = False,
+    public: Annotated[
+        bool,
+        typer.Option(
+            "--public",
+            help="Instead of a secret link, allow anonymous read access to PATH and its contents until revoked.",
+        ),
+    ] = False,
+    list_: Annotated[bool, typer.Option("--list", help="List the shares that you have permission to revoke.")] = False,
+    revoke: Annotated[
+        str | None, typer.Option(metavar="SHARE", help="Revoke a share, identified by its link, name or path.")
+    ] = None,
+) -> None:
+    """Create a share link, which gives people without an access token read access to a file or directory. The link is
+    shown only once."""
+    if [path is not None, list_, revoke is not None].count(True) != 1:
+        raise typer.BadParameter("specify exactly one of PATH, --list and --revoke")
+    if path is None and (lasts or password or public):
+        raise typer.BadParameter("--for, --password and --public require a path")
+    if list_:
+        _show(connection.run(lambda client: client.shares()))
+        return
+    if revoke is not None:
+        connection.run(lambda client: client.unshare(revoke))
+        output.result({"revoked": revoke}, f"{revoke}: revoked")
+        return
+    assert path is not None
+    if public and password:
+        raise typer.BadParameter("a public share cannot have a password", param_hint="--password")
+    expires_s, word = _parse_seconds(lasts), _ask_password() if password else None
+
+    async def work(client: AsyncClient) -> tuple[str, ShareEntry]:
+        return await client._share(path, expires_s, word, public)
+
+    link, entry = connection.run(work)
+    output.result({"link": link, "path": path, "expires_ms": entry.expires_ms}, link)
+    wanted_s = expires_s or (math.inf if public else limits.SHARE_S_DEFAULT)
+    is_shortened = entry.expires_ms is not None and (entry.expires_ms - entry.created_ms + 1) / 1000 < wanted_s
+    if is_shortened and not output.json_wanted():
+        output.say(f"raftfs: this share expires with your token, at {output.local_time(entry.expires_ms)}")
+    if names_this_machine(urlsplit(link).hostname or "") and not output.json_wanted():
+        output.say(
+            "raftfs: this link works only on this host; to share it, use an --endpoint that other hosts can reach"
+        )
+
+
+def _show(shares: list[ShareEntry]) -> None:
+    rows = [
+        (
+            one.name,
+            "public" if one.type == "public" else "password" if one.password else "link",
+            one.maker or "",
+            output.day(one.created_ms),
+            output.day(one.expires_ms),
+            one.path,
+        )
+        for one in shares
+    ]
+    output.result({"shares": shares}, *output.table(("NAME", "ACCESS", "CREATOR", "CREATED", "EXPIRES", "PATH"), rows))
+
+
+def _parse_seconds(text: str | None) -> float | None:
+    if text is None:
+        return None
+    found = read_seconds(text)
+    if not found or found > limits.SHARE_S_MAX:
+        days = limits.SHARE_S_MAX // 86_400
+        raise typer.BadParameter(
+            f"{text!r} is not a duration of at most {days}d, such as 12h or 30d", param_hint="--for"
+        )
+    return found
+
+
+def _ask_password() -> str:
+    """Return the password that is typed at the terminal, or the first line of standard input."""
+    if sys.stdin.isatty():
+        return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
+    line = sys.stdin.readline().rstrip("\r\n")
+    if not line:
+        raise ConfigError("--password expects the password on standard input, but the input is empty")
+    return line

@@ -1,0 +1,322 @@
+"""``raftfs sync``: make one directory equal to another, on this machine, in the store, or in another store."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterable
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
+
+import typer
+
+from raftfs import limits
+from raftfs.errors import InvalidRequest
+from raftfs.wording import plural
+from raftfs_cli.arguments import connection, revisions
+from raftfs_cli.arguments.completion import paths_of_both
+from raftfs_cli.commands.files.transfer import Jobs, NotAllSent, Skipped
+from raftfs_cli.terminal import output
+from raftfs_cli.terminal.file_names import in_store
+from raftfs_cli.terminal.help_text import WORDS
+from raftfs_cli.terminal.progress import Meter, Quiet, metering
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient, BothSummary, SyncSummary
+
+_URL: Final = re.compile(r"(https?://.+?):(/(?!/).*)")
+
+
+_NAMED_MAX: Final = 10
+
+
+class Place(NamedTuple):
+    """One side of a sync: a local directory, or ``path`` in the store at ``url``. None is the store of --endpoint."""
+
+    local: Path | None = None
+    path: str = ""
+    url: str | None = None
+
+
+def _percentage(text: str) -> float:
+    number = text.removesuffix("%").strip()
+    if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", number) or float(number) > 100:
+        raise typer.BadParameter(f"{text!r} is not a percentage from 0 to 100")
+    return float(number)
+
+
+_Source = Annotated[
+    str,
+    typer.Argument(
+        metavar="SRC", help="A local directory, or raftfs:/PATH in the store.", autocompletion=paths_of_both
+    ),
+]
+_Target = Annotated[
+    str,
+    typer.Argument(metavar="DST", help="The destination directory, in the same form.", autocompletion=paths_of_both),
+]
+_Exclude = Annotated[
+    list[str] | None, typer.Option(metavar="PATTERN", help="Skip matching paths on both sides, as rsync does.")
+]
+_Include = Annotated[
+    list[str] | None, typer.Option(metavar="PATTERN", help="Sync matching paths, unless an earlier --exclude matches.")
+]
+_ExcludeFrom = Annotated[
+    list[str] | None, typer.Option(metavar="FILE", help="Read exclude patterns, one per line; - is standard input.")
+]
+_MaxDelete = Annotated[
+    float | None,
+    typer.Option(
+        metavar="PERCENT", parser=_percentage,
+        help="Abort if more than this percentage of one side's files would be deleted; 100 disables the check. "
+        "Default with --both: 50.",
+    ),
+]  # fmt: skip
+_Resync = Annotated[
+    bool,
+    typer.Option("--resync", help="With --both: discard the saved sync state and merge both sides without deletions."),
+]
+_TrashDays = Annotated[
+    int | None,
+    typer.Option(metavar="DAYS", min=0, help="With --both: days to keep replaced and deleted local files. Default: 7."),
+]
+
+
+@connection.asking
+def sync(
+    context: typer.Context,
+    source: _Source,
+    target: _Target,
+    delete: Annotated[bool, typer.Option("--delete", help="Delete entries in DST that are not in SRC.")] = False,
+    update: Annotated[bool, typer.Option("--update", "-u", help="Keep files that are newer in DST.")] = False,
+    both: Annotated[bool, typer.Option("--both", help="Sync in both directions. One side must be local.")] = False,
+    exclude: _Exclude = None,
+    include: _Include = None,
+    exclude_from: _ExcludeFrom = None,
+    max_delete: _MaxDelete = None,
+    resync: _Resync = False,
+    trash_days: _TrashDays = None,
+    at: Annotated[
+        str | None, typer.Option("--at", metavar="TIME", help=f"Read SRC as of {revisions.AT_VALUES}.")
+    ] = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", "-n", help="Show what would change, without changing it.")
+    ] = False,
+    other_token: Annotated[
+        str | None,
+        typer.Option(metavar="TOKEN", help="Access token, or @FILE, for the cluster specified by URL."),
+    ] = None,
+    jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    quiet: Quiet = False,
+) -> None:
+    """Copy new and changed files from the directory SRC to DST, or sync in both directions.
+
+    `raftfs sync photos raftfs:/photos` uploads a directory, and `raftfs sync raftfs:/photos photos` downloads it.
+    Specify another cluster by URL: `raftfs sync raftfs:/photos http://10.0.0.9:7400:/photos`. To resume after an
+    interruption, run the command again. --delete deletes nothing if part of SRC could not be read.
+
+    A file that differs is overwritten even if it is newer in DST, and a warning lists such files. To merge several
+    directories into one, use --update, which keeps the newer version of each file.
+
+    With --both, changes since the last run on this host propagate in both directions. If a file changed on both sides,
+    both versions are kept and the local one is renamed. Local files that are overwritten or deleted are moved to a
+    trash directory. After a rollback of the store, both sides are merged and nothing is deleted or overwritten.
+
+    The first matching pattern of --exclude, --include and --exclude-from wins. `*.tmp` matches at any depth, `/cache`
+    only at the top level, and `cache/` only directories. `*` and `?` do not match a slash; `**` does.
+    """
+    places = read_place(source), read_place(target)
+    if not source or not target or ((delete or both) and any("//" in place.path for place in places)):
+        raise InvalidRequest("SRC or DST is empty or contains //; check for an unset shell variable")
+    _refuse_wrong_options(places, both=both, changes=delete or update, at=at)
+    if not both and (resync or trash_days is not None):
+        raise InvalidRequest("--resync and --trash-days require --both")
+    if max_delete is not None and not (both or delete):
+        raise InvalidRequest("--max-delete requires --delete or --both")
+    how: dict[str, Any] = {
+        "exclude": _read_patterns(context.meta[WORDS]), "max_delete": max_delete, "dry_run": dry_run,
+        "concurrency": jobs,
+    }  # fmt: skip
+    if both:
+        how |= {"resync": resync} | ({} if trash_days is None else {"trash_days": trash_days})
+        _sync_both(places, other_token, how, dry_run=dry_run, quiet=quiet)
+        return
+    with metering("sent" if places[1].local is None else "fetched", quiet=quiet) as meter:
+        skipped = Skipped()
+        how |= {"delete": delete, "update": update, "progress": meter.transfer()}
+        done = connection.run(lambda client: _sync(client, *places, other_token, at, skipped, how))
+    _report(done, skipped, meter, "fetch" if places[1].local else "send", dry_run=dry_run, quiet=quiet)
+    if done.newer and not quiet and not output.json_wanted():
+        _say_newer(done.newer, update=update, dry_run=dry_run)
+    if skipped.found:
+        raise NotAllSent(f"{plural(len(skipped.found), 'path')} could not be uploaded{_kept_text(done)}")
+
+
+def _refuse_wrong_options(places: tuple[Place, Place], *, both: bool, changes: bool, at: str | None) -> None:
+    if at is not None and (both or places[0].local is not None):
+        raise InvalidRequest("--at requires SRC to be in a store, and cannot be combined with --both")
+    if both and changes:
+        raise InvalidRequest("--both already propagates deletions and keeps newer files: omit --delete and --update")
+
+
+def _sync_both(
+    places: tuple[Place, Place], other_token: str | None, how: dict[str, Any], *, dry_run: bool, quiet: bool
+) -> None:
+    here, there = places if places[0].local is not None else places[::-1]
+    if here.local is None or there.local is not None:
+        raise InvalidRequest("--both requires one local directory and one directory in a store")
+    folder, skipped = here.local, Skipped("synced")
+
+    async def bring_together(client: AsyncClient) -> BothSummary:
+        async with _connect_to(client, there, other_token, is_alone=True) as store:
+            return await store.sync_both(folder, there.path, progress=meter.transfer(), on_error=skipped.add, **how)
+
+    with metering("", quiet=quiet, to_stdout=True) as meter:  # the lines come at the end
+        done = connection.run(bring_together)
+    lines = [] if quiet and not dry_run else _both_lines(done, "would " if dry_run else "")
+    if not quiet and not dry_run:
+        lines.append(f"{meter.summary(len(done.sent) + len(done.fetched), done.size)}; {done.unchanged} unchanged")
+    output.result({**asdict(done), "skipped": skipped.found, "dry_run": dry_run}, *lines)
+    if not output.json_wanted():
+        _say_notes(done, quiet=quiet)
+    if done.behind_links:
+        raise NotAllSent(
+            f"not updated locally, because the path contains a symbolic link: {_some(done.behind_links)}. Replace "
+            "the link with a directory, or exclude it and sync its target separately"
+        )
+    if skipped.found:
+        raise NotAllSent(f"{plural(len(skipped.found), 'path')} could not be synced")
+
+
+def _say_notes(done: BothSummary, *, quiet: bool) -> None:
+    if done.diverged:
+        output.say(
+            "raftfs: the store was rolled back or replaced since the last run, so this run merges both sides: it "
+            "deletes and overwrites nothing, and keeps both versions of files that differ"
+        )
+    if done.late:
+        output.say(f"modified during the sync; run the command again to sync: {_some(done.late)}")
+    if done.trash and not quiet:
+        output.say(f"replaced and deleted files are in the trash: {_some(done.trash)}")
+
+
+def _both_lines(done: BothSummary, would: str) -> list[str]:
+    send, fetch, remove = ("send", "fetch", "remove") if would else ("sent", "fetched", "removed")
+    return [
+        *(
+            f"{name} has changed on both sides: the local version is kept as {new}"
+            for name, new in done.renamed.items()
+        ),
+        *(
+            f"{name} differs on both sides: the store's version is kept as {new}"
+            for name, new in done.renamed_there.items()
+        ),
+        *(f"{would}{send} {name}" for name in done.sent),
+        *(f"{would}{fetch} {name}" for name in done.fetched),
+        *(f"{would}{remove} {name} on this machine" for name in done.removed_here),
+        *(f"{would}{remove} {name} in the store" for name in done.removed_there),
+    ]
+
+
+def _read_patterns(words: Iterable[str]) -> list[str]:
+    """Return the patterns of --exclude, --include and --exclude-from in their order, as ``sync_put`` takes them."""
+    from raftfs.client.local.filters import read_patterns
+
+    patterns: list[str] = []
+    remaining = iter(words)
+    for word in remaining:
+        if word == "--":
+            break
+        name, equals, value = word.partition("=")
+        if name in ("--exclude", "--include"):
+            pattern = value if equals else next(remaining)
+            patterns.append(pattern if name == "--exclude" or pattern[:2] in ("+ ", "- ") else f"+ {pattern}")
+        elif name == "--exclude-from":
+            file = value if equals else next(remaining)
+            data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+            patterns += read_patterns(data, "standard input" if file == "-" else file)
+    return patterns
+
+
+def read_place(word: str) -> Place:
+    """Return the place that an argument names. Raises InvalidPath."""
+    if (path := in_store(word)) is not None:
+        return Place(path=path)
+    if found := _URL.fullmatch(word):
+        return Place(path=found[2], url=found[1])
+    return Place(Path(word))
+
+
+async def _sync(
+    client: AsyncClient,
+    source: Place,
+    target: Place,
+    other_token: str | None,
+    at: str | None,
+    skipped: Skipped,
+    how: dict[str, Any],
+) -> SyncSummary:
+    if source.local is not None and target.local is not None:
+        raise InvalidRequest(
+            f"{source.local} and {target.local} are both local: write a path in the store as raftfs:/PATH"
+        )
+    is_between = source.local is None and target.local is None
+    async with (
+        _connect_to(client, source, other_token, is_alone=not is_between) as origin,
+        _connect_to(client, target, other_token, is_alone=not is_between) as goal,
+    ):
+        if source.local is not None:
+            return await goal.sync_put(source.local, target.path, on_error=skipped.add, **how)
+        if at is not None:
+            how = how | {"revision": await revisions.resolve(origin, None, at)}
+        if target.local is not None:
+            return await origin.sync_get(source.path, target.local, **how)
+        return await origin.sync_copy(source.path, target.path, to=goal, **how)
+
+
+def _connect_to(client: AsyncClient, place: Place, other_token: str | None, *, is_alone: bool) -> AsyncClient:
+    """Return a client for the store of a place. A token for one store is never sent to another."""
+    from raftfs.client.options import exactly, resolve_endpoints
+
+    if place.url is None:
+        return exactly(type(client), client.options)
+    token = client.options.token if other_token is None and is_alone else other_token
+    return exactly(type(client), replace(client.options, endpoints=resolve_endpoints(place.url), token=token))
+
+
+def _report(done: SyncSummary, skipped: Skipped, meter: Meter, does: str, *, dry_run: bool, quiet: bool) -> None:
+    if output.json_wanted():
+        output.result({**asdict(done), "skipped": skipped.found, "dry_run": dry_run})
+        return
+    if dry_run:
+        output.emit(*(f"would {does} {name}" for name in sorted([*done.added, *done.changed])))
+    if dry_run or not quiet:
+        output.emit(*(f"{'would remove' if dry_run else 'removed'} {name}" for name in done.removed))
+    if done.refusal is not None:
+        output.say(f"raftfs: without --dry-run, the sync would abort: {done.refusal}")
+    if not quiet and not dry_run:
+        files = len(done.added) + len(done.changed)
+        output.emit(f"{meter.summary(files, done.size)}; {done.unchanged} unchanged")
+
+
+def _say_newer(names: list[str], *, update: bool, dry_run: bool) -> None:
+    named = _some(names)
+    if update:
+        output.say(f"{'would keep' if dry_run else 'kept'} files that are newer in DST: {named}")
+    else:
+        output.say(
+            f"{'would overwrite' if dry_run else 'overwrote'} files that are newer in DST (use --update to keep "
+            f"them): {named}"
+        )
+
+
+def _some(names: list[str]) -> str:
+    return ", ".join(names[:_NAMED_MAX]) + (", ..." if len(names) > _NAMED_MAX else "")
+
+
+def _kept_text(done: SyncSummary) -> str:
+    if not done.kept:
+        return "; everything else was synced"
+    more = ", ..." if len(done.kept) > 1 else ""
+    return f", so --delete was skipped and these entries remain in DST: {done.kept[0]}{more}"

@@ -1,0 +1,314 @@
+"""``raftfs put``, ``append``, ``get`` and ``cat``: copy files and directories between this machine and the store."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Annotated, Any, Literal
+
+import typer
+
+from raftfs import limits, paths
+from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, RaftfsError
+from raftfs.wording import plural
+from raftfs_cli.arguments import connection, store_paths, targets
+from raftfs_cli.arguments.completion import remote_paths
+from raftfs_cli.terminal import output
+from raftfs_cli.terminal.file_names import in_store
+from raftfs_cli.terminal.progress import Meter, Quiet, metering
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import Entry
+
+Ack = Literal["quorum", "all"]
+Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories and their contents.")]
+Jobs = Annotated[
+    int,
+    typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel transfers."),
+]
+
+
+@connection.asking
+def put(
+    arguments: Annotated[
+        list[str],
+        typer.Argument(metavar="SRC... [DST]", help="Local files, or - for standard input, then a path in the store."),
+    ],
+    recursive: Recursive = False,
+    ack: Annotated[
+        Ack, typer.Option(help="Wait until the data is on disk on a majority of nodes (quorum) or on every node (all).")
+    ] = "quorum",
+    if_absent: Annotated[bool, typer.Option("--if-absent", help="Fail if the file exists.")] = False,
+    if_match: Annotated[
+        int | None, typer.Option(metavar="REVISION", help="Fail unless the existing file is at this revision.")
+    ] = None,
+    content_type: Annotated[
+        str | None, typer.Option(help="Content type, such as text/plain. Default: guessed from the file name.")
+    ] = None,
+    jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    quiet: Quiet = False,
+) -> None:
+    """Upload files to the store.
+
+    If there are several arguments, the last one is DST, a path in the store: `put a b` uploads the file a as /b, and
+    `put a b /` uploads both files. As with cp, SRC is placed inside DST if DST is a directory or ends with a slash;
+    otherwise it is stored as DST. Missing parent directories are created. DST defaults to /.
+
+    With -r, files that are unreadable or have invalid names are reported and skipped, and all other files are uploaded.
+    """
+    sources, target = targets.split(arguments, "/")
+    if stored := next((source for source in sources if in_store(source) and not os.path.lexists(source)), None):
+        raise InvalidRequest(
+            f"{stored} is a path in the store: download it with `raftfs get`, or copy it with `raftfs cp`"
+        )
+    sources, target = targets.local_sources(sources), in_store(target) or target
+    options = {"if_absent": if_absent, "if_match": if_match, "content_type": content_type}
+    options = {key: value for key, value in options.items() if value is not None and value is not False}
+    with metering("sent", quiet=quiet) as meter:
+        sending = _Sending(sources, target, recursive, ack, jobs, options, meter)
+        sent = connection.run(sending.run)
+    skipped = sending.skipped.found
+    _report_result(sent, meter, quiet, skipped=skipped)
+    if skipped:
+        raise NotAllSent(f"{plural(len(skipped), 'path')} could not be uploaded; everything else was uploaded")
+
+
+class NotAllSent(RaftfsError):
+    """The error at the end of ``put -r`` if some files were left out."""
+
+    code = "not_all_sent"
+    title = "Some files could not be transferred"
+
+
+class Skipped:
+    """Local files that could not be sent or compared (``done``). Each is printed at once, with the reason."""
+
+    def __init__(self, done: str = "sent") -> None:
+        self.found: list[dict[str, str]] = []
+        self._done = done
+
+    def add(self, local: str | Path, error: Exception) -> None:
+        reason = (error.strerror if isinstance(error, OSError) else None) or str(error)
+        if str(local) not in reason:
+            reason = f"{local}: {reason}"
+        self.found.append({"local": str(local), "detail": reason})
+        if not output.json_wanted():
+            output.say(f"raftfs: not {self._done}: {reason}")
+
+
+@dataclass
+class _Sending:
+    """One ``put`` command."""
+
+    sources: list[str]
+    target: str
+    recursive: bool
+    ack: Ack
+    jobs: int
+    options: dict[str, Any]
+    meter: Meter
+    skipped: Skipped = field(default_factory=Skipped)
+
+    async def run(self, client: AsyncClient) -> list[dict[str, Any]]:
+        """Send all sources, and return the entry that each became. All sources are checked before anything is sent.
+        With ``-r``, files that cannot be read, or whose names the store does not allow, are added to ``skipped``."""
+        from raftfs.client.api.transfer import each, is_about_local
+
+        into = targets.is_into(self.sources, self.target)
+        if not into:
+            into = self.sources != [targets.STDIO] and await is_directory(client, self.target)
+        plan = targets.plan_uploads(
+            self.sources, self.target, into=into, recursive=self.recursive,
+            on_error=self.skipped.add if self.recursive else None,
+        )  # fmt: skip
+        if self.options and any(upload.directory for upload in plan):
+            raise InvalidRequest("--if-absent, --if-match and --content-type apply only to files, not to directories")
+        if targets.is_mistakable(self.sources, self.target):
+            self.meter.say(
+                f"{self.target} is treated as the destination in the store; the local {self.target} is not uploaded "
+                "(to upload it too, add a destination directory such as /)"
+            )
+        results: dict[targets.Upload, dict[str, Any]] = {}
+
+        async def send(upload: targets.Upload) -> None:
+            try:
+                results[upload] = await self._send(client, upload)
+            except Exception as error:
+                if not self.recursive or len(self.sources) == 1 or not is_about_local(error):
+                    raise
+                self.skipped.add(upload.source, error)
+
+        await each([upload for upload in plan if not upload.directory], send, self.jobs)
+        for upload in plan:
+            if upload.directory:  # one tree after the other, as each sends ``jobs`` files at a time
+                await send(upload)
+        return [results[upload] for upload in plan if upload in results]
+
+    async def _send(self, client: AsyncClient, upload: targets.Upload) -> dict[str, Any]:
+        report = self.meter.transfer()
+        if upload.directory:
+            tree = await client.put_tree(
+                upload.source, upload.target, progress=report, concurrency=self.jobs, ack=self.ack,
+                on_error=self.skipped.add,
+            )  # fmt: skip
+            counts = {"files": tree.files, "directories": tree.directories, "size": tree.size}
+            return {"path": upload.target, "type": "directory", **counts}
+        local = _standard_input() if upload.source == targets.STDIO else Path(upload.source)
+        entry = await client.put(local, upload.target, progress=report, parents=True, ack=self.ack, **self.options)
+        return entry.model_dump()
+
+
+def _standard_input() -> IO[bytes]:
+    """Return standard input without its buffer, so that a signal can end the command while it waits for data."""
+    return getattr(sys.stdin.buffer, "raw", sys.stdin.buffer)
+
+
+@connection.asking
+def append(
+    source: Annotated[str, typer.Argument(metavar="SRC", help="A local file, or - for standard input.")],
+    target: Annotated[str, store_paths.argument(metavar="PATH", help="A file in the store.")],
+    offset: Annotated[
+        int | None, typer.Option(metavar="BYTES", min=0, help="Fail unless the file currently has this size.")
+    ] = None,
+    if_match: Annotated[
+        int | None, typer.Option(metavar="REVISION", help="Fail unless the file is at this revision.")
+    ] = None,
+    ack: Annotated[
+        Ack, typer.Option(help="Wait until the data is on disk on a majority of nodes (quorum) or on every node (all).")
+    ] = "quorum",
+) -> None:
+    """Append data to a file atomically. Concurrent appends are never interleaved.
+
+    The file and its parent directories are created if they do not exist.
+    """
+    with contextlib.ExitStack() as stack:
+        data = _standard_input() if source == targets.STDIO else stack.enter_context(open(source, "rb", buffering=0))
+
+        async def work(client: AsyncClient) -> Entry:
+            from raftfs.client.http.encoding import guess_type
+
+            return await client.append(
+                target, data, offset=offset, if_match=if_match, content_type=guess_type(paths.normalize(target)),
+                parents=True, ack=ack,
+            )  # fmt: skip
+
+        entry = connection.run(work)
+    output.result(entry, f"appended to {entry.path}, now {plural(entry.size, 'byte')}")
+
+
+@connection.reading
+def get(
+    arguments: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="SRC... [DST]",
+            help="Paths in the store, then a local path.",
+            autocompletion=remote_paths,
+        ),
+    ],
+    recursive: Recursive = False,
+    jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    quiet: Quiet = False,
+) -> None:
+    """Download files from the store. If DST is -, write them to standard output.
+
+    As with cp, SRC is placed inside DST if DST is a directory or ends with a slash; otherwise it is saved as DST.
+    Missing parent directories are created. DST defaults to the current directory.
+
+    A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
+    """
+    sources, target = targets.split(arguments, ".")
+    if in_store(target):
+        sources, target = arguments, "."
+    sources = store_paths.plain(sources)
+    if target == targets.STDIO or _is_stdout(target):
+        if recursive or output.json_wanted():
+            raise InvalidRequest("-r and --json cannot be used when downloading to standard output")
+        _to_stdout(sources, quiet)
+        return
+
+    async def fetch(client: AsyncClient) -> list[dict[str, Any]]:
+        options = connection.freshness()
+        found = await store_paths.expand(client, sources, **options)
+        into = targets.is_into(found, target.replace(os.sep, "/")) or Path(target).is_dir()
+        entries = [await client.stat(targets.opened(source) or source, **options) for source in found]
+        for entry in entries:
+            if entry.type == "directory" and not recursive:
+                raise IsADirectory(f"{entry.path} is a directory")
+        goals = [targets.local_target(source, target, into=into) for source in found]
+        targets.refuse_twice(goals)
+        return [
+            await _fetch(client, entry, goal, options, jobs, meter) for entry, goal in zip(entries, goals, strict=True)
+        ]
+
+    with metering("fetched", quiet=quiet) as meter:
+        fetched = connection.run(fetch)
+    _report_result(fetched, meter, quiet)
+
+
+async def _fetch(
+    client: AsyncClient, entry: Entry, local: Path, options: dict[str, Any], jobs: int, meter: Meter
+) -> dict[str, Any]:
+    report = meter.transfer()
+    if entry.type == "directory":
+        # A tree is read at one revision, so --max-staleness does not apply to its files.
+        options = {name: value for name, value in options.items() if name != "max_staleness"}
+        tree = await client.get_tree(entry.path, local, progress=report, concurrency=jobs, **options)
+        counts = {"files": tree.files, "directories": tree.directories, "size": tree.size}
+        return {"path": entry.path, "local": str(local), "type": "directory", **counts}
+    local.parent.mkdir(parents=True, exist_ok=True)
+    size = await client.get(entry.path, local, progress=report, **options)
+    return {"path": entry.path, "local": str(local), "type": "file", "size": size}
+
+
+@connection.reading
+def cat(
+    sources: Annotated[list[str], store_paths.argument(metavar="PATH...")],
+    json: Annotated[
+        bool, typer.Option("--json", callback=output.choose_json, is_eager=True, help="Print errors as JSON.")
+    ] = False,
+) -> None:
+    """Print files to standard output.
+
+    A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
+    """
+    _to_stdout(sources, quiet=True)
+
+
+def _to_stdout(sources: list[str], quiet: bool) -> None:
+    async def fetch(client: AsyncClient) -> None:
+        options = connection.freshness()
+        for source in await store_paths.expand(client, sources, **options):
+            await client.get(source, sys.stdout.buffer, progress=meter.transfer(), **options)
+
+    with output.reader_may_leave(), metering("fetched", quiet=quiet, to_stdout=True) as meter:
+        connection.run(fetch)
+        sys.stdout.buffer.flush()
+
+
+def _is_stdout(target: str) -> bool:
+    """Return True if a local path is another name of /dev/stdout. Then no other lines may be printed there."""
+    from raftfs.client.local.files import descriptor
+
+    return descriptor(target) == 1
+
+
+async def is_directory(client: AsyncClient, path: str) -> bool:
+    """Return True if there is a directory at this path in the store."""
+    if paths.normalize(path) == paths.ROOT:
+        return True
+    try:
+        return (await client.stat(path)).type == "directory"
+    except (NotFound, NotADirectory):
+        return False
+
+
+def _report_result(done: list[dict[str, Any]], meter: Meter, quiet: bool, **more: Any) -> None:
+    files = sum(each.get("files", 1) for each in done)
+    size = sum(each["size"] for each in done)
+    summary = [] if quiet or files == 1 else [meter.summary(files, size)]
+    output.result({"entries": done, "files": files, "size": size, **more}, *summary)

@@ -1,0 +1,56 @@
+"""Options and functions for the commands that serve other protocols: ``s3`` and ``webdav``."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from raftfs.errors import ConfigError
+
+if TYPE_CHECKING:
+    from raftfs.http.gateway_server import GatewayServer
+    from raftfs.net.tls import Credentials
+
+Listen = Annotated[str, typer.Option(metavar="HOST:PORT", help="Address to listen on.")]
+TlsCert = Annotated[Path | None, typer.Option(help="TLS certificate of the server (PEM).")]
+TlsKey = Annotated[Path | None, typer.Option(help="Private key of the TLS certificate (PEM).")]
+Insecure = Annotated[bool, typer.Option("--insecure", help="Allow connections from other hosts without TLS.")]
+
+
+def credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: bool) -> Credentials | None:
+    """Return the TLS credentials for the port, or None for a port without TLS. Raises BadParameter and ConfigError."""
+    from raftfs.net.addresses import is_loopback
+    from raftfs.net.tls import frontend_credentials
+    from raftfs.settings import FrontendTLS
+
+    if cert is not None and key is not None:
+        return frontend_credentials(FrontendTLS(cert=cert, key=key))
+    if cert is not None or key is not None:
+        raise typer.BadParameter("--tls-cert and --tls-key must be used together")
+    try:
+        is_open = not insecure and not is_loopback(listen)
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="--listen") from None
+    if is_open:
+        raise ConfigError(
+            f"{listen} is reachable from other hosts: enable TLS with --tls-cert and --tls-key, or pass --insecure"
+        )
+    return None
+
+
+def serve_gateway(server: GatewayServer, endpoints: Iterable[str], exit_with_stdin: bool) -> None:
+    """Serve until a signal. ``endpoints`` are those of the store, for the log."""
+    from raftfs_cli.process.serving import serve
+
+    async def until_told(running: GatewayServer) -> None:
+        logging.getLogger(f"raftfs.{running.route}").info(
+            "%s, cluster endpoints: %s", running.describe(), ", ".join(endpoints)
+        )
+        await asyncio.Event().wait()
+
+    serve(server, until_told, exit_with_stdin)

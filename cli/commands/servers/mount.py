@@ -1,0 +1,220 @@
+"""``raftfs mount``: show the store as a directory, in the background like ``mount``, or in the foreground."""
+
+from __future__ import annotations
+
+import logging
+import logging.handlers
+import os
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, Any, Final, NamedTuple
+
+import typer
+
+from raftfs.errors import ConfigError
+from raftfs_cli.arguments import connection, revisions
+from raftfs_cli.commands.servers.node_and_frontend import LogFormat
+from raftfs_cli.process.startup import importing_server
+from raftfs_cli.terminal import exit_codes, output
+from raftfs_cli.terminal.file_names import in_store
+
+_SOURCE: Final = re.compile(r"(?P<urls>.*?)(:(?P<path>/(?!/).*))?")
+_CONNECTION: Final = frozenset({"ca", "cert", "key", "token"})
+_KERNEL: Final = frozenset({
+    "ro", "rw", "suid", "nosuid", "dev", "nodev", "exec", "noexec", "atime", "noatime", "sync", "async", "dirsync",
+    "allow_other", "allow_root",
+})  # fmt: skip
+_FOR_OTHERS: Final = frozenset({
+    "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "_netdev", "nofail", "relatime", "hard",
+})  # fmt: skip
+"""Options in /etc/fstab that are for ``mount`` itself or for systemd, or that always hold."""
+_FILES_OF_TLS: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")  # OpenSSL reads these files again for new connections
+_TENTHS_DEFAULT: Final = 600  # the default of NFS
+
+
+_Revision = Annotated[
+    str | None,
+    typer.Option("--revision", metavar="REVISION", help="Mount this revision number or snapshot name, read-only."),
+]
+
+
+class _Options(NamedTuple):
+    """The options after ``-o``: arguments of ``AsyncClient``, options of the kernel, and numbers for the mount."""
+
+    connection: dict[str, str]
+    kernel: list[str]
+    numbers: dict[str, int]
+    soft: bool
+    writeback: bool
+    copy_links: bool
+
+
+@connection.connecting
+def mount(
+    words: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[URL][:/PATH] DIR",
+            help="The cluster URL and path to mount, and the mount point. Separate multiple URLs with "
+            "commas. Default: the root directory of the cluster at --endpoint or RAFTFS_ENDPOINTS.",
+        ),
+    ] = None,
+    options: Annotated[
+        str,
+        typer.Option(
+            "-o", metavar="OPTIONS",
+            help="Mount options, as in /etc/fstab: ro, uid=, gid=, umask=, soft, timeo=, writeback, link=copy, "
+            "allow_other, ca=, "
+            "token=, ...",
+        ),
+    ] = "",
+    revision: _Revision = None,
+    at: revisions.At = None,
+    foreground: Annotated[bool, typer.Option("--foreground", "-f", help="Run in the foreground.")] = False,
+    status: Annotated[
+        bool, typer.Option("--status", help="List files that could not be saved, and where their data is kept.")
+    ] = False,
+    log_format: LogFormat = "plain",
+    json: output.Json = False,
+) -> None:  # fmt: skip
+    """Mount the store, or one of its directories, with FUSE. Unmount it with `umount DIR`."""
+    if sys.platform != "linux":
+        raise ConfigError(
+            "FUSE mounts require Linux. On this system, connect to a WebDAV gateway (`raftfs webdav run`) instead"
+        )
+    if status:
+        _show_unsaved(words or [])
+        return
+    if not words or len(words) > 2:
+        raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
+    urls, path = _parse_source(words[0]) if len(words) == 2 else ("", "/")
+    asked = _parse_options(options)
+    with importing_server():
+        from raftfs.mount import Mount, Owner
+        from raftfs_cli.process.serving import serve, set_up_logging
+
+    numbers, tenths = asked.numbers, asked.numbers.get("timeo", _TENTHS_DEFAULT)
+    owner = Owner(numbers.get("uid", os.getuid()), numbers.get("gid", os.getgid()), numbers.get("umask", 0o022))
+    arguments: dict[str, Any] = connection.options() | asked.connection
+    arguments.pop("deadline_s", None)
+    if urls:
+        arguments["endpoints"] = urls.split(",")
+    mounted = Mount(
+        Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if asked.soft else None,
+        writeback=asked.writeback, copy_links=asked.copy_links, options=asked.kernel,
+        **_past(revision, at, arguments), **arguments,
+    )  # fmt: skip
+    background = None if foreground else _Background()
+    set_up_logging("INFO", log_format, "mount")
+
+    async def until_unmounted(mount: Mount) -> None:
+        logging.getLogger("raftfs.mount").info("mounted %s", mount.describe())
+        if background is not None:
+            background.ready()
+        await mount.wait()
+
+    serve(mounted, until_unmounted, exit_with_stdin=False)
+
+
+def _past(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
+    """Return the arguments of ``Mount`` for --revision and --at. Only a snapshot name has to be looked up first."""
+    if not revisions.names_snapshot(revision, at):
+        return {"revision": None if revision is None else int(revision), "at": at}
+    import asyncio
+
+    from raftfs.client import AsyncClient
+
+    async def look_up() -> int | None:
+        async with AsyncClient(**arguments) as client:
+            return await revisions.resolve(client, revision, at)
+
+    return {"revision": asyncio.run(look_up())}
+
+
+def _show_unsaved(words: list[str]) -> None:
+    """List the files that could not be saved, of all mounts of this user or of some directories. The exit code tells
+    whether there are any."""
+    from raftfs.mount.content.unsaved_files import default_folder, unsaved_in
+
+    places = {str(Path(word).absolute()) for word in words}
+    unsaved = [one for one in unsaved_in(default_folder()) if not places or one.mount in places]
+    said = [one.describe() for one in unsaved] or ["all files are saved"]
+    output.result({"unsaved": [one._asdict() | {"file": str(one.file)} for one in unsaved]}, *said)
+    if unsaved:
+        raise typer.Exit(exit_codes.FAILURE)
+
+
+def _parse_source(text: str) -> tuple[str, str]:
+    """Return the URLs and the path in the first argument of ``mount``."""
+    if (path := in_store(text)) is not None:
+        return "", path
+    found = _SOURCE.fullmatch(text)
+    assert found is not None, "it matches every text"
+    return found["urls"], found["path"] or "/"
+
+
+def _parse_options(options: str) -> _Options:
+    """Return the options after ``-o``. Raises ConfigError."""
+    names = [name for name, _ in _split_options(options)]
+    found = _Options({}, [], {}, soft="soft" in names, writeback="writeback" in names, copy_links="link" in names)
+    for name, value in _split_options(options):
+        if name in _CONNECTION:
+            found.connection[name] = value
+        elif name in _KERNEL:
+            found.kernel.append(name)
+        elif name == "link":
+            if value != "copy":
+                raise ConfigError(
+                    f"-o link={value}: the only value is link=copy; without it, hard links fail with EPERM"
+                )
+        elif name in ("uid", "gid", "umask", "timeo"):
+            if not value.isdecimal():
+                raise ConfigError(f"-o {name}={value}: the value must be a number")
+            found.numbers[name] = int(value, 8 if name == "umask" else 10)
+        elif name not in _FOR_OTHERS | {"soft", "writeback"} and not name.startswith(("x-", "comment")):
+            raise ConfigError(f"-o {name}: unknown mount option")
+    if os.getuid() == 0 and not {"allow_other", "allow_root"} & set(found.kernel):
+        found.kernel.append("allow_other")  # a mount of root is for all users, as far as the files' modes allow
+    return found
+
+
+def _split_options(options: str) -> Iterator[tuple[str, str]]:
+    for option in options.split(","):
+        name, _, value = option.strip().partition("=")
+        if name:
+            yield name, value
+
+
+class _Background:
+    """Continues the command in a child process. The parent exits when the directory is mounted, or with the child's
+    exit code if that fails."""
+
+    def __init__(self) -> None:
+        heard, self._told = os.pipe()
+        if child := os.fork():
+            os.close(self._told)
+            if os.read(heard, 1):
+                os._exit(exit_codes.OK)
+            _, status = os.waitpid(child, 0)
+            os._exit(os.waitstatus_to_exitcode(status))
+        os.close(heard)
+        os.setsid()
+
+    def ready(self) -> None:
+        """Let the parent exit, and detach from its terminal. From now on, log messages go to syslog, if there is
+        one."""
+        if Path("/dev/log").exists():
+            handler = logging.handlers.SysLogHandler("/dev/log")
+            handler.ident = "raftfs-mount: "
+            logging.getLogger().handlers = [handler]
+        nowhere = os.open(os.devnull, os.O_RDWR)
+        for standard in range(3):
+            os.dup2(nowhere, standard)
+        for name in _FILES_OF_TLS:
+            if os.environ.get(name):
+                os.environ[name] = os.path.abspath(os.environ[name])
+        os.chdir("/")
+        os.write(self._told, b".")
+        os.close(self._told)

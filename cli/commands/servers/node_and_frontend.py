@@ -1,0 +1,152 @@
+"""``raftfs node`` and ``raftfs frontend``: run a server in the foreground, or check its configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated, Any, Literal
+
+import typer
+
+from raftfs.errors import ConfigError
+from raftfs.wording import plural
+from raftfs_cli.process import config_warnings, launch
+from raftfs_cli.terminal import output
+
+node_app = typer.Typer(help="Run a node of a cluster, or check its configuration.")
+frontend_app = typer.Typer(help="Run a frontend, a proxy that routes requests to the current leader.")
+
+LogFormat = Annotated[
+    Literal["plain", "json"], typer.Option("--log-format", help="Format of the log on standard error.")
+]
+ExitWithStdin = Annotated[
+    bool,
+    typer.Option(
+        "--exit-with-stdin",
+        help="Exit when standard input is closed, so that the server does not outlive its parent process.",
+    ),
+]
+
+HostName = Annotated[
+    list[str] | None,
+    typer.Option(
+        help="Additional host name that clients use for this server; repeatable. Needed only without TLS and "
+        "access control.",
+    ),
+]
+
+
+@node_app.command("run")
+def run_node(
+    config: Annotated[Path, typer.Option("--config", "-c", help="Configuration file of the node.")],
+    log_format: LogFormat = "plain",
+    exit_with_stdin: ExitWithStdin = False,
+) -> None:
+    """Run a node until SIGTERM or SIGINT."""
+    launch.run_node(config, log_format, exit_with_stdin)
+
+
+@frontend_app.command("run")
+def run_frontend(
+    config: Annotated[Path | None, typer.Option("--config", "-c", help="Configuration file of the frontend.")] = None,
+    listen: Annotated[str | None, typer.Option(help="HOST:PORT to listen on, if --config is not used.")] = None,
+    node: Annotated[list[str] | None, typer.Option(help="URL of any node of the cluster; repeatable.")] = None,
+    insecure: Annotated[
+        bool,
+        typer.Option("--insecure", help="Allow connections from other hosts without TLS, and nodes without [auth]."),
+    ] = False,
+    host_name: HostName = None,
+    log_format: LogFormat = "plain",
+    exit_with_stdin: ExitWithStdin = False,
+) -> None:
+    """Run a frontend until SIGTERM or SIGINT. Requires either --config, or --listen and --node."""
+    if config is not None:
+        if listen or node or insecure or host_name:
+            raise typer.BadParameter("--config cannot be combined with --listen, --node, --insecure or --host-name")
+        launch.run_frontend(config, log_format, exit_with_stdin)
+    elif listen and node:
+        given = {"listen": listen, "nodes": node, "insecure": insecure, "host_names": host_name or []}
+        launch.run_frontend(given, log_format, exit_with_stdin)
+    else:
+        raise typer.BadParameter("specify --config FILE, or --listen HOST:PORT and --node URL")
+
+
+Files = Annotated[bool, typer.Option("--files", help="Also load the certificates, and check a node's data directory.")]
+
+
+@node_app.command("check")
+def check_node(
+    config: Annotated[Path, typer.Option("--config", "-c", help="Configuration file of the node.")],
+    files: Files = False,
+    json: output.Json = False,
+) -> None:
+    """Validate the configuration of a node. This changes nothing and is safe while the node is running.
+
+    The check also rejects values that are probably mistakes, such as ~ in a path; a server would only log a warning for
+    them. Without --files, the files that the configuration refers to do not have to exist yet.
+    """
+    from msgspec.structs import asdict
+
+    from raftfs.settings import NodeSettings
+
+    values = NodeSettings.load(config)
+    _refuse_warnings(config, config_warnings.of_node(values))
+    notes: list[str] = []
+    if files:
+        from raftfs.server.offline.check import check_files
+
+        notes = check_files(values)
+    shown = {
+        "kind": "node",
+        "id": values.id,
+        "cluster_id": values.cluster_id,
+        "data_dir": str(values.data_dir),
+        "client_address": values.client_address,
+        "peer_address": values.peer_address,
+        "insecure": values.insecure,
+        "auth": values.auth is not None,
+        "members": [asdict(member) for member in values.members],
+    }
+    _report_valid(
+        config,
+        f"node {values.id} of cluster {values.cluster_id}, {plural(len(values.members), 'member')}",
+        shown,
+        files,
+        notes,
+    )
+
+
+@frontend_app.command("check")
+def check_frontend(
+    config: Annotated[Path, typer.Option("--config", "-c", help="Configuration file of the frontend.")],
+    files: Files = False,
+    json: output.Json = False,
+) -> None:
+    """Validate the configuration of a frontend.
+
+    Without --files, the files that the configuration refers to do not have to exist yet.
+    """
+    from raftfs.settings import FrontendSettings
+
+    values = FrontendSettings.load(config)
+    _refuse_warnings(config, config_warnings.of_frontend(values))
+    if files:
+        from raftfs.server.frontend.app import load_certificates
+
+        load_certificates(values)
+    shown = {"kind": "frontend", "listen": values.listen, "insecure": values.insecure, "nodes": values.nodes}
+    _report_valid(config, f"frontend for {plural(len(values.nodes), 'node')}", shown, files)
+
+
+def _refuse_warnings(config: Path, found: list[str]) -> None:
+    if found:
+        raise ConfigError(f"configuration {config}: {'; '.join(found)}")
+
+
+def _report_valid(config: Path, what: str, values: dict[str, Any], files: bool, notes: Sequence[str] = ()) -> None:
+    looked = "referenced files were checked" if files else "referenced files were not checked"
+    output.result(
+        {"ok": True, "config": str(config), **values, "files": files, "notes": notes},
+        *(f"note: {note}" for note in notes),
+        f"{config} is valid: {what}; {looked}",
+    )

@@ -1,0 +1,85 @@
+"""``raftfs s3 run``: run an S3 endpoint in the foreground."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from raftfs_cli.arguments import connection
+from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, credentials, serve_gateway
+from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat
+from raftfs_cli.process.startup import importing_server
+
+if TYPE_CHECKING:
+    from raftfs.outgoing.webhook import Webhook
+
+LISTEN_DEFAULT = "127.0.0.1:7410"
+
+app = typer.Typer(help="Run an S3-compatible gateway.")
+
+
+@app.command("run")
+@connection.connecting
+def run(
+    listen: Listen = LISTEN_DEFAULT,
+    domain: Annotated[
+        list[str] | None,
+        typer.Option(help="Accept virtual-hosted-style requests to BUCKET.DOMAIN; repeatable."),
+    ] = None,
+    region: Annotated[str, typer.Option(help="Region name reported to clients.")] = "us-east-1",
+    notify: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME=URL", help="Webhook for bucket notifications; repeatable."),
+    ] = None,
+    notify_secret: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="File with the secret used to sign notifications.")
+    ] = None,
+    tls_cert: TlsCert = None,
+    tls_key: TlsKey = None,
+    insecure: Insecure = False,
+    log_format: LogFormat = "plain",
+    exit_with_stdin: ExitWithStdin = False,
+) -> None:
+    """Run an S3 gateway until SIGTERM or SIGINT.
+
+    The gateway is stateless, so you can run several. Its own access token needs the permission admin:/, because it
+    reads the secrets of S3 access keys from the nodes. Each S3 client has the permissions of its access key.
+
+    S3 clients refer to a --notify webhook as arn:raftfs:sqs::NAME:webhook. Configure the same webhooks on all gateways.
+    """
+    with importing_server():
+        from raftfs.client.gateway_client import DoorClient
+        from raftfs.s3.auth.access_keys import Keys
+        from raftfs.s3.call import Settings
+        from raftfs.s3.server import S3Config, S3Server
+        from raftfs_cli.process.serving import set_up_logging
+
+    tls = credentials(listen, tls_cert, tls_key, insecure=insecure)
+    receivers = _receivers(notify or [], notify_secret)
+    set_up_logging("INFO", log_format, "s3")
+    keys = Keys(DoorClient(**connection.options()).options)
+    settings = Settings(region, tuple(name.lower() for name in domain or ["localhost"]))
+    serve_gateway(S3Server(S3Config(listen, settings, tls, receivers=receivers), keys), keys.endpoints, exit_with_stdin)
+
+
+def _receivers(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
+    """Return the receivers of ``--notify`` by name. Raises BadParameter and ConfigError."""
+    from raftfs.outgoing.webhook import Webhook
+    from raftfs.s3.notify.rules import RECEIVER
+
+    if bool(pairs) != (secret is not None):
+        raise typer.BadParameter(
+            "--notify and --notify-secret must be used together; create a secret with "
+            '`echo "whsec_$(openssl rand -base64 32)" > FILE`'
+        )
+    found = dict[str, Webhook]()
+    for name, is_pair, url in (pair.partition("=") for pair in pairs):
+        if not is_pair or RECEIVER.fullmatch(name) is None:
+            raise typer.BadParameter("--notify takes NAME=URL, with a name of up to 64 letters, digits, - and _")
+        if name in found:
+            raise typer.BadParameter(f"--notify specifies the name {name} more than once")
+        assert secret is not None
+        found[name] = Webhook(url, secret)
+    return found

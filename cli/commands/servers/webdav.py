@@ -1,0 +1,44 @@
+"""``raftfs webdav run``: serve the store as a network drive in the foreground."""
+
+from __future__ import annotations
+
+import typer
+
+from raftfs_cli.arguments import connection
+from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, credentials, serve_gateway
+from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, HostName, LogFormat
+from raftfs_cli.process.startup import importing_server
+
+LISTEN_DEFAULT = "127.0.0.1:7420"
+
+app = typer.Typer(help="Run a WebDAV gateway, to use the store as a network drive.")
+
+
+@app.command("run")
+@connection.connecting
+def run(
+    listen: Listen = LISTEN_DEFAULT,
+    tls_cert: TlsCert = None,
+    tls_key: TlsKey = None,
+    insecure: Insecure = False,
+    host_name: HostName = None,
+    log_format: LogFormat = "plain",
+    exit_with_stdin: ExitWithStdin = False,
+) -> None:
+    """Run a WebDAV gateway for Finder, Windows Explorer and other clients, until SIGTERM or SIGINT.
+
+    The gateway is stateless, so you can run several. Clients log in with any user name and an access token as the
+    password. The gateway's own token grants no permissions to clients; if it has reader:/, the gateway can see the
+    locks of all clients.
+    """
+    with importing_server():
+        from raftfs.client.gateway_client import DoorClient
+        from raftfs.webdav.callers import Callers
+        from raftfs.webdav.server import WebdavConfig, WebdavServer
+        from raftfs_cli.process.serving import set_up_logging
+
+    tls = credentials(listen, tls_cert, tls_key, insecure=insecure)
+    set_up_logging("INFO", log_format, "webdav")
+    callers = Callers(DoorClient(**connection.options()).options)
+    config = WebdavConfig(listen, tls, host_names=tuple(host_name or ()))
+    serve_gateway(WebdavServer(config, callers), callers.endpoints, exit_with_stdin)

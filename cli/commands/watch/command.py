@@ -1,0 +1,195 @@
+"""``raftfs watch``: show changes as they happen, run a command for each, or post them to a URL."""
+
+from __future__ import annotations
+
+import time
+from contextlib import AsyncExitStack, aclosing, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+
+import typer
+
+from raftfs import paths
+from raftfs.disk.user_state import remembering
+from raftfs.errors import Diverged, InvalidRequest, Pruned
+from raftfs_cli.arguments import amounts, connection, store_paths
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+
+    from raftfs.client import AsyncClient
+    from raftfs.models import Bookmark, Change, WatchEvent
+    from raftfs.outgoing.webhook import Webhook
+    from raftfs_cli.commands.watch.position import Position
+
+_SAVE_S: Final = 60.0  # how often the position is written while nothing changes
+
+
+@connection.asking
+def watch(
+    path: Annotated[str, store_paths.argument(help="A file, or a directory to watch recursively.")] = "/",
+    since: Annotated[
+        int | None, typer.Option(metavar="REVISION", min=0, help="Start after this revision. Default: now.")
+    ] = None,
+    count: Annotated[int | None, typer.Option(metavar="N", min=1, help="Exit after N events. Default: never.")] = None,
+    exec_: Annotated[
+        str | None,
+        typer.Option("--exec", metavar="COMMAND", help="Run this shell command for each change, sequentially."),
+    ] = None,
+    settle: Annotated[
+        str | None,
+        typer.Option(
+            metavar="DURATION",
+            help="Run --exec only for non-empty files that were written or moved in, once they are unchanged for this "
+            "long.",
+        ),
+    ] = None,
+    retry: Annotated[bool, typer.Option(help="Retry the --exec command if it fails.")] = True,
+    post: Annotated[
+        str | None, typer.Option(metavar="URL", help="POST each event to this webhook as signed JSON.")
+    ] = None,
+    secret: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="File with the secret used to sign --post requests.")
+    ] = None,
+) -> None:
+    """Stream changes as they happen, and optionally run a command or call a webhook for each.
+
+    The watch continues through failovers. To resume after stopping it, pass the last printed revision to --since. Exits
+    with code 3 if the changes since that revision have expired, and with code 4 if the store was rolled back or
+    replaced.
+
+    With --exec, the command receives the change in the environment variables RAFTFS_PATH, RAFTFS_CHANGE (created,
+    modified, removed, renamed ...), RAFTFS_TYPE, RAFTFS_FROM and RAFTFS_REVISION. Running the same `raftfs watch`
+    command again resumes where it stopped. A failed command is retried with backoff while later changes are processed,
+    and an interrupted command is run again.
+
+    With --post, events are delivered in order, and each is retried until it gets a 2xx response. Delivery also resumes
+    after a restart.
+    """
+    if exec_ is not None and post is not None:
+        raise typer.BadParameter("--exec and --post cannot be used together")
+    if (post is None) != (secret is None):
+        raise typer.BadParameter(
+            "--post and --secret must be used together; create a secret with "
+            '`echo "whsec_$(openssl rand -base64 32)" > FILE`'
+        )
+    if exec_ is None and (settle is not None or not retry):
+        raise typer.BadParameter("--settle and --no-retry require --exec")
+    settle_s = None if settle is None else amounts.read_seconds(settle, "s")
+    if settle is not None and settle_s is None:
+        raise typer.BadParameter(f"--settle takes a duration such as 10s or 2m, not {settle!r}")
+
+    async def follow(client: AsyncClient) -> None:
+        if (whom := exec_ if post is None else post) is None:
+            await _show(client, path, since, count)
+        else:
+            with _with_advice():
+                await _act(client, paths.normalize(path), whom, since, count, secret, settle_s, retry=retry)
+
+    connection.run(follow)
+
+
+async def _act(
+    client: AsyncClient, path: str, whom: str, since: int | None, count: int | None, secret: Path | None,
+    settle_s: int | None, *, retry: bool,
+) -> None:  # fmt: skip
+    """Run the command ``whom`` for each change, or with a ``secret`` post each event to the URL ``whom``."""
+    from raftfs.client.synchronization.remote_sync import find_cluster_id
+    from raftfs.outgoing.webhook import Webhook
+    from raftfs_cli.commands.watch.exec_runner import CommandRunner, SettledFiles
+    from raftfs_cli.commands.watch.position import Position
+    from raftfs_cli.commands.watch.retry_queue import RetryQueue
+
+    async with AsyncExitStack() as stack:
+        hook = None if secret is None else await stack.enter_async_context(Webhook(whom, secret))
+        cluster = await find_cluster_id(client)
+        file = stack.enter_context(remembering("watches", cluster, path, whom))
+        position, retries = Position(file), RetryQueue(file.with_suffix(".retries"))
+        start = await _start(client, since, position)
+        if hook is not None:
+            await _follow(client, path, start, count, position, partial(_post, hook, cluster))
+            return
+        if since is not None and since > await client.revision():
+            raise InvalidRequest(f"--since {since} is later than the current revision")
+        if retry and since is None:
+            retries.load()
+        else:
+            retries.discard()
+        settled = None if settle_s is None else SettledFiles(client, settle_s)
+        runner = CommandRunner(whom, position, retries if retry else None, settled)
+        await _follow(client, path, start, count, position, runner.handle, runner.retry_due)
+
+
+async def _show(client: AsyncClient, path: str, since: int | None, count: int | None) -> None:
+    async with aclosing(cast("AsyncGenerator[WatchEvent, None]", client.watch(path, since=since))) as events:
+        seen = 0
+        async for event in events:
+            output.result(event.model_dump(by_alias=True), *(_change_line(event, change) for change in event.changes))
+            seen += 1
+            if seen == count:
+                return
+
+
+def _change_line(event: WatchEvent, change: Change) -> str:
+    came_from = "" if change.source is None else f" from {change.source}"
+    shown: tuple[Any, ...] = (f"r{event.revision}", output.local_time(event.time_ms), change.change)
+    return "  ".join((*shown, f"{change.path}{'/' if change.type == 'directory' else ''}{came_from}"))
+
+
+async def _follow(
+    client: AsyncClient, path: str, start: int | Bookmark, count: int | None, position: Position,
+    handle: Callable[[WatchEvent], Awaitable[None]], between: Callable[[], Awaitable[None]] | None = None,
+) -> None:  # fmt: skip
+    """Call ``handle`` for each event after ``start``, and store the position. ``between`` is called before each event,
+    and every few seconds without one."""
+    from raftfs.models import Bookmark
+
+    seen, saved_s = 0, time.monotonic()
+    async with aclosing(client._watch_positions(path, start)) as steps:
+        async for reached, events in steps:
+            if isinstance(start, int):  # stored only now that the server has accepted it
+                position.advance(start := Bookmark(revision=start))
+            for event in events:
+                if between is not None:
+                    await between()
+                await handle(event)
+                position.advance(event.bookmark)
+                seen += 1
+                if seen == count:
+                    return
+            # The position also advances without events, so that it never gets too old to resume from.
+            if reached.timeline != position.timeline or time.monotonic() > saved_s + _SAVE_S:
+                position.advance(reached)
+                saved_s = time.monotonic()
+            if between is not None:
+                await between()
+
+
+async def _start(client: AsyncClient, since: int | None, position: Position) -> int | Bookmark:
+    """Return the position after which this run begins."""
+    if since is not None:
+        return since
+    if (stored := position.load()) is None:
+        position.advance(stored := await client.bookmark())
+    return stored
+
+
+@contextmanager
+def _with_advice() -> Iterator[None]:
+    """Add the way out to the errors that end a watch for good."""
+    try:
+        yield
+    except (Diverged, Pruned) as error:
+        raise type(error)(
+            f"{error.detail}. Reconcile the results of earlier events with the current files, then run this command "
+            "once with --since REVISION (`raftfs ls --json` shows the current revision)"
+        ) from None
+
+
+async def _post(hook: Webhook, cluster: str, event: WatchEvent) -> None:
+    body = event.model_dump_json(by_alias=True).encode()
+    # Without the timeline, a receiver would take the events after a rollback for duplicates.
+    id = f"{cluster}-r{event.revision}" + ("" if event.timeline is None else f"-{event.timeline}")
+    await hook.post(id, body, f"r{event.revision}", output.say)

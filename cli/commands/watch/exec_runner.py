@@ -1,0 +1,129 @@
+"""``raftfs watch --exec``: runs a shell command for changes, and retries it where it failed."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from raftfs import limits
+from raftfs.errors import NotADirectory, NotFound
+from raftfs_cli.commands.watch.retry_queue import Failure, Job, RetryQueue
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import Change, WatchEvent
+    from raftfs_cli.commands.watch.position import Position
+
+
+class SettledFiles:
+    """Finds the files that a change wrote or moved in, once they have been unchanged for ``settle_s``.
+
+    A file that changed again is left to the event of that later change, so nothing has to be remembered about it.
+    """
+
+    def __init__(self, client: AsyncClient, settle_s: int) -> None:
+        self._client, self._settle_s = client, settle_s
+        self._settled = 0  # changes up to this revision are at least ``settle_s`` old
+
+    async def jobs(self, event: WatchEvent, change: Change) -> AsyncIterator[Job]:
+        if change.change in ("removed", "metadata") or (change.change, change.type) == ("created", "directory"):
+            return
+        if event.revision > self._settled:
+            self._settled = (await self._client.bookmark(event.bookmark)).revision
+            await asyncio.sleep(self._settle_s)
+        with suppress(NotFound, NotADirectory):
+            entry = await self._client.stat(change.path)
+            if change.type != "file" and entry.type == "directory":
+                async for below in self._client.list(change.path, recursive=True):
+                    if below.type == "file" and below.size and below.contents_revision <= event.revision:
+                        yield Job(event.revision, change.change, below.path, "file")
+            elif entry.size and entry.contents_revision <= (change.revision or event.revision) <= entry.revision:
+                yield Job(event.revision, change.change, change.path, "file", change.source or "")
+
+
+class CommandRunner:
+    """Runs ``command`` for one change at a time. ``retries``: None to skip a change for which it fails. ``settled``:
+    None to run it for every change."""
+
+    def __init__(
+        self, command: str, position: Position, retries: RetryQueue | None, settled: SettledFiles | None
+    ) -> None:
+        self._command, self._position, self._retries, self._settled = command, position, retries, settled
+        self._next_retries_s = 0.0
+
+    async def handle(self, event: WatchEvent) -> None:
+        """Run the command for those changes of an event that are not handled yet."""
+        for number in range(self._position.handled_of(event), len(event.changes)):
+            change = event.changes[number]
+            if self._settled is None:
+                await self._run_new(
+                    Job(event.revision, change.change, change.path, change.type or "", change.source or "")
+                )
+            else:
+                async for job in self._settled.jobs(event, change):
+                    await self._run_new(job)
+                if change.change in ("removed", "renamed"):
+                    await self._finish_superseded(Job(event.revision, "removed", change.source or change.path))
+            self._position.note_handled(event, number + 1)
+
+    async def retry_due(self) -> None:
+        """Retry the jobs whose backoff is over. Retries and new changes take turns, so neither starves."""
+        if self._retries is None or time.monotonic() < self._next_retries_s:
+            return
+        ends_s = time.monotonic() + limits.WATCH_HEARTBEAT_S
+        for failure in self._retries.due():
+            await self._retry(self._retries, failure)
+            if time.monotonic() > ends_s:
+                break
+        self._next_retries_s = time.monotonic() + limits.WATCH_RETRY_S_MIN
+
+    async def _run_new(self, job: Job) -> None:
+        await self._finish_superseded(job)
+        if code := await _run(self._command, job):
+            if self._retries is not None:
+                self._retries.add(job)
+            then = "" if self._retries is None else "; it will be retried"
+            output.say(f"the command exited with code {code} for {job}{then}")
+
+    async def _finish_superseded(self, job: Job) -> None:
+        """Make a last attempt at the failed jobs that must not run after this one."""
+        if not self._retries:
+            return
+        for failure in self._retries.overlapping(job):
+            if failure.job == job:  # the last run ended before it had stored its position
+                self._retries.remove(failure)
+            elif job.supersedes(failure.job):
+                if await _run(self._command, failure.job):
+                    output.say(f"no more retries for {failure.job}, which is superseded by {job}")
+                self._retries.remove(failure)
+
+    async def _retry(self, retries: RetryQueue, failure: Failure) -> None:
+        if code := await _run(self._command, failure.job):
+            output.say(f"the command exited with code {code} for {failure.job}; next retry in {failure.backoff_s:g} s")
+            retries.postpone(failure)
+        else:
+            retries.remove(failure)
+
+
+async def _run(command: str, job: Job) -> int:
+    """Run the command and return its exit code. If this process has to end, the command gets SIGTERM."""
+    about = {
+        "RAFTFS_PATH": job.path,
+        "RAFTFS_CHANGE": job.change,
+        "RAFTFS_TYPE": job.type,
+        "RAFTFS_FROM": job.source,
+        "RAFTFS_REVISION": str(job.revision),
+    }
+    process = await asyncio.create_subprocess_shell(command, env={**os.environ, **about})
+    try:
+        return await process.wait()
+    except asyncio.CancelledError:
+        with suppress(ProcessLookupError):
+            process.terminate()
+        await process.wait()
+        raise

@@ -1,0 +1,222 @@
+"""Runs one server in the foreground: its log, its start, signals, messages to systemd, and its end."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ctypes
+import gc
+import json
+import logging
+import os
+import resource
+import signal
+import sys
+import threading
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from types import TracebackType
+from typing import Any, Final, Protocol, Self, TypeVar
+
+from raftfs import limits
+from raftfs.errors import RaftfsError
+from raftfs_cli.process.startup import without_garbage
+from raftfs_cli.process.systemd import ServiceManager
+
+log = logging.getLogger("raftfs")
+
+_START_S: Final = 10.0  # other servers of this machine may start at the same time, so wait with further imports
+_STOP_S_MAX: Final = 10.0
+_GARBAGE_OBJECTS: Final = 10_000
+_GARBAGE_PERIOD_S: Final = 15.0
+"""So many new objects start the garbage collector. By Python's default it would start with each few dozen requests, and
+look through those that are being answered."""
+
+_M_TRIM_THRESHOLD: Final = -1
+_M_MMAP_THRESHOLD: Final = -3
+
+
+class Runnable(Protocol):
+    """A node, a frontend, a gateway or a mount, which works inside its ``async with`` block. ``loading`` is True while
+    it reads its data at the start."""
+
+    loading: bool
+
+    async def __aenter__(self) -> Self: ...
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None: ...
+
+    def describe(self) -> str:
+        """Return the server's state in one line for people."""
+
+    def reload(self) -> None:
+        """Read certificate files again, on SIGHUP. If they are invalid, log an error and keep the old ones."""
+
+
+Server = TypeVar("Server", bound=Runnable)
+
+
+def serve(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:
+    """Run a server until ``end`` returns or a signal arrives."""
+    import uvloop
+
+    _allow_many_files()
+    _keep_freed_memory()
+    try:
+        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+            runner.run(_run_until_signal(server, end, exit_with_stdin))
+    except (RaftfsError, OSError):
+        raise
+    except Exception:
+        log.exception("the server failed")  # with the traceback, as this goes to a log
+        raise
+
+
+def _allow_many_files() -> None:
+    """Raise the soft limit for open files, which is often far below the hard one. Many connections need many files."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = 4 * limits.HTTP_CONNECTIONS_MAX
+    if hard != resource.RLIM_INFINITY:
+        wanted = min(wanted, hard)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+
+
+def _keep_freed_memory() -> None:
+    """Have the C library keep some memory for the next buffers. By itself, glibc gives that of each large one back, and
+    the kernel takes longer to clear new pages than the server needs to fill them."""
+    if sys.platform == "linux" and (set_option := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+        set_option(_M_MMAP_THRESHOLD, 1024 * 1024)
+        set_option(_M_TRIM_THRESHOLD, 16 * 1024 * 1024)
+
+
+async def collect_garbage(period_s: float = _GARBAGE_PERIOD_S) -> None:
+    """Run a full garbage collection periodically, until cancelled. Python's own trigger counts objects, not bytes, so
+    the reference cycles of failed requests would keep their buffers for minutes, or for hours once they are in an older
+    generation."""
+    while True:
+        await asyncio.sleep(period_s)
+        gc.collect()
+
+
+async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:
+    """Start the server, wait for its end or a signal, and stop it in order. A signal also ends a start that is under
+    way."""
+    me = asyncio.current_task()
+    assert me is not None
+    told = asyncio.Event()
+    with contextlib.closing(ServiceManager()) as manager:
+
+        def stop(number: signal.Signals) -> None:
+            if told.is_set():  # do not wait for an orderly stop
+                log.warning("%s received again: exiting immediately", number.name)
+                os._exit(128 + number)
+            log.info("%s: stopping", number.name)
+            told.set()
+            me.cancel()
+
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, stop, number)
+        asyncio.get_running_loop().add_signal_handler(
+            signal.SIGHUP, log.info, "SIGHUP: ignored, because the server is still starting"
+        )
+        if exit_with_stdin:  # after the signal handlers are set, as standard input may have ended already
+            threading.Thread(target=_stop_at_end_of_stdin, name="stdin-watch", daemon=True).start()
+        starting = asyncio.create_task(manager.ask_for_time(lambda: server.loading, server.describe), name="start")
+        try:
+            async with server as running:
+                starting.cancel()
+                await _serve_until_end(manager, running, end)
+        except asyncio.CancelledError:
+            if not told.is_set():
+                raise
+
+
+async def _serve_until_end(
+    manager: ServiceManager, running: Server, end: Callable[[Server], Awaitable[object]]
+) -> None:
+    """Wait for the end of a server that serves now, and keep systemd informed."""
+    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, _reload, manager, running)
+    manager.ready()
+    gc.collect()
+    gc.freeze()  # objects from the start live on, so the garbage collector can skip them
+    gc.set_threshold(_GARBAGE_OBJECTS)
+    informing = asyncio.create_task(manager.keep_informed(running.describe), name="service-manager")
+    collecting = asyncio.create_task(collect_garbage(), name="garbage-collector")
+    try:
+        await end(running)
+    finally:
+        informing.cancel()
+        collecting.cancel()
+        manager.stopping()
+
+
+@contextlib.asynccontextmanager
+async def importing_later(work: Callable[[], None]) -> AsyncIterator[None]:
+    """Run ``work``, which imports further modules, in a thread some seconds after the start."""
+
+    async def work_later() -> None:
+        await asyncio.sleep(_START_S)
+        with without_garbage():
+            await asyncio.to_thread(work)
+
+    working = asyncio.create_task(work_later(), name="import")
+    try:
+        yield
+    finally:
+        working.cancel()
+
+
+def _reload(manager: ServiceManager, running: Runnable) -> None:
+    log.info("SIGHUP: reloading certificate files")
+    with manager.reloading():
+        running.reload()
+
+
+def _stop_at_end_of_stdin() -> None:
+    while os.read(0, 4096):
+        pass
+    os.kill(os.getpid(), signal.SIGTERM)
+    time.sleep(_STOP_S_MAX)
+    os._exit(1)  # without its parent, no other process would end a server that hangs
+
+
+class _JsonLines(logging.Formatter):
+    """Formats each log record as one line of JSON. Values that the caller passed in ``extra`` become fields."""
+
+    _KNOWN = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+
+    def __init__(self, server: str) -> None:
+        super().__init__()
+        self._server = server
+
+    def format(self, record: logging.LogRecord) -> str:
+        fields: dict[str, Any] = {
+            "time_ms": int(record.created * 1000),
+            "level": record.levelname,
+            "server": self._server,
+            "logger": record.name,
+            "message": record.getMessage(),
+        }
+        fields |= {key: value for key, value in vars(record).items() if key not in self._KNOWN}
+        if record.exc_info:
+            fields["traceback"] = self.formatException(record.exc_info)
+        return json.dumps(fields, default=str, ensure_ascii=False)
+
+
+def set_up_logging(level: str, log_format: str, server: str) -> None:
+    handler = logging.StreamHandler(sys.stderr)
+    if log_format == "json":
+        handler.setFormatter(_JsonLines(server))
+    else:
+        handler.setFormatter(
+            logging.Formatter(
+                f"%(asctime)s.%(msecs)03d %(levelname)-7s {server} %(name)s: %(message)s", "%Y-%m-%d %H:%M:%S"
+            )
+        )
+    logging.basicConfig(level=level, handlers=[handler], force=True)
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False  # no line names them
+    logging.captureWarnings(True)
+    logging.getLogger("raftfs.audit").setLevel(logging.INFO)  # whatever the log level is

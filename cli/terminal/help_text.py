@@ -1,0 +1,168 @@
+"""The text of ``--help``: two columns, which fit on a terminal of 80. The command reference is made of the same
+parts."""
+
+from __future__ import annotations
+
+import inspect
+import textwrap
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from types import NoneType, UnionType
+from typing import Any, Final, Literal, NamedTuple, Union, get_args, get_origin
+
+from typer.core import TyperCommand, TyperGroup
+
+from raftfs_cli.terminal import exit_codes, output
+
+ARGUMENTS: Final = "Arguments"
+_PLACEHOLDERS: Final = {int: "N", float: "N", str: "TEXT", Path: "PATH"}
+
+
+class Part(NamedTuple):
+    """An argument or option as it is shown: ``-e, --endpoint URL`` with what it means, under a heading."""
+
+    heading: str
+    name: str
+    meaning: str
+
+
+class _Helpful:
+    """Shows its own help. That of typer has a column for types, which leaves little room for the text."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        command: Any = self
+        blocks = [
+            _fill(" ".join([ctx.command_path, *usage(command)]), formatter.width, "Usage: "),
+            *_paragraphs(inspect.cleandoc(command.help or ""), formatter.width),
+            *_tables(_commands(command), formatter.width),
+            *_tables((part for part in parts(command, command.get_params(ctx)) if part.meaning), formatter.width),
+            *_paragraphs(command.epilog or "", formatter.width),
+        ]
+        formatter.write("\n\n".join(blocks) + "\n")
+
+
+WORDS: Final = "raftfs.words"
+"""the key in a command's ``meta`` for the words behind its name, for options whose order counts"""
+
+
+class Command(_Helpful, TyperCommand):
+    """A command."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        ctx.meta[WORDS] = [*args]
+        return super().parse_args(ctx, args)
+
+
+class Group(_Helpful, TyperGroup):
+    """A group of commands, which shows its help if none is given."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        if not args and not ctx.resilient_parsing:
+            output.emit(*ctx.get_help().splitlines())
+            ctx.exit(exit_codes.USAGE)
+        return super().parse_args(ctx, args)
+
+
+def usage(command: Any) -> list[str]:
+    """Return what can stand behind the name of a command."""
+    arguments = [part.name for part in parts(command) if part.heading == ARGUMENTS]
+    return ["[OPTIONS]", *arguments, *(["COMMAND"] if hasattr(command, "commands") else [])]
+
+
+def summary(command: Any) -> str:
+    """Return the first paragraph of a command's help."""
+    return " ".join(inspect.cleandoc(command.help or "").partition("\n\n")[0].split())
+
+
+def parts(command: Any, parameters: Iterable[Any] | None = None) -> Iterator[Part]:
+    """Yield what is shown of a command's arguments and options. Without ``parameters``, those are left out that typer
+    has added, such as --help."""
+    declared = inspect.signature(command.callback, eval_str=True).parameters if command.callback else {}
+    for each in command.params if parameters is None else parameters:
+        known = declared.get(each.name)
+        if each.hidden or (known is None and parameters is None):
+            continue
+        if each.param_type_name == "argument":
+            yield Part(ARGUMENTS, _argument(each), _meaning(each, known))
+        else:
+            yield Part(_heading(each, "Options"), _option(each, known), _meaning(each, known))
+
+
+def _commands(group: Any) -> Iterator[Part]:
+    """Yield the commands of a group, under the headings that they have."""
+    for command in getattr(group, "commands", {}).values():
+        if not command.hidden:
+            yield Part(_heading(command, "Commands"), command.name, summary(command))
+
+
+def _paragraphs(text: str, width: int) -> list[str]:
+    """Return the paragraphs, filled. Indented ones are examples and tables, whose lines stay."""
+    paragraphs = text.split("\n\n") if text else []
+    return [part if part.startswith("    ") else _fill(part, width, "  ", "  ") for part in paragraphs]
+
+
+def _tables(shown: Iterable[Part], width: int) -> list[str]:
+    """Return a table for each heading. All have columns of the same width."""
+    tables: dict[str, list[Part]] = {}
+    for part in shown:
+        tables.setdefault(part.heading, []).append(part)
+    column = max((len(part.name) for rows in tables.values() for part in rows), default=0)
+    return [
+        "\n".join(
+            [
+                f"{heading}:",
+                *(_fill(row.meaning, width, f"  {row.name:{column}}  ", " " * (column + 4)) for row in rows),
+            ]
+        )
+        for heading, rows in tables.items()
+    ]
+
+
+def _fill(text: str, width: int, start: str, later: str = "    ") -> str:
+    """Break lines between words, and never within the name of an option."""
+    return textwrap.fill(
+        text, width, initial_indent=start, subsequent_indent=later, break_on_hyphens=False, break_long_words=False
+    )
+
+
+def _heading(shown: Any, otherwise: str) -> str:
+    return getattr(shown, "rich_help_panel", None) or otherwise
+
+
+def _argument(argument: Any) -> str:
+    name = str(argument.metavar or argument.name.upper())
+    if " " in name:  # it says of several arguments how often each may stand there
+        return name
+    if argument.nargs == -1 and "..." not in name:
+        name += "..."
+    return name if argument.required or name.startswith("[") else f"[{name}]"
+
+
+def _option(option: Any, declared: inspect.Parameter | None) -> str:
+    """Return all names of an option, short ones first, with the placeholder for its value."""
+    names = sorted(option.opts, key=lambda name: name.startswith("--")) + option.secondary_opts
+    value = "" if option.is_flag or declared is None else f" {option.metavar or _placeholder(declared)}"
+    return ", ".join(names) + value
+
+
+def _placeholder(declared: inspect.Parameter) -> str:
+    """Return what stands for a value: ``TEXT`` for ``Annotated[list[str] | None, ...]``."""
+    kind = get_args(declared.annotation)[0]
+    if get_origin(kind) in (Union, UnionType):
+        kind = next(each for each in get_args(kind) if each is not NoneType)
+    kind = get_args(kind)[0] if get_origin(kind) is list else kind
+    return "|".join(get_args(kind)) if get_origin(kind) is Literal else _PLACEHOLDERS[kind]
+
+
+def _meaning(parameter: Any, declared: inspect.Parameter | None) -> str:
+    if declared is None:
+        return str(parameter.help)
+    info, default = get_args(declared.annotation)[1], declared.default
+    known = [info.help] if info.help else []
+    limits = [f"{limit:,}".removesuffix(".0") for limit in (info.min, info.max) if limit is not None]
+    if limits:
+        known.append(f"{' to '.join(limits)}." if len(limits) == 2 else f"At least {limits[0]}.")
+    if info.show_default and default not in (inspect.Parameter.empty, None, False, ""):
+        shown = parameter.opts[0] if default is True else f"{default:g}" if isinstance(default, float) else default
+        known.append(f"Default: `{shown}`.")
+    return " ".join(known)

@@ -1,0 +1,341 @@
+"""The output of commands: results on standard output, as text or JSON, and messages and errors on standard error."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import json
+import os
+import re
+import sys
+import traceback
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import asdict
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from raftfs.client.environment import ENDPOINT_DEFAULT
+from raftfs.errors import ConfigError, RaftfsError
+from raftfs.wording import decoding_problem
+from raftfs_cli.terminal import exit_codes
+from raftfs_cli.terminal.file_names import printable as printable
+
+if TYPE_CHECKING:
+    from typer import TyperException as _UsageError
+else:
+    _UsageError = typer.BadParameter.__base__  # typer exports this class only since 0.27.2
+
+START_ONE: Final = "`raftfs dev up` starts a cluster on this machine"
+
+_json_wanted = False
+_command = ""
+
+
+def want_json(value: bool) -> None:
+    """Choose whether results and errors are printed as JSON from now on."""
+    global _json_wanted
+    _json_wanted = value
+
+
+def choose_json(value: bool) -> bool:
+    """Handle the option ``--json`` of a command. Without it, a ``--json`` before the command stays valid."""
+    if value:
+        want_json(value)
+    return value
+
+
+def begin(command: str) -> None:
+    """Name the command, such as ``put``, for which errors are reported from now on."""
+    global _command
+    _command = command
+
+
+Json = Annotated[
+    bool, typer.Option("--json", callback=choose_json, is_eager=True, help="Print results and errors as JSON.")
+]
+
+
+def emit(*lines: str) -> None:
+    """Print lines of a result, and escape line breaks in them. Ends the command quietly if its reader has closed the
+    pipe."""
+    with reader_may_leave():
+        for line in lines:
+            sys.stdout.write(printable(line, kept="\t") + "\n")
+        sys.stdout.flush()
+
+
+def emit_names(names: Iterable[str]) -> None:
+    """Print names unchanged, each followed by a NUL character, which no name contains."""
+    with reader_may_leave():
+        sys.stdout.flush()
+        sys.stdout.buffer.write("".join(f"{name}\0" for name in names).encode())
+        sys.stdout.buffer.flush()
+
+
+def result(value: Any, *lines: str, to_stderr: bool = False) -> None:
+    """Print the result of a command: ``lines``, or with --json ``value``, which may contain models and dataclasses.
+    With ``to_stderr``, standard output carries a file, so the result goes to standard error."""
+    shown = [json.dumps(value, default=_as_json)] if _json_wanted else lines
+    if to_stderr:
+        say("\n".join(shown))
+    else:
+        emit(*shown)
+
+
+def json_wanted() -> bool:
+    """Return True if this command line has --json."""
+    return _json_wanted
+
+
+def _as_json(value: Any) -> Any:
+    return value.model_dump() if hasattr(value, "model_dump") else asdict(value)
+
+
+class JsonEntries:
+    """Prints a JSON document with a long list, ``{"entries": [...], ...}``, as the entries arrive."""
+
+    def __init__(self) -> None:
+        self._before = '{"entries": ['
+
+    def add(self, entries: Iterable[Any]) -> None:
+        """Print more entries."""
+        if text := ", ".join(map(json.dumps, entries)):
+            self._write(text)
+            self._before = ", "
+
+    def end(self, **more: Any) -> None:
+        """Print the end of the list, and the fields after it."""
+        if self._before == ", ":
+            self._before = ""
+        self._write(f"], {json.dumps(more)[1:]}\n")
+
+    def _write(self, text: str) -> None:
+        with reader_may_leave():
+            sys.stdout.write(self._before + text)
+            sys.stdout.flush()
+
+
+@contextlib.contextmanager
+def reader_may_leave() -> Iterator[None]:
+    """For ``with`` blocks that write to standard output. Ends the command quietly if its reader has closed the pipe."""
+    try:
+        yield
+    except BrokenPipeError:
+        # Python flushes its buffer at exit, and would report the error once more. So write the rest to /dev/null.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        raise typer.Exit(exit_codes.BROKEN_PIPE) from None
+
+
+def say(line: str) -> None:
+    """Print a message for the user on standard error."""
+    with contextlib.suppress(BrokenPipeError):
+        print(printable(line), file=sys.stderr, flush=True)
+
+
+def columns(rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
+    """Return the rows as lines with aligned columns. The columns whose numbers are in ``right`` are right-aligned."""
+    texts = [[str(cell) for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(*texts, strict=True)]
+    flush_right = set(right)
+    return [
+        "  ".join(
+            cell.rjust(width) if number in flush_right else cell.ljust(width)
+            for number, (cell, width) in enumerate(zip(row, widths, strict=True))
+        ).rstrip()
+        for row in texts
+    ]
+
+
+def table(heads: Sequence[str], rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
+    """Like ``columns``, with headings; an empty list if there are no rows."""
+    return columns([heads, *rows], right) if rows else []
+
+
+def human_bytes(count: int) -> str:
+    """Return a size for people: "1.5 KiB" for 1536."""
+    size = float(count)
+    for unit in ("B", "KiB", "MiB", "GiB"):
+        if size < 1024:
+            return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
+        size /= 1024
+    return f"{size:.1f} TiB"
+
+
+def local_time(ms: int | None) -> str:
+    """Return a time in milliseconds since the epoch as local time, for people."""
+    return "never" if ms is None else datetime.fromtimestamp(ms / 1000).strftime("%Y-%m-%d %H:%M:%S")
+
+
+def recorded_time(ms: int) -> str:
+    """Like ``local_time``, for a time that the cluster assigns. The root directory has none, which is stored as 0."""
+    return local_time(ms) if ms else "-"
+
+
+def day(ms: int | None) -> str:
+    """Return the date of a time in milliseconds since the epoch, in UTC."""
+    return "never" if ms is None else datetime.fromtimestamp(ms / 1000, UTC).strftime("%Y-%m-%d")
+
+
+def report(error: BaseException) -> int:
+    """Print an error as one line or as a JSON problem, and return its exit code."""
+    code, problem = _explain(error)
+    if problem is None:
+        return code
+    if _json_wanted:
+        with contextlib.suppress(BrokenPipeError):
+            print(json.dumps(problem), file=sys.stderr, flush=True)
+    else:
+        say(f"raftfs: {problem['detail']}")
+    return code
+
+
+def cut_short(command: str, error: BaseException) -> int:
+    """Like ``report``, for a command that ran without typer, which also handles interrupts."""
+    if isinstance(error, KeyboardInterrupt):
+        return exit_codes.INTERRUPTED
+    begin(command)
+    try:
+        with reader_may_leave():
+            raise error
+    except Exception as left:
+        return report(left)
+
+
+def _explain(error: BaseException) -> tuple[int, dict[str, Any] | None]:
+    if isinstance(error, ImportError) and sys.platform == "win32":
+        error = ConfigError(
+            f"`raftfs {_command}` requires Linux or macOS: on Windows, only the client commands are available"
+        )
+    if isinstance(error, RaftfsError):
+        return exit_codes.of_error(error), _problem(error)
+    if isinstance(error, typer.Exit):
+        return error.exit_code, None
+    if isinstance(error, (typer.Abort, KeyboardInterrupt)):
+        return exit_codes.INTERRUPTED, {"title": "Interrupted", "detail": "interrupted", "code": "interrupted"}
+    if isinstance(error, _UsageError):
+        return error.exit_code, _usage_problem(error)
+    if isinstance(error, OSError):
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):  # say which disk it is: not that of the store
+            where = "" if error.filename is None else f": {error.filename}"
+            detail = f"no space left on the local disk{where}"
+        else:
+            where = "" if error.filename is None else f"{error.filename}: "
+            detail = f"{where}{error.strerror or error}{_next_step('local_error')}"
+        return exit_codes.of_error(error), {
+            "title": "Operating system error",
+            "detail": detail,
+            "code": "local_error",
+        }
+    if os.environ.get("RAFTFS_DEBUG", "").lower() not in ("", "0", "false", "no", "off"):
+        traceback.print_exception(error)
+    detail = (
+        f"internal error (a bug in raftfs): {_describe_bug(error)}; "
+        "run the command again with RAFTFS_DEBUG=1 and include the output in a bug report"
+    )
+    return exit_codes.FAILURE, {"title": "Internal error", "detail": detail, "code": "internal"}
+
+
+def _describe_bug(error: BaseException) -> str:
+    """Return an unexpected error in one line. Validation errors are described without the wording of their library."""
+    if "pydantic" in sys.modules:  # otherwise it cannot be the source, and importing it takes long
+        from pydantic import BaseModel, ValidationError
+
+        from raftfs.models.validation import wrong_fields
+
+        if isinstance(error, ValidationError):
+            return f"invalid {error.title}: {wrong_fields(error, BaseModel)}"
+    if type(error).__module__.startswith("msgspec"):
+        return f"invalid data: {decoding_problem(error)}"
+    return f"{type(error).__name__}: {error}"
+
+
+def _problem(error: RaftfsError) -> dict[str, Any]:
+    problem = {"type": "about:blank", "title": error.title, "status": error.status}
+    problem |= {"detail": _with_option_name(error) + _next_step(_situation(error)), "code": error.code}
+    if error.outcome is not None:
+        problem["outcome"] = error.outcome
+    return problem
+
+
+def _with_option_name(error: RaftfsError) -> str:
+    """Return the error's detail. If it is about a field of a request, name the option that sets the field instead."""
+    options = _OPTIONS.get(_command, {}) if error.code == "invalid_request" else {}
+    return re.sub(r"(^|; |: )(\w+)(?=: must )", lambda found: found[1] + options.get(found[2], found[2]), error.detail)
+
+
+_OPTIONS: Final = {
+    "cluster": {"copies": "--copies"},
+    "quota": {"files_max": "--files", "bytes_max": "--bytes"},
+    "share": {"expires_s": "--for", "password": "--password"},
+    "snapshot": {"revision": "--revision", "expires_s": "--expires"},
+    "token": {"expires_s": "--expires", "requests_per_s": "--rate"},
+    "undelete": {"revision": "--revision"},
+}
+"""For each command, the options by the fields of a request that they set."""
+
+
+def _situation(error: RaftfsError) -> str:
+    """Return the error's code, or another word if the code alone does not tell what to do."""
+    if error.code == "unavailable" and f"cannot reach {ENDPOINT_DEFAULT}:" in error.detail:
+        return "no_answer_here"
+    if error.code == "is_a_directory" and error.outcome == "not_applied" and _command != "rm":
+        return "replaces_no_directory"
+    return error.code
+
+
+def _next_step(code: str) -> str:
+    """Return a hint what to do about an error. A server that wrote the error's ``detail`` does not know the command
+    line."""
+    step = _NEXT_STEPS.get(f"{_command} {code}") or _NEXT_STEPS.get(code)
+    return f" ({step})" if step else ""
+
+
+_READERS = (
+    "append", "cat", "compose", "cp", "diff", "du", "find", "get", "ls", "meta", "mv", "quota", "rm", "stat", "sync",
+    "tree", "undelete",
+)  # fmt: skip
+_NEXT_STEPS = {
+    f"{command} not_found": "use `raftfs ls` to list files, or `raftfs history` to find deleted ones"
+    for command in _READERS
+} | {
+    "append local_error": "the first argument is the local file to append, the second is the path in the store",
+    "unavailable": "check the members with `raftfs cluster status`, or set another --endpoint or RAFTFS_ENDPOINTS",
+    "no_answer_here": f"{START_ONE}; to use another cluster, set --endpoint or RAFTFS_ENDPOINTS",
+    "unauthorized": "pass an access token with --token or RAFTFS_TOKEN",
+    "not_trusted": "pass the servers' CA with --ca or RAFTFS_CA, and your client certificate with --cert and --key",
+    "replaces_no_directory": "a file cannot replace a directory: specify a path inside it",
+    "put is_a_directory": "use -r to copy directories",
+    "get is_a_directory": "use -r to copy directories",
+    "cp is_a_directory": "use -r to copy directories",
+    "rm is_a_directory": "use -r to delete it and its contents",
+    "cat is_a_directory": "list it with `raftfs ls`, or download it with `raftfs get -r`",
+    "mkdir not_found": "use -p to create parent directories",
+    "mkdir already_exists": "use -p to ignore existing directories",
+    "undelete already_exists": "use --replace to overwrite it",
+    "lease lease_lost": "if the network or this host is slow, increase --ttl",
+    "precondition_failed": "`raftfs stat` shows the current revision",
+    "unknown_outcome": "check whether the change was applied before you retry",
+}
+
+
+def _usage_problem(error: _UsageError) -> dict[str, Any]:
+    context = getattr(error, "ctx", None)
+    command = context.command_path if context is not None else "raftfs"
+    message = _option_place(error) or error.format_message().rstrip(".").replace("Value error, ", "")
+    named = "" if command == "raftfs" else f"{command.removeprefix('raftfs ')}: "
+    return {
+        "title": "Invalid command line",
+        "detail": f"{named}{message}; see `{command} --help`",
+        "code": "usage",
+    }
+
+
+def _option_place(error: _UsageError) -> str | None:
+    """Return where an option belongs that this command does not have, but ``raftfs`` itself has."""
+    option, context = getattr(error, "option_name", None), getattr(error, "ctx", None)
+    if option is None or context is None:
+        return None
+    known = [name for parameter in context.find_root().command.params for name in parameter.opts]
+    return f"{option} must come before the command: `raftfs {option} ...`" if option in known else None

@@ -1,0 +1,35 @@
+"""The base of all parts of ``AsyncClient``: sends a request and returns the answer as a model."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cached_property, partial
+
+from raftfs.client.http.request import Request
+from raftfs.client.http.responses import Model, read_answer, read_model
+from raftfs.client.http.transport import Transport
+from raftfs.client.options import Configured
+
+
+class Calls(Configured):
+    """Base class of the parts of ``AsyncClient``, each of which has the calls about one subject."""
+
+    @cached_property
+    def _transport(self) -> Transport:
+        return Transport(self.options)
+
+    async def _json(self, request: Request, model: type[Model]) -> Model:
+        """Send a request, and return its JSON answer as a model."""
+        return await self._transport.send(request, partial(read_model, model))
+
+    async def _delete(
+        self,
+        target: str,
+        timeout: float | None,
+        *,
+        query: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> None:
+        """Send a DELETE request that changes something."""
+        request = Request("DELETE", target, query=query or {}, headers=headers or {}, mutation=True, timeout_s=timeout)
+        await self._transport.send(request, read_answer)

@@ -1,0 +1,378 @@
+"""The calls of ``AsyncClient`` about the cluster itself: its members, its settings, and which clients it admits."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+from urllib.parse import quote
+
+from raftfs import limits
+from raftfs.client.api.base import Calls
+from raftfs.client.erasure_status import ErasureWatch
+from raftfs.client.http import encoding
+from raftfs.client.http.request import Request, change
+from raftfs.client.http.responses import read_answer
+from raftfs.errors import ConfigError, DeadlineExceeded, InvalidRequest, Unavailable
+from raftfs.models import (
+    ClusterStatus,
+    Grant,
+    Member,
+    MemberRequest,
+    MoveMemberRequest,
+    PlacementReport,
+    PlacementRequest,
+    S3Secret,
+    ScrubReport,
+    ScrubReports,
+    Settings,
+    TokenEntry,
+    TokenList,
+    TokenRequest,
+    TransferRequest,
+    Whoami,
+)
+from raftfs.models.validation import made
+from raftfs.net.tokens import digest_of, make_s3_secret, make_token, s3_token
+from raftfs.wording import plural
+
+_ROLES: Final = ("reader", "writer", "admin")
+
+
+class ClusterCalls(Calls):
+    """The part of ``AsyncClient`` that is about servers and access, not files."""
+
+    async def cluster_status(self, *, timeout: float | None = None) -> ClusterStatus:
+        """Return the leader, the members and their health, as seen by the responding node. Works without a quorum."""
+        return await self._json(Request("GET", "/v1/cluster", timeout_s=timeout), ClusterStatus)
+
+    async def cluster_scrub(self, *, start: bool = False, timeout: float | None = None) -> list[ScrubReport]:
+        """Return each member's scrub report. A scrub is a periodic read of all stored data to detect corruption.
+        ``start``: also start a new scrub on every member now."""
+        request = Request("POST" if start else "GET", "/v1/cluster/scrub", timeout_s=timeout)
+        return (await self._json(request, ScrubReports)).members
+
+    async def cluster_add(self, member: str, peer: str, url: str, *, timeout: float | None = None) -> Member:
+        """Add a member to the cluster and return it. The new node must start with an empty data directory. It is a
+        learner until it has received the Raft log and its chunks, and then becomes a voter.
+
+        - ``member``: the ID of the new member.
+        - ``peer``: its peer address, as ``host:port``.
+        - ``url``: the URL of its client port.
+
+        Raises Conflict if another member already has that ID or one of the addresses.
+        """
+        joining = made(MemberRequest, id=member, peer=peer, url=url)
+        return await self._json(change("POST", "/v1/cluster/members", joining, timeout), Member)
+
+    async def cluster_replace(
+        self, member: str, peer: str | None = None, url: str | None = None, *, force: bool = False,
+        on_wait: Callable[[str], None] | None = None, timeout: float | None = None,
+    ) -> Member:  # fmt: skip
+        """Replace a lost member with a node that has an empty data directory, and return the member. The old data
+        directory can never rejoin the cluster.
+
+        - ``peer``, ``url``: the same as for ``cluster_add``. None keeps the address of the lost member.
+        - ``force``: replace the member even if the remaining members are missing chunks. Chunks whose only replica was
+          on this member are lost. A majority of the other members must still be running.
+        - ``on_wait``: called with the reason each time the request has to be retried.
+
+        Raises NotFound, Unavailable if too few of the remaining members are running or have all their chunks, and
+        Conflict if the member is still running.
+        """
+        lost, left_s = await self._find_directory_uuid(member, timeout)
+        target, moved = f"{_member_target(member)}/replace", made(MoveMemberRequest, peer=peer, url=url, uuid=lost)
+        request = change("POST", target, moved, left_s, query=encoding.flags(force=force))
+        return await self._json(replace(request, on_retry=on_wait), Member)
+
+    async def cluster_move(
+        self, member: str, peer: str | None = None, url: str | None = None, *, timeout: float | None = None
+    ) -> Member:
+        """Change the addresses of a member and return it. The member keeps its data and its vote. An address that is
+        None is left unchanged.
+
+        Restart the member with its new peer address first. Raises NotFound, and Conflict if another member has one of
+        the addresses or this member is still running at its old peer address.
+        """
+        moving, left_s = await self._find_directory_uuid(member, timeout)
+        moved = made(MoveMemberRequest, peer=peer, url=url, uuid=moving)
+        return await self._json(change("POST", f"{_member_target(member)}/move", moved, left_s), Member)
+
+    async def cluster_remove(
+        self, member: str, *, force: bool = False, on_wait: Callable[[str], None] | None = None,
+        timeout: float | None = None,
+    ) -> None:  # fmt: skip
+        """Remove a member from the cluster.
+
+        ``force``: remove it even if the remaining members are missing chunks. Chunks whose only replica is on this
+        member are lost. A majority of the other members must still be running. ``on_wait`` is the same as for
+        ``cluster_replace``. Raises NotFound, Conflict if it is the only voter or must be drained first, Unavailable.
+        """
+        gone, left_s = await self._find_directory_uuid(member, timeout)
+        query = encoding.flags(force=force) | ({} if gone is None else {"uuid": gone})
+        request = Request(
+            "DELETE", _member_target(member), query=query, mutation=True, timeout_s=left_s, on_retry=on_wait
+        )
+        await self._transport.send(request, read_answer)
+
+    async def cluster_transfer(self, to: str | None = None, *, timeout: float | None = None) -> None:
+        """Transfer leadership to the member ``to``, by default to the one with the most up-to-date Raft log. Raises
+        NotFound, Conflict if no other member can become leader, Unavailable."""
+        request = change("POST", "/v1/cluster/leader", made(TransferRequest, to=to), timeout)
+        await self._transport.send(request, read_answer)
+
+    async def _find_directory_uuid(self, member: str, timeout: float | None) -> tuple[str | None, float]:
+        """Return the UUID of a member's data directory, and the remaining seconds of the call. A request that names the
+        directory can be repeated safely: it does not affect a directory that has replaced that one meanwhile."""
+        loop = asyncio.get_running_loop()
+        ends_s = loop.time() + (self._transport.options.deadline_s if timeout is None else timeout)
+        present = (await self.cluster_status(timeout=timeout)).members
+        return next((one.uuid for one in present if one.id == member), None), max(0.1, ends_s - loop.time())
+
+    async def cluster_wait(
+        self, away: Collection[str] = (), *, on_wait: Callable[[str], None] | None = None, timeout: float | None = None
+    ) -> ClusterStatus:
+        """Wait until every member is reachable, is a voter, and has caught up with the data that existed when this call
+        began. In a rolling restart, call it before stopping each member. It does not wait for chunks that no member can
+        provide: see ``lost_chunks`` in the result.
+
+        ``away``: the IDs of members not to wait for. ``on_wait``: called with the reasons after each unsuccessful
+        check. Returns the cluster status. Raises DeadlineExceeded, whose message lists the unmet conditions.
+        """
+        time_s = asyncio.get_running_loop().time
+        end_s = time_s() + (self._transport.options.deadline_s if timeout is None else timeout)
+        goal, missing = None, ["no node responds"]
+        while (left_s := end_s - time_s()) > 0:
+            try:
+                status = await self.cluster_status(timeout=left_s)
+            except (Unavailable, DeadlineExceeded) as error:
+                if goal is None or left_s > limits.CLIENT_LOOK_S_MAX:  # else the time was too short for a response
+                    missing = [f"no node responds: {error.detail}"]
+            else:
+                if goal is None:
+                    goal = max((member.applied_index or 0 for member in status.members), default=0)
+                missing = list(unsettled(status, away, goal))
+                if not missing:
+                    return status
+            if on_wait is not None:
+                on_wait("; ".join(missing))
+            await asyncio.sleep(limits.SETTLED_POLL_S)
+        raise DeadlineExceeded(f"timed out waiting for the cluster: {'; '.join(missing)}")
+
+    async def cluster_wait_erased(self, *, timeout: float = 3600.0) -> ClusterStatus:
+        """Wait until all versions deleted with ``forget`` before this call have been erased from the data files of
+        every member. With the default settings, this takes up to 20 minutes.
+
+        Returns the cluster status, in which ``forgotten_in_snapshots`` counts the versions that snapshots still retain.
+        Raises DeadlineExceeded, whose message says what each member is waiting for, and UpgradeUnfinished.
+        """
+        time_s = asyncio.get_running_loop().time
+        end_s, watch, missing = time_s() + timeout, ErasureWatch(), ["no node responds"]
+        while (left_s := end_s - time_s()) > 0:
+            with suppress(Unavailable, DeadlineExceeded):
+                status = await self.cluster_status(timeout=min(left_s, self._transport.options.deadline_s))
+                if not (missing := watch.unfinished(status)):
+                    return status
+            await asyncio.sleep(limits.SETTLED_POLL_S)
+        raise DeadlineExceeded(f"permanently deleted versions have not been erased yet: {'; '.join(missing)}")
+
+    async def cluster_placement(
+        self, *, plan: bool = False, copies: int | None = None, without: Collection[str] | None = None,
+        with_members: Collection[str] = (), timeout: float | None = None,
+    ) -> PlacementReport:  # fmt: skip
+        """Return the placement (which members store the replicas of large files) and the cluster's capacity.
+
+        With ``plan``, ``copies`` or ``without``, the report also includes a dry run of ``cluster_place``: the data that
+        would move, and the resulting capacity.
+
+        - ``copies``: the replication factor. 0 means a replica on every member.
+        - ``without``: members to drain before their removal, in addition to those already draining. An empty list
+          cancels all drains.
+        - ``with_members``: members whose drain is cancelled.
+
+        Raises InvalidRequest for unknown members, and Conflict if there is not enough capacity for the replication
+        factor.
+        """
+        query = encoding.flags(plan=plan) | ({} if copies is None else {"copies": str(copies)})
+        query |= {} if without is None else {"without": ",".join(without)}
+        query |= {"with_members": ",".join(with_members)} if with_members else {}
+        return await self._json(
+            Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout), PlacementReport
+        )
+
+    async def cluster_place(
+        self, *, copies: int | None = None, without: Collection[str] | None = None, with_members: Collection[str] = (),
+        number: int | None = None, timeout: float | None = None,
+    ) -> PlacementReport:  # fmt: skip
+        """Change the placement of large files. Returns the previous placement, with the new one as its plan.
+        Rebalancing runs in the background; use ``cluster_wait`` to wait until all members have their replicas.
+
+        - ``copies``, ``without``, ``with_members``: the same as for ``cluster_placement``. None keeps the current
+          value.
+        - ``number``: apply the change only if the current placement still has this number.
+
+        Raises InvalidRequest for unknown members, PreconditionFailed if ``number`` does not match, Conflict if there is
+        not enough capacity for the replication factor, and Unavailable if a member does not respond.
+        """
+        members = None if without is None else [*without]
+        asked = made(
+            PlacementRequest, copies=copies, without=members, with_members=[*with_members] or None, number=number
+        )
+        return await self._json(change("POST", "/v1/cluster/placement", asked, timeout), PlacementReport)
+
+    async def cluster_settings(self, *, timeout: float | None = None) -> Settings:
+        """Return the cluster-wide settings, which control history retention."""
+        return await self._json(Request("GET", "/v1/cluster/settings", timeout_s=timeout), Settings)
+
+    async def cluster_configure(self, changes: Mapping[str, int | None], *, timeout: float | None = None) -> Settings:
+        """Change cluster-wide settings, such as ``{"history_age_s": 86400}``, and return all settings. The value None
+        resets a setting to its default. Raises InvalidRequest."""
+        return await self._json(change("PATCH", "/v1/cluster/settings", changes, timeout), Settings)
+
+    async def token_create(
+        self, name: str, grants: Iterable[str] = (), *, token: str | None = None, expires_s: float | None = None,
+        requests_per_s: int = 0, s3: bool = False, timeout: float | None = None,
+    ) -> str:  # fmt: skip
+        """Create an access token and return it. Save it: the servers store only its SHA-256 hash, so it cannot be shown
+        again.
+
+        - ``grants``: the token's permissions. ``"writer:/builds"`` grants the role ``writer`` on ``/builds`` and
+          everything below it. The roles are ``reader``, ``writer`` and ``admin``.
+        - ``token``: register this previously generated token instead of generating a new one.
+        - ``expires_s``: the token's lifetime in seconds. None means that it never expires.
+        - ``requests_per_s``: the token's rate limit on each node. 0 means unlimited.
+        - ``s3``: create an S3 access key with the ID ``name`` instead, and return its secret key. ``token_s3_secret``
+          can retrieve the secret key later.
+
+        Raises AlreadyExists, Forbidden.
+        """
+        secret = make_s3_secret() if s3 else None
+        if secret is not None:
+            token = s3_token(secret)
+        token = make_token() if token is None else token
+        digest = digest_of(token)
+        if digest is None:
+            raise ConfigError("this is not a valid raftfs access token: omit it to have one generated")
+        shown = {"sha256": digest.hex(), "s3_secret": secret}
+        await self._register(name, grants, expires_s, requests_per_s, timeout, **shown)
+        return secret or token
+
+    async def certificate_allow(
+        self, name: str, grants: Iterable[str] = (), *, expires_s: float | None = None, requests_per_s: int = 0,
+        timeout: float | None = None,
+    ) -> None:  # fmt: skip
+        """Authorize clients that present a client certificate with the common name ``name``. The other arguments are
+        the same as for ``token_create``. ``token_list`` and ``token_revoke`` also apply to certificates."""
+        await self._register(name, grants, expires_s, requests_per_s, timeout, certificate=True)
+
+    async def _register(
+        self, name: str, grants: Iterable[str], expires_s: float | None, requests_per_s: int, timeout: float | None,
+        **shown: Any,
+    ) -> None:  # fmt: skip
+        """Register a token or certificate. ``shown``: the fields that tell by what the servers recognise it."""
+        asked = made(
+            TokenRequest,
+            name=name,
+            grants=_parse_grants(grants),
+            expires_s=expires_s,
+            requests_per_s=requests_per_s,
+            **shown,
+        )
+        await self._json(change("POST", "/v1/tokens", asked, timeout), TokenEntry)
+
+    async def token_s3_secret(self, name: str, *, timeout: float | None = None) -> str:
+        """Return the secret key of the S3 access key ``name``. S3 gateways use it to verify signatures. Raises
+        NotFound, Forbidden."""
+        request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", timeout_s=timeout)
+        return (await self._json(request, S3Secret)).secret
+
+    async def token_list(self, *, timeout: float | None = None) -> list[TokenEntry]:
+        """Return the access tokens and certificates that you have permission to revoke, sorted by name."""
+        return (await self._json(Request("GET", "/v1/tokens", timeout_s=timeout), TokenList)).tokens
+
+    async def token_revoke(self, name: str, *, shares: bool = False, timeout: float | None = None) -> None:
+        """Revoke an access token or certificate. The servers reject all further requests that use it.
+
+        ``shares``: atomically also revoke the share links and public paths that it created. If the token no longer
+        exists, revoke those created by any earlier token with this name.
+
+        Raises NotFound, Forbidden, and UpgradeUnfinished if ``shares`` is set and the cluster's data format is older
+        than 5; in that case nothing is revoked.
+        """
+        query = {"shares": "true"} if shares else None
+        await self._delete(f"/v1/tokens/{quote(name, safe='')}", timeout, query=query)
+
+    async def whoami(self, *, timeout: float | None = None) -> Whoami:
+        """Return the name that this client is authenticated as, and its permissions. Raises Unauthorized."""
+        return await self._json(Request("GET", "/v1/whoami", timeout_s=timeout), Whoami)
+
+
+def _member_target(member: str) -> str:
+    """Return the request target of a member."""
+    return f"/v1/cluster/members/{quote(member, safe='')}"
+
+
+def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) -> Iterator[str]:
+    """Iterate over the reasons, in words, why no member should be stopped now.
+
+    ``away``: ids of members that do not count. ``goal``: the index of the log up to which every member must have
+    applied all entries and have all chunks; newer ones are always on their way while clients write.
+    """
+    if not status.quorum:
+        yield "no quorum"
+    if status.leader is None:
+        yield "no leader"
+    if not status.format:
+        yield "the cluster is still bootstrapping"
+    if status.node is not None:
+        yield from (f"{status.node.id}: {check.text}" for check in status.node.checks if not check.ok)
+    for member in status.members:
+        if member.id in away:
+            continue
+        if not member.reachable:
+            yield f"{member.id} is not reachable"
+        elif outages := [text for peer, text in describe_outages(status, member) if peer not in away]:
+            yield from outages
+        elif member.rejoining:
+            yield f"{member.id} is rejoining: {member.rejoining}"
+        elif member.role == "learner":
+            yield f"{member.id} is not a voter yet"
+        elif (member.applied_index or 0) < goal:
+            yield f"{member.id} has applied {member.applied_index or 0} of {goal} entries"
+        elif (member.complete_index or 0) < goal:
+            yield _describe_incomplete(member, goal)
+
+
+def describe_outages(status: ClusterStatus, member: Member) -> Iterator[tuple[str, str]]:
+    """Iterate over the members that are up, but to which ``member`` cannot connect, each with a sentence about it."""
+    up = {other.id for other in status.members if other.reachable}
+    for peer, reason in (member.cannot_connect or {}).items():
+        if peer in up:
+            yield peer, f"{member.id} cannot connect to {peer}: {reason}"
+
+
+def _describe_incomplete(member: Member, goal: int) -> str:
+    text = f"{member.id} has all chunks only up to log entry {member.complete_index or 0} of {goal}"
+    if member.missing_chunks and member.full:
+        return (
+            f"{text}: it is missing {plural(member.missing_chunks, 'chunk')}, and its disk is full (see raftfs "
+            "cluster capacity)"
+        )
+    return f"{text}: it is missing {plural(member.missing_chunks, 'chunk')}" if member.missing_chunks else text
+
+
+def _parse_grants(grants: Iterable[str]) -> list[Grant]:
+    """Parse grants such as ``writer:/builds``. Raises InvalidRequest."""
+    if isinstance(grants, str):
+        grants = [grants]
+    found = []
+    for text in grants:
+        role, _, prefix = text.partition(":")
+        if role not in _ROLES or not prefix.startswith("/"):
+            raise InvalidRequest(
+                f"{text!r} is not a valid permission: use ROLE:PATH, such as writer:/builds or reader:/"
+            )
+        found.append(made(Grant, role=role, prefix=prefix))
+    return found

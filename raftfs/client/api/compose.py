@@ -1,0 +1,121 @@
+"""``compose``: creating a file from parts of other files, whose bytes are not sent again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass
+from typing import TypeAlias, cast
+
+from raftfs import limits, paths
+from raftfs.client.api import transfer
+from raftfs.client.api.base import Calls
+from raftfs.client.api.files import Ack
+from raftfs.client.api.leases import HeldLease
+from raftfs.client.api.staging import ContentStager
+from raftfs.client.http import encoding
+from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
+from raftfs.client.http.request import change
+from raftfs.client.http.responses import absence_required, helping
+from raftfs.models import Entry
+from raftfs.models.transactions import ComposeRequest, FilePart
+from raftfs.models.validation import made
+from raftfs.paths import StorePath
+
+
+@dataclass(frozen=True)
+class Slice:
+    """A byte range of a file in the store, for use as a part in ``compose``."""
+
+    path: StorePath
+    offset: int = 0
+    """The offset of the first byte."""
+    length: int | None = None
+    """The number of bytes. None means up to the end of the file."""
+    revision: int | None = None
+    """The revision at which the file is read. None means the version that is current when ``compose`` commits."""
+
+
+@dataclass(frozen=True)
+class Held:
+    """The data of an upload (``PUT /v1/uploads``), for use as a part in ``compose``. The upload is consumed when the
+    file is created."""
+
+    upload: str
+    """The name of the upload."""
+
+
+Part: TypeAlias = StorePath | Slice | Held | Bytes | SeekableBody
+
+
+def to_file_part(part: Part) -> FilePart:
+    """Return the JSON form of a part whose bytes are in the store, or so few that they are sent in the request."""
+    if isinstance(part, (bytes, bytearray, memoryview)):
+        return FilePart(data=bytes(part))
+    if isinstance(part, Held):
+        return made(FilePart, upload=part.upload)
+    part = part if isinstance(part, Slice) else Slice(cast("StorePath", part))
+    return made(FilePart, **asdict(part) | {"path": paths.normalize(part.path)})
+
+
+class ComposeCalls(Calls):
+    """The part of ``AsyncClient`` with ``compose``."""
+
+    async def compose(
+        self,
+        path: StorePath,
+        parts: Iterable[Part],
+        *,
+        if_absent: bool = False,
+        if_match: int | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        parents: bool = False,
+        ack: Ack = "quorum",
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Create or replace a file by concatenating ``parts``. Each part is the path of a file in the store, a
+        ``Slice`` of such a file, or new bytes.
+
+        ``fs.compose("/log", ["/log", "/log.1"])`` joins two files, and ``fs.compose("/disk", [Slice("/disk", 0, at),
+        new, Slice("/disk", at + len(new))])`` overwrites a byte range. Data that is already in the store is not
+        transferred, and little of it is rewritten. The source files are read atomically with the creation of the new
+        version.
+
+        The other arguments and errors are the same as for ``write``. Also raises InvalidRequest if a ``Slice`` extends
+        beyond the end of its file.
+        """
+        if isinstance(parts, (str, bytes)):
+            raise TypeError(f"parts must be a list, such as [{parts!r}]")
+        asked, target = list(parts), paths.normalize(path)
+        new_bodies = {
+            number: part if isinstance(part, SeekableBody) else BytesBody(part)
+            for number, part in enumerate(asked) if isinstance(part, (bytes, bytearray, memoryview, SeekableBody))
+        }  # fmt: skip
+        room = limits.PATCH_BYTES_MAX if len(asked) <= limits.PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
+        inline = sum(body.size for body in new_bodies.values()) <= room
+        file_parts = [
+            FilePart(text="") if number in new_bodies else to_file_part(part) for number, part in enumerate(asked)
+        ]
+        async with ContentStager(self._transport) as stager:
+
+            async def add_part(number: int) -> None:
+                body = new_bodies[number]
+                if inline or not body.size:
+                    file_parts[number] = FilePart(data=b"".join([chunk async for chunk in body.chunks()]))
+                else:
+                    file_parts[number] = FilePart(upload=await stager.send(target, body))
+                body.moved(body.size)  # the stager reports no progress of contents that share a request
+
+            await transfer.each(new_bodies, add_part, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+            await stager.finish()
+            request = made(
+                ComposeRequest, path=target, parts=file_parts, content_type=content_type,
+                metadata=encoding.strings(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
+            )  # fmt: skip
+            query = encoding.ack_query(ack)
+            headers = encoding.precondition(None, lease=lease)
+            with absence_required(if_absent), helping(no_directory="pass parents=True to create it"):
+                return await self._json(
+                    change("POST", "/v1/compose", request, timeout, query=query, headers=headers), Entry
+                )

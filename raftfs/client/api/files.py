@@ -1,0 +1,434 @@
+"""The calls of ``AsyncClient`` that read, write, move and open files."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final, Literal, overload
+
+from raftfs import limits, paths
+from raftfs.client.api.leases import HeldLease
+from raftfs.client.api.listing import ListingCalls
+from raftfs.client.api.open_files import (
+    AsyncReader,
+    AsyncTextReader,
+    AsyncTextWriter,
+    AsyncWriter,
+    BinaryMode,
+    Opening,
+    TextMode,
+    check_mode,
+    encoding_for_append,
+)
+from raftfs.client.http import encoding
+from raftfs.client.http.body import SeekableBody, Source, make_body
+from raftfs.client.http.download import check_slice, deadline, open_download, pin
+from raftfs.client.http.request import Request, change
+from raftfs.client.http.responses import absence_required, helping
+from raftfs.client.http.resume import Upload
+from raftfs.client.time_parsing import Moment
+from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, RaftfsError
+from raftfs.models import Consistency, Entry, MoveRequest
+from raftfs.models.validation import made
+from raftfs.paths import StorePath
+
+Ack = Literal["quorum", "all"]
+
+_PARENTS: Final = "pass parents=True to create it"
+_LIST: Final = "use list to see its contents"
+_NAME: Final = "include the file name in the target path"
+
+
+class FileCalls(ListingCalls):
+    """The part of ``AsyncClient`` that reads and writes files."""
+
+    async def read(
+        self,
+        path: StorePath,
+        *,
+        start: int = 0,
+        stop: int | None = None,
+        consistency: Consistency = "linearizable",
+        max_staleness: float | None = None,
+        revision: int | None = None,
+        at: Moment | None = None,
+        timeout: float | None = None,
+    ) -> bytes:
+        """Return the bytes of a file from offset ``start`` up to, but not including, ``stop``. All bytes come from the
+        same version. If ``stop`` is None or beyond the end, the file is read to its end.
+
+        - ``consistency``: "linearizable" (the result reflects every previously acknowledged write), "bounded" (it is at
+          most ``max_staleness`` seconds old) or "stale" (any node responds from its local state).
+        - ``revision``: read the file as it was at this revision.
+        - ``at``: read the file as it was at this time, such as ``"yesterday"`` or a ``datetime``; see ``revision_at``.
+
+        Raises NotFound, IsADirectory, RangeNotSatisfiable if ``start`` is outside the file, Unavailable,
+        DeadlineExceeded.
+        """
+        check_slice(start, stop)
+        revision = await self._find_revision(revision, at, timeout)
+        query = encoding.read_query(consistency, max_staleness, revision)
+        with helping(is_a_directory=_LIST):
+            async with deadline(timeout):
+                if start == stop:
+                    await pin(self._transport, path, query, timeout)
+                    return b""
+                download = await open_download(self._transport, path, query, timeout, start, stop)
+                return b"".join([chunk async for chunk in download.chunks()])
+
+    async def read_text(
+        self,
+        path: StorePath,
+        *,
+        encoding: str = "utf-8",
+        errors: str = "strict",
+        consistency: Consistency = "linearizable",
+        revision: int | None = None,
+        at: Moment | None = None,
+        timeout: float | None = None,
+    ) -> str:
+        """Return the contents of a file as text, without translating line endings. Raises the same errors as ``read``,
+        and UnicodeDecodeError."""
+        data = await self.read(path, consistency=consistency, revision=revision, at=at, timeout=timeout)
+        return data.decode(encoding, errors)
+
+    async def write(
+        self,
+        path: StorePath,
+        data: Source,
+        *,
+        if_absent: bool = False,
+        if_match: int | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        parents: bool = False,
+        ack: Ack = "quorum",
+        checksum: bool = False,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Create or replace a file atomically, and return its new entry.
+
+        - ``data``: bytes, a binary file object, or a synchronous or asynchronous iterable of bytes. An iterable is
+          streamed; once more than 1 MiB of it has been consumed, a failure is not retried.
+        - ``if_absent``: write only if the path does not exist; otherwise raise AlreadyExists.
+        - ``if_match``: write only if the file has this revision (compare-and-swap); otherwise raise PreconditionFailed.
+        - ``content_type``, ``metadata``: stored with the file.
+        - ``parents``: create missing parent directories.
+        - ``ack``: "all" waits until the file is durable on every member rather than on a majority.
+        - ``checksum``: send a SHA-256 checksum for the server to verify. This reads the data twice.
+        - ``lease``: write only while this lease is held; otherwise raise LeaseLost.
+
+        Raises NotFound if the parent directory does not exist, IsADirectory, NotADirectory, StorageFull, Unavailable,
+        UnknownOutcome.
+        """
+        headers = encoding.content(content_type, metadata) | encoding.precondition(if_match, if_absent, lease)
+        with absence_required(if_absent):
+            return await self._upload("PUT", path, data, headers, parents, ack, checksum, timeout)
+
+    async def write_text(
+        self,
+        path: StorePath,
+        text: str,
+        *,
+        encoding: str = "utf-8",
+        errors: str = "strict",
+        if_absent: bool = False,
+        if_match: int | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        parents: bool = False,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Create or replace a text file, without translating line endings. The arguments and errors are the same as for
+        ``write``. Also raises UnicodeEncodeError."""
+        if not isinstance(text, str):
+            raise TypeError(f"text must be a str, not {type(text).__name__}; use write for bytes")
+        return await self.write(
+            path, text.encode(encoding, errors), if_absent=if_absent, if_match=if_match, content_type=content_type,
+            metadata=metadata, parents=parents, lease=lease, timeout=timeout,
+        )  # fmt: skip
+
+    async def _upload(
+        self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
+        checksum: bool, timeout: float | None,
+    ) -> Entry:  # fmt: skip
+        """Send data that become a file (PUT), or the end of one (PATCH), and return the file's entry."""
+        target, body = encoding.file_target(path), make_body(data)
+        if body.size is None and not parents:
+            with helping(no_directory=_PARENTS):
+                await self._require_directory_above(path)
+        if checksum:
+            headers |= await encoding.digest(body.chunks())
+        query = encoding.flags(parents=parents) | encoding.ack_query(ack)
+        large = body.size is None or body.size > limits.BUFFERED_BODY_BYTES_MAX
+        resumable = large and method == "PUT" and isinstance(body, SeekableBody)
+        request = Request(
+            method, target, query=query, headers=headers, body=body, mutation=True, transfer=large, timeout_s=timeout,
+            upload=(body.upload or Upload()) if resumable else None,
+        )  # fmt: skip
+        with helping(no_directory=_PARENTS, is_a_directory=_NAME):
+            return await self._json(request, Entry)
+
+    async def _require_directory_above(self, path: StorePath) -> None:
+        """Raise NotFound or NotADirectory if the file has no directory to be written to.
+
+        A body of unknown length may be gigabytes long, and a server refuses it only at its end, so this is asked first.
+        If the question fails for another reason, the write itself will show that error.
+        """
+        above = paths.split(paths.normalize(path))[0]
+        if above == paths.ROOT:
+            return
+        try:
+            is_directory = (await self.stat(above)).type == "directory"
+        except NotFound:
+            raise NotFound(f"there is no directory {above}", outcome="not_applied") from None
+        except RaftfsError:
+            return
+        if not is_directory:
+            raise NotADirectory(f"{above} is a file", outcome="not_applied")
+
+    async def append(
+        self,
+        path: StorePath,
+        data: Source,
+        *,
+        offset: int | None = None,
+        if_match: int | None = None,
+        content_type: str | None = None,
+        parents: bool = False,
+        ack: Ack = "quorum",
+        checksum: bool = False,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Append bytes to a file atomically: concurrent appends are never interleaved. The file is created if it does
+        not exist. The ``size`` of the returned entry is the offset at which the appended bytes end.
+
+        - ``offset``: append only if the file currently has this size; otherwise raise PreconditionFailed.
+        - ``content_type``: used only if the file is created.
+
+        The other arguments and errors are the same as for ``write``.
+        """
+        headers = {"Raftfs-Append": "true"} | encoding.content(content_type, None)
+        headers |= encoding.precondition(if_match, lease=lease)
+        if offset is not None:
+            headers["Raftfs-Offset"] = str(offset)
+        return await self._upload("PATCH", path, data, headers, parents, ack, checksum, timeout)
+
+    async def mkdir(
+        self, path: StorePath, *, parents: bool = False, exist_ok: bool = False, lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:  # fmt: skip
+        """Create a directory and return its entry. ``parents`` also creates missing parent directories.
+
+        Raises AlreadyExists if the path exists (with ``exist_ok``, only if it is a file), NotFound if the parent
+        directory does not exist, NotADirectory.
+        """
+        request = Request(
+            "PUT", encoding.directory_target(path), query=encoding.flags(parents=parents),
+            headers=encoding.precondition(None, not exist_ok, lease), mutation=True, timeout_s=timeout,
+        )  # fmt: skip
+        there = "it is a file" if exist_ok else "pass exist_ok=True to accept an existing directory"
+        with helping(no_directory=_PARENTS, already_exists=there):
+            return await self._json(request, Entry)
+
+    async def rmdir(self, path: StorePath, *, lease: HeldLease | None = None, timeout: float | None = None) -> None:
+        """Remove an empty directory. Raises NotFound, NotADirectory, DirectoryNotEmpty."""
+        headers = encoding.precondition(None, lease=lease)
+        with helping(
+            directory_not_empty="use remove with recursive=True to delete it with its contents",
+            not_a_directory="use remove to delete a file",
+        ):
+            await self._delete(encoding.directory_target(path), timeout, headers=headers)
+
+    async def remove(
+        self, path: StorePath, *, recursive: bool = False, if_match: int | None = None, lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> None:  # fmt: skip
+        """Delete a file or, with ``recursive``, a directory and its contents. The deletion is atomic.
+
+        ``if_match``: delete only if the entry has this revision. Raises NotFound, IsADirectory (without ``recursive``),
+        PreconditionFailed.
+        """
+        headers = encoding.precondition(if_match, lease=lease)
+        try:
+            await self._delete(encoding.file_target(path), timeout, headers=headers)
+        except IsADirectory:
+            if not recursive:
+                with helping(is_a_directory="pass recursive=True to delete it with its contents"):
+                    raise
+            everything = encoding.flags(recursive=True)
+            await self._delete(encoding.directory_target(path), timeout, query=everything, headers=headers)
+
+    async def rename(
+        self,
+        source: StorePath,
+        target: StorePath,
+        *,
+        replace: bool = False,
+        parents: bool = False,
+        if_match: int | None = None,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Rename a file or directory atomically, and return its new entry.
+
+        - ``replace``: replace an existing ``target`` of the same type. A directory is replaced with all its contents.
+        - ``parents``: create missing parent directories of ``target``.
+        - ``if_match``: rename only if ``source`` has this revision; otherwise raise PreconditionFailed.
+
+        Raises NotFound, AlreadyExists, IsADirectory or NotADirectory if ``target`` has a different type, and Conflict
+        if one path is inside the other.
+        """
+        how = {"replace": replace, "parents": parents, "if_match": if_match}
+        return await self._move("/v1/rename", source, target, how, lease, timeout)
+
+    async def copy(
+        self,
+        source: StorePath,
+        target: StorePath,
+        *,
+        replace: bool = False,
+        parents: bool = False,
+        if_match: int | None = None,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Copy a file or a directory tree atomically, and return the new entry. The copy is made on the server, so no
+        file contents are transferred.
+
+        A directory tree can have up to 100,000 entries; copy a larger one in parts. The arguments and errors are the
+        same as for ``rename``.
+        """
+        how = {"replace": replace, "parents": parents, "if_match": if_match}
+        return await self._move("/v1/copy", source, target, how, lease, timeout)
+
+    async def _move(
+        self, route: str, source: StorePath, target: StorePath, how: dict[str, Any], lease: HeldLease | None,
+        timeout: float | None,
+    ) -> Entry:  # fmt: skip
+        move = made(MoveRequest, source=paths.normalize(source), target=paths.normalize(target), **how)
+        headers = encoding.precondition(None, lease=lease)
+        with helping(no_directory=_PARENTS, already_exists="pass replace=True to replace it", is_a_directory=_NAME):
+            return await self._json(change("POST", route, move, timeout, headers=headers), Entry)
+
+    async def set_metadata(
+        self,
+        path: StorePath,
+        metadata: Mapping[str, str | None] | None = None,
+        *,
+        content_type: str | None = None,
+        if_match: int | None = None,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Update the metadata of a file or directory, and return its new entry. A key with the value None is removed;
+        keys that are not in ``metadata`` are left unchanged.
+
+        If ``content_type`` is None, the content type is left unchanged. Raises NotFound, PreconditionFailed,
+        InvalidRequest.
+        """
+        patch: dict[str, Any] = {}
+        if metadata:
+            patch["metadata"] = encoding.strings(metadata, or_none=True)
+        if content_type is not None:
+            patch["content_type"] = content_type
+        headers = encoding.precondition(if_match, lease=lease)
+        return await self._json(change("PATCH", encoding.file_target(path), patch, timeout, headers=headers), Entry)
+
+    @overload
+    def open(self, path: StorePath, mode: Literal["rb"]) -> Opening[AsyncReader]: ...
+    @overload
+    def open(
+        self, path: StorePath, mode: Literal["wb", "xb", "ab"], *, parents: bool = ..., lease: HeldLease | None = ...
+    ) -> Opening[AsyncWriter]: ...
+    @overload
+    def open(
+        self, path: StorePath, mode: Literal["r", "rt"] = ..., *, encoding: str = ..., errors: str = ...
+    ) -> Opening[AsyncTextReader]: ...
+    @overload
+    def open(
+        self,
+        path: StorePath,
+        mode: Literal["w", "wt", "x", "xt", "a", "at"],
+        *,
+        encoding: str = ...,
+        errors: str = ...,
+        parents: bool = ...,
+        lease: HeldLease | None = ...,
+    ) -> Opening[AsyncTextWriter]: ...
+
+    def open(
+        self,
+        path: StorePath,
+        mode: BinaryMode | TextMode = "r",
+        *,
+        encoding: str = "utf-8",
+        errors: str = "strict",
+        parents: bool = False,
+        lease: HeldLease | None = None,
+    ) -> Opening[Any]:
+        """Open a file: ``with fs.open(path, "rb") as file``. With ``AsyncClient``, use ``async with`` or ``await``, and
+        await the file's methods.
+
+        - ``mode``: "rb" reads, "wb" creates or replaces the file, "xb" creates it only if it does not exist, and "ab"
+          appends. "r", "w", "x" and "a" are the corresponding text modes.
+        - ``parents``, ``lease``: the same as for ``write``.
+
+        A file opened for reading is seekable, and keeps reading the same version regardless of concurrent writes.
+        Written data becomes visible atomically when the file is closed, and is discarded if the ``with`` block raises
+        an exception.
+
+        Raises NotFound (for writing: if the parent directory does not exist and ``parents`` is not set), AlreadyExists,
+        IsADirectory, and ValueError for an unsupported mode.
+        """
+        kind = check_mode(mode)
+
+        async def opening() -> AsyncReader | AsyncWriter | AsyncTextReader | AsyncTextWriter:
+            if kind == "r":
+                reader = await self.open_reader(path)
+                return reader if "b" in mode else AsyncTextReader(reader, encoding, errors)
+            writer = await self.open_writer(path, kind, parents=parents, lease=lease)
+            if "b" in mode:
+                return writer
+            return AsyncTextWriter(writer, encoding_for_append(encoding) if writer.tell() else encoding, errors)
+
+        return Opening(opening)
+
+    async def open_reader(self, path: StorePath, *, revision: int | None = None) -> AsyncReader:
+        """Open the current version of a file, or the version at ``revision``, for reading bytes. Raises the same errors
+        as ``open``."""
+        query = {} if revision is None else {"revision": str(revision)}
+        with helping(is_a_directory=_LIST):
+            return AsyncReader(self._transport, await pin(self._transport, path, query, None))
+
+    async def open_writer(
+        self,
+        path: StorePath,
+        kind: Literal["w", "x", "a"] = "w",
+        *,
+        parents: bool = False,
+        lease: HeldLease | None = None,
+    ) -> AsyncWriter:
+        """Open a file for writing bytes: "w" creates or replaces it, "x" creates it exclusively, "a" appends to it.
+
+        "x" raises AlreadyExists if the path exists, either now or when the file is closed. Raises IsADirectory, and
+        NotFound if the parent directory does not exist and ``parents`` is not set.
+        """
+        normal = paths.normalize(path)
+        present = await self._stat_or_none(normal)
+        if present is None:
+            if not parents:
+                with helping(no_directory=_PARENTS):
+                    await self._require_directory_above(normal)
+        elif kind == "x":
+            raise AlreadyExists(f"{normal} already exists", outcome="not_applied")
+        elif present.type == "directory":
+            with helping(is_a_directory=_NAME):
+                raise IsADirectory(f"{normal} is a directory", outcome="not_applied")
+        if kind == "a":
+            append = partial(self.append, normal, parents=parents, lease=lease)
+            return AsyncWriter(append, 0 if present is None else present.size)
+        return AsyncWriter(partial(self.write, normal, if_absent=kind == "x", parents=parents, lease=lease))

@@ -1,0 +1,196 @@
+"""The calls of ``AsyncClient`` about old versions, snapshots and quotas."""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import Iterable
+from urllib.parse import quote
+
+from raftfs import limits, paths
+from raftfs.client.api.leases import HeldLease
+from raftfs.client.api.listing import ListingCalls
+from raftfs.client.http.encoding import precondition, quoted
+from raftfs.client.http.request import Request, change
+from raftfs.client.http.responses import helping
+from raftfs.client.time_parsing import Moment
+from raftfs.models import (
+    Entry,
+    ForgetRequest,
+    Forgotten,
+    Quota,
+    QuotaList,
+    QuotaRequest,
+    SnapshotEntry,
+    SnapshotList,
+    SnapshotRequest,
+    UndeleteRequest,
+    VersionList,
+)
+from raftfs.models.validation import made
+from raftfs.paths import StorePath
+
+
+class HistoryCalls(ListingCalls):
+    """The part of ``AsyncClient`` about old versions, snapshots and quotas."""
+
+    async def history(
+        self,
+        path: StorePath,
+        *,
+        limit: int = limits.PAGE_ENTRIES_DEFAULT,
+        before: int | None = None,
+        timeout: float | None = None,
+    ) -> VersionList:
+        """Return the versions of a path, newest first, even if the path has been deleted. The ``at`` field of each item
+        in ``versions`` is the revision at which you can read or restore that version.
+
+        Each page has up to ``limit`` versions. To get the following page, pass a page's ``next`` as ``before``.
+        """
+        query = {"limit": str(limit)} | ({} if before is None else {"before": str(before)})
+        target = f"/v1/history{quoted(path)}"
+        return await self._json(Request("GET", target, query=query, timeout_s=timeout), VersionList)
+
+    async def removed(
+        self,
+        path: StorePath = "/",
+        *,
+        limit: int = limits.PAGE_ENTRIES_DEFAULT,
+        before: int | None = None,
+        timeout: float | None = None,
+    ) -> VersionList:
+        """List the deleted files and directories below a directory (the trash), newest first. For each item in
+        ``versions``, ``ended_ms`` is the time of deletion and ``at`` is the revision to pass to ``undelete``.
+
+        A deleted directory is listed as a single entry that includes its contents. A file is omitted if another file
+        was later created at its path; use ``history`` to find it. To get the following page, pass a page's ``next`` as
+        ``before``. A page can have fewer than ``limit`` entries, or none. Raises NotFound, NotADirectory.
+        """
+        query = {"removed": "true", "recursive": "true", "limit": str(limit)}
+        query |= {} if before is None else {"before": str(before)}
+        target = f"/v1/history{quoted(path)}"
+        return await self._json(Request("GET", target, query=query, timeout_s=timeout), VersionList)
+
+    async def undelete(
+        self,
+        path: StorePath,
+        target: StorePath | None = None,
+        *,
+        revision: int | None = None,
+        at: Moment | None = None,
+        replace: bool = False,
+        parents: bool = False,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Restore a deleted file, or a deleted directory with its contents, and return its entry. No file contents are
+        transferred.
+
+        - ``target``: the path to restore to. The default is the original path.
+        - ``revision``: restore ``path`` as it was at this revision. The default is its most recent version.
+        - ``at``: restore ``path`` as it was at this time, as for ``read``.
+        - ``replace``: replace an existing ``target``.
+        - ``parents``: create missing parent directories of ``target``.
+
+        Raises NotFound, Pruned if the version is no longer retained, AlreadyExists, IsADirectory, NotADirectory.
+        """
+        asked = made(
+            UndeleteRequest,
+            source=paths.normalize(path),
+            target=None if target is None else paths.normalize(target),
+            revision=await self._find_revision(revision, at, timeout),
+            replace=replace,
+            parents=parents,
+        )
+        with helping(no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"):
+            return await self._json(change("POST", "/v1/undelete", asked, timeout), Entry)
+
+    async def forget(
+        self,
+        path: StorePath,
+        revisions: int | Iterable[int],
+        *,
+        if_match: int | None = None,
+        as_replicator: bool = False,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Forgotten:
+        """Permanently delete individual versions of a file, regardless of the retention settings. Their data is erased
+        from all members within 20 minutes; ``cluster_wait_erased`` waits for that. This cannot be undone.
+
+        - ``revisions``: the ``revision`` of each version, as returned by ``history``. Versions that no longer exist are
+          ignored.
+        - ``if_match``: proceed only if the current file has this revision; otherwise raise PreconditionFailed.
+        - ``as_replicator``: permit deleting old versions under the read-only paths of a standby cluster. Requires
+          ``admin:/``.
+
+        If the current version is deleted, the newest remaining version becomes current; if none remains, the file is
+        deleted. A version that is part of a snapshot is retained until the snapshot is deleted, and the ``detail`` of
+        the result names that snapshot. Raises IsADirectory.
+        """
+        wanted = [revisions] if isinstance(revisions, int) else list(revisions)
+        asked = made(
+            ForgetRequest, path=paths.normalize(path), revisions=wanted, if_match=if_match,
+            as_replicator=as_replicator or None,
+        )  # fmt: skip
+        claim = precondition(None, lease=lease)
+        return await self._json(change("POST", "/v1/forget", asked, timeout, headers=claim), Forgotten)
+
+    async def snapshot_create(
+        self,
+        name: str,
+        *,
+        revision: int | None = None,
+        at: Moment | None = None,
+        expires_s: float | None = None,
+        timeout: float | None = None,
+    ) -> SnapshotEntry:
+        """Create a named snapshot of the whole file tree, as it is now or as it was at ``revision`` or at the time
+        ``at``. The ``revision`` of the result remains readable until the snapshot is deleted.
+
+        ``expires_s``: delete the snapshot automatically after this many seconds. If a snapshot with the same name and
+        revision exists, its expiry is updated. Raises AlreadyExists if the name is in use for a different revision, and
+        Pruned.
+        """
+        shown = await self._find_revision(revision, at, timeout)
+        asked = made(SnapshotRequest, name=name, revision=shown, expires_s=expires_s)
+        return await self._json(change("POST", "/v1/snapshots", asked, timeout), SnapshotEntry)
+
+    async def snapshot_list(self, *, timeout: float | None = None) -> builtins.list[SnapshotEntry]:
+        """Return all snapshots, sorted by name."""
+        return (await self._json(Request("GET", "/v1/snapshots", timeout_s=timeout), SnapshotList)).snapshots
+
+    async def snapshot_delete(self, name: str, *, timeout: float | None = None) -> None:
+        """Delete a snapshot, and the old versions that only this snapshot retains. Raises SnapshotNotFound."""
+        await self._delete(f"/v1/snapshots/{quote(name, safe='')}", timeout)
+
+    async def quota(self, path: StorePath = "/", *, timeout: float | None = None) -> Quota:
+        """Return the number of files and bytes below a directory, and its quota limits (None means unlimited). The time
+        this takes does not depend on the size of the directory. Raises NotFound, NotADirectory."""
+        return await self._json(Request("GET", f"/v1/quotas{quoted(path)}", timeout_s=timeout), Quota)
+
+    async def quota_list(self, *, timeout: float | None = None) -> builtins.list[Quota]:
+        """Return all directory quotas that you have permission to read, sorted by path. ``timeout`` applies to each
+        page of results."""
+        found, after = list[Quota](), ""
+        while True:
+            query = {"after": after, "limit": str(limits.PAGE_ENTRIES_DEFAULT)}
+            page = await self._json(Request("GET", "/v1/quotas", query=query, timeout_s=timeout), QuotaList)
+            found += page.quotas
+            if page.next is None:
+                return found
+            after = page.next
+
+    async def set_quota(
+        self,
+        path: StorePath,
+        *,
+        files_max: int | None = None,
+        bytes_max: int | None = None,
+        timeout: float | None = None,
+    ) -> Quota:
+        """Limit the number of files below a directory and their total size. None removes a limit.
+
+        Any later change that would exceed a limit raises QuotaExceeded; existing files are not affected. Raises
+        NotFound, NotADirectory.
+        """
+        asked = made(QuotaRequest, files_max=files_max, bytes_max=bytes_max)
+        return await self._json(change("PUT", f"/v1/quotas{quoted(path)}", asked, timeout), Quota)

@@ -1,0 +1,205 @@
+"""The calls of ``AsyncClient`` about leases: one for each step, and ``lease``, which takes, renews and releases a
+lease."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import socket
+import time
+from collections.abc import Coroutine
+from contextlib import suppress
+from typing import Self
+from urllib.parse import quote
+
+from raftfs import limits, paths
+from raftfs.client.api.base import Calls
+from raftfs.client.http.encoding import quoted
+from raftfs.client.http.request import Request, change
+from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
+from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
+from raftfs.models.validation import made
+
+_RENEWALS = 3  # attempts to renew a lease before it expires; two of them may fail
+
+
+class HeldLease:
+    """A lease acquired by this program with ``lease``."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        """The name of the lease, which has the form of a path."""
+        self.token = 0
+        """The fencing token, or 0 before the lease is acquired. It increases with each new holder. Include it in
+        requests to other systems, so that they can reject any token lower than the highest they have seen."""
+        self._ends_s = 0.0  # monotonic time at which the lease expires, as far as this client knows; never too late
+        self._lost = False
+        self._cause = ""  # why the renewals fail
+
+    @property
+    def lost(self) -> bool:
+        """True if the lease may have expired or passed to another client."""
+        return self._lost or time.monotonic() >= self._ends_s
+
+    @property
+    def claim(self) -> str:
+        """The lease and its fencing token as ``NAME=TOKEN``, for the Raftfs-Lease header and the environment variable
+        RAFTFS_LEASE. Raises LeaseLost."""
+        self.check()
+        return f"{quote(self.name)}={self.token}"
+
+    def check(self) -> None:
+        """Raise LeaseLost if the lease may have expired or passed to another client."""
+        if self.lost:
+            detail = (
+                f"the lease {self.name} is no longer held"
+                if self.token
+                else f"the lease {self.name} has not been acquired"
+            )
+            raise LeaseLost(detail, outcome="not_applied")
+
+    def __repr__(self) -> str:
+        return f"<lease {self.name}, token {self.token}{', lost' if self.lost else ''}>"
+
+
+class LeaseCalls(Calls):
+    """The part of ``AsyncClient`` about leases."""
+
+    def lease(
+        self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
+        timeout: float | None = None,
+    ) -> AsyncLease:  # fmt: skip
+        """Hold a lease (a distributed lock that expires) for the duration of a ``with`` block, or an ``async with``
+        block for ``AsyncClient``. The lease is renewed in the background and released when the block ends.
+
+        - ``ttl_s``: the lease expires after this many seconds if the process dies or cannot reach the cluster.
+        - ``holder``: a description shown to other clients. The default is the host name and process ID.
+        - ``timeout``: how many seconds to wait for the current holder before raising LeaseHeld. None waits
+          indefinitely.
+
+        Pass the lease to write operations, as in ``fs.write(path, data, lease=lease)``. The write is then applied only
+        if this client still holds the lease; otherwise it raises LeaseLost. If the lease was lost, leaving the block
+        also raises LeaseLost, unless another exception is already propagating.
+        """
+        return AsyncLease(self, name, ttl_s, holder, timeout)
+
+    async def lease_acquire(
+        self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
+        timeout: float | None = None,
+    ) -> LeaseEntry:  # fmt: skip
+        """Acquire a free lease for ``ttl_s`` seconds, and return it with its fencing token. ``holder`` is the same as
+        for ``lease``. Raises LeaseHeld, Forbidden."""
+        holder = holder or f"{socket.gethostname()}, process {os.getpid()}"
+        asked = made(LeaseRequest, name=paths.normalize(name), holder=holder, ttl_s=ttl_s)
+        return await self._json(change("POST", "/v1/leases", asked, timeout), LeaseEntry)
+
+    async def lease_renew(
+        self, name: str, token: int, *, ttl_s: float = limits.LEASE_S_DEFAULT, timeout: float | None = None
+    ) -> LeaseEntry:
+        """Renew a lease so that it expires ``ttl_s`` seconds from now. ``token`` is the fencing token returned by
+        ``lease_acquire``. Raises LeaseLost."""
+        asked = made(LeaseRenewal, token=token, ttl_s=ttl_s)
+        return await self._json(change("PATCH", f"/v1/leases{quoted(name)}", asked, timeout), LeaseEntry)
+
+    async def lease_release(self, name: str, token: int | None = None, *, timeout: float | None = None) -> None:
+        """Release a lease. Without ``token``, the lease is revoked no matter which client holds it. Raises LeaseLost,
+        and NotFound if the lease is not held."""
+        query = {} if token is None else {"token": str(token)}
+        await self._delete(f"/v1/leases{quoted(name)}", timeout, query=query)
+
+    async def lease_list(self, *, timeout: float | None = None) -> list[LeaseEntry]:
+        """Return all currently held leases, sorted by name."""
+        return (await self._json(Request("GET", "/v1/leases", timeout_s=timeout), LeaseList)).leases
+
+
+class AsyncLease(HeldLease):
+    """A lease for ``async with``, as ``AsyncClient.lease`` returns it. Enter it only once."""
+
+    def __init__(self, calls: LeaseCalls, name: str, ttl_s: float, holder: str | None, wait_s: float | None) -> None:
+        super().__init__(paths.normalize(name))
+        self._calls, self._ttl_s, self._holder, self._wait_s = calls, ttl_s, holder, wait_s
+        self._renewing: asyncio.Task[None] | None = None
+
+    async def __aenter__(self) -> Self:
+        give_up_s = math.inf if self._wait_s is None else time.monotonic() + self._wait_s
+        while True:
+            # Time counts from before the request, so this client considers the lease expired before the cluster does.
+            began_s = time.monotonic()
+            try:
+                taken = await self._calls.lease_acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
+                if time.monotonic() < began_s + self._ttl_s:
+                    break
+                # The answer came so late, after several attempts, that the lease may have expired. If it has not, it
+                # would block the next attempt: release it.
+                with suppress(RaftfsError):
+                    await self._calls.lease_release(self.name, taken.token)
+                if time.monotonic() >= give_up_s:
+                    raise LeaseHeld(f"the lease {self.name} expired before the server responded")
+            except LeaseHeld:
+                left_s = give_up_s - time.monotonic()
+                if left_s <= 0:
+                    raise
+                await asyncio.sleep(min(left_s, limits.LEASE_ASK_S_MAX, self._ttl_s / _RENEWALS))
+        self.token, self._ends_s = taken.token, began_s + self._ttl_s
+        self._renewing = asyncio.create_task(self._renew(), name=f"renewal of {self.name}")
+        return self
+
+    async def _renew(self) -> None:
+        """Renew the lease until it is lost or the task is cancelled."""
+        while not self.lost:
+            await asyncio.sleep(self._ttl_s / _RENEWALS)
+            began_s = time.monotonic()
+            try:
+                await self._calls.lease_renew(
+                    self.name, self.token, ttl_s=self._ttl_s, timeout=max(0.01, self._ends_s - began_s)
+                )
+            except LeaseLost:
+                break
+            except RaftfsError as error:
+                self._cause = self._cause or f" (it could not be renewed: {error.detail})"
+                continue  # there may be time for another attempt
+            self._cause = ""
+            self._ends_s = began_s + self._ttl_s
+        self._lost = True
+
+    async def wait_lost(self) -> None:
+        """Wait until the lease is lost, for a program that has to stop its work then."""
+        assert self._renewing is not None, "it was not entered"
+        await asyncio.shield(self._renewing)
+
+    async def __aexit__(self, kind: type[BaseException] | None, *rest: object) -> None:
+        assert self._renewing is not None, "it was not entered"
+        lost = self.lost
+        self._renewing.cancel()
+        await asyncio.gather(self._renewing, return_exceptions=True)
+        self._lost = True
+        try:
+            if not lost:
+                await self._calls.lease_release(
+                    self.name, self.token, timeout=max(0.01, self._ends_s - time.monotonic())
+                )
+        except LeaseLost:
+            lost = True
+        except RaftfsError:
+            pass  # the lease expires without it
+        if lost and kind is None:
+            raise LeaseLost(
+                f"the lease {self.name} was lost before it was released{self._cause}: another client may have "
+                "held it in the meantime"
+            )
+
+
+async def while_held(lease: AsyncLease, work: Coroutine[None, None, None]) -> bool:
+    """Do the work, and cancel it if the lease is lost. Returns True if it has come to its end; raises its errors."""
+    tasks = working, _ = asyncio.create_task(work), asyncio.create_task(lease.wait_lost())
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    if working.cancelled():
+        return False
+    working.result()
+    return True

@@ -1,0 +1,334 @@
+"""The calls of ``AsyncClient`` that show which files and directories there are."""
+
+from __future__ import annotations
+
+import asyncio
+import builtins
+import re
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import suppress
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from raftfs import limits, paths
+from raftfs.client.api.base import Calls
+from raftfs.client.http import encoding, responses
+from raftfs.client.http.download import deadline
+from raftfs.client.http.request import Request
+from raftfs.client.signatures import one_by_one
+from raftfs.client.time_parsing import Moment, to_datetime
+from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound
+from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
+from raftfs.outgoing.sessions import Answer
+from raftfs.paths import StorePath
+
+if TYPE_CHECKING:
+    from raftfs.client.export_pages import TreePage
+
+T = TypeVar("T")
+
+_WILD: Final = re.compile(r"[*?[]")
+
+
+class ListingCalls(Calls):
+    """The part of ``AsyncClient`` that shows which files and directories there are."""
+
+    async def revision(self, *, timeout: float | None = None) -> int:
+        """Return the current revision of the store."""
+        return (await self.list_page(paths.ROOT, limit=1, timeout=timeout)).revision
+
+    async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> int:
+        """Return the revision of the store at a given time: a ``datetime`` (local time if it is naive), or a string
+        such as ``2h``, ``1h30m``, ``2 hours ago``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01``.
+
+        Raises InvalidRequest if the string is not a time or the time is in the future, and Pruned if the history no
+        longer reaches back that far.
+        """
+        time_ms = int(to_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
+        query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
+        return (await self._json(Request("GET", "/v1/dirs/", query=query, timeout_s=timeout), EntryList)).revision
+
+    async def _find_revision(self, revision: int | None, at: Moment | None, timeout: float | None = None) -> int | None:
+        """Return the revision at which a call reads, by its arguments."""
+        if at is None:
+            return revision
+        if revision is not None:
+            raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
+        return await self.revision_at(at, timeout=timeout)
+
+    async def stat(
+        self,
+        path: StorePath,
+        *,
+        consistency: Consistency = "linearizable",
+        max_staleness: float | None = None,
+        revision: int | None = None,
+        at: Moment | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Return the entry for a path: its type, size in bytes, revision, timestamps and metadata. Raises NotFound."""
+        revision = await self._find_revision(revision, at, timeout)
+        query = encoding.read_query(consistency, max_staleness, revision)
+        normal = paths.normalize(path)
+
+        async def consume(response: Answer) -> Entry:
+            return responses.entry_of(normal, response.headers, str(response.url))
+
+        async with deadline(timeout):
+            return await self._head(normal, consume, is_directory=normal == paths.ROOT, query=query, timeout=timeout)
+
+    async def _head(
+        self,
+        path: str,
+        consume: Callable[[Answer], Awaitable[T]],
+        *,
+        is_directory: bool,
+        query: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+    ) -> T:
+        """Send a HEAD request for a path. The routes of files and directories differ, so the other one is asked if the
+        first guess, ``is_directory``, was wrong."""
+        while True:
+            target = encoding.directory_target(path) if is_directory else encoding.file_target(path)
+            try:
+                return await self._transport.send(
+                    Request("HEAD", target, query=query or {}, timeout_s=timeout), consume
+                )
+            except IsADirectory:
+                is_directory = True
+            except NotADirectory:
+                if not is_directory:
+                    raise
+                is_directory = False
+
+    async def exists(
+        self, path: StorePath, *, consistency: Consistency = "linearizable", timeout: float | None = None
+    ) -> bool:
+        """Return True if there is a file or directory at the path."""
+        return await self._stat_or_none(path, consistency=consistency, timeout=timeout) is not None
+
+    async def isdir(
+        self, path: StorePath, *, consistency: Consistency = "linearizable", timeout: float | None = None
+    ) -> bool:
+        """Return True if there is a directory at the path."""
+        return await self._is_type(path, "directory", consistency=consistency, timeout=timeout)
+
+    async def isfile(
+        self, path: StorePath, *, consistency: Consistency = "linearizable", timeout: float | None = None
+    ) -> bool:
+        """Return True if there is a file at the path."""
+        return await self._is_type(path, "file", consistency=consistency, timeout=timeout)
+
+    async def _is_type(self, path: StorePath, kind: EntryType, **options: Any) -> bool:
+        found = await self._stat_or_none(path, **options)
+        return found is not None and found.type == kind
+
+    async def _stat_or_none(self, path: StorePath, **options: Any) -> Entry | None:
+        """Return the entry of a path, or None if there is nothing."""
+        try:
+            return await self.stat(path, **options)
+        except (NotFound, NotADirectory):
+            return None
+
+    async def list_page(
+        self,
+        path: StorePath = "/",
+        *,
+        limit: int = limits.PAGE_ENTRIES_DEFAULT,
+        cursor: str | None = None,
+        recursive: bool = False,
+        glob: str | None = None,
+        consistency: Consistency = "linearizable",
+        max_staleness: float | None = None,
+        revision: int | None = None,
+        at: Moment | None = None,
+        timeout: float | None = None,
+    ) -> EntryList:
+        """Return one page of a directory's entries, sorted by name. To get the following page, pass the page's ``next``
+        as ``cursor``.
+
+        - ``limit``: the maximum number of entries per page.
+        - ``recursive``: list everything below the directory.
+        - ``glob``: list only the entries that match this pattern.
+
+        ``consistency``, ``max_staleness``, ``revision`` and ``at`` are the same as for ``read``. Raises NotFound,
+        NotADirectory, InvalidRequest.
+        """
+        revision = await self._find_revision(revision, at, timeout)
+        query = encoding.read_query(consistency, max_staleness, revision)
+        query |= {"limit": str(limit), **encoding.flags(recursive=recursive)}
+        query |= {name: value for name, value in (("cursor", cursor), ("glob", glob)) if value is not None}
+        request = Request("GET", encoding.directory_target(path), query=query, timeout_s=timeout)
+        with responses.helping(not_a_directory="use stat for a file"):
+            return await self._json(request, EntryList)
+
+    @one_by_one
+    async def list(
+        self,
+        path: StorePath = "/",
+        *,
+        recursive: bool = False,
+        glob: str | None = None,
+        page_size: int = limits.PAGE_ENTRIES_DEFAULT,
+        consistency: Consistency = "linearizable",
+        max_staleness: float | None = None,
+        revision: int | None = None,
+        at: Moment | None = None,
+        timeout: float | None = None,
+    ) -> AsyncIterator[builtins.list[Entry]]:
+        """Iterate over the entries of a directory at a single revision. Pages are fetched as the iteration proceeds.
+
+        The arguments are the same as for ``list_page``; ``timeout`` applies to each page. Raises NotFound,
+        NotADirectory, InvalidRequest.
+        """
+        async for page in pages(
+            self, path, limit=page_size, recursive=recursive, glob=glob, consistency=consistency,
+            max_staleness=max_staleness, revision=await self._find_revision(revision, at, timeout), timeout=timeout,
+        ):  # fmt: skip
+            yield page.entries
+
+    def iterdir(self, path: StorePath = "/") -> AsyncIterator[Entry]:
+        """Iterate over the entries of a directory. This is ``list`` without options, named as in ``pathlib``."""
+        return self.list(path)
+
+    @one_by_one
+    async def glob(
+        self,
+        pattern: str,
+        *,
+        consistency: Consistency = "linearizable",
+        revision: int | None = None,
+        at: Moment | None = None,
+        timeout: float | None = None,
+    ) -> AsyncIterator[builtins.list[Entry]]:
+        """Iterate over the files and directories that match a pattern such as ``/reports/**/*.csv``, at a single
+        revision.
+
+        ``*``, ``?`` and ``[ab]`` match characters within a name, and ``**`` matches any number of directories. If
+        nothing matches, the iterator is empty. A wildcard pattern with a trailing slash matches only directories.
+        ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest.
+        """
+        # With an empty NAME, /users/$NAME/* and /users/$NAME/ must not cover all users.
+        if pattern.endswith("//") or ("//" in pattern and _WILD.search(pattern)):
+            raise InvalidPath(f"pattern {pattern!r} has an empty component (two slashes in a row)")
+        revision = await self._find_revision(revision, at, timeout)
+        names = pattern.strip("/").split("/")
+        fixed = next((index for index, name in enumerate(names) if _WILD.search(name)), len(names) - 1)
+        folder, below = paths.normalize("/".join(names[:fixed])), names[fixed:]
+        try:
+            if _WILD.search(pattern) is None:
+                path = paths.join(folder, below[0])
+                with suppress(InvalidPath):  # no file has a name that the store does not allow
+                    yield [await self.stat(path, consistency=consistency, revision=revision, timeout=timeout)]
+                return
+            async for page in pages(
+                self, folder, recursive=len(below) > 1 or below == ["**"], glob="/".join(below),
+                consistency=consistency, revision=revision, timeout=timeout,
+            ):  # fmt: skip
+                yield [entry for entry in page.entries if entry.type == "directory" or not pattern.endswith("/")]
+        except (NotFound, NotADirectory):
+            return
+
+    @one_by_one
+    async def walk(
+        self,
+        path: StorePath = "/",
+        *,
+        consistency: Consistency = "linearizable",
+        revision: int | None = None,
+        at: Moment | None = None,
+    ) -> AsyncIterator[builtins.list[tuple[str, builtins.list[str], builtins.list[str]]]]:
+        """Walk a directory tree top-down at a single revision, like ``os.walk``. Each step yields the path of a
+        directory, the names of its subdirectories and the names of its files.
+
+        To skip a subdirectory, remove its name from the list.
+        """
+        top, revision = paths.normalize(path), await self._find_revision(revision, at)
+        if revision is None:
+            page = await self.list_page(top, limit=1, consistency=consistency)
+            revision = page.revision
+        waiting = [top]
+        while waiting:
+            folder = waiting.pop()
+            directories: builtins.list[str] = []
+            files: builtins.list[str] = []
+            async for entry in self.list(folder, consistency=consistency, revision=revision):
+                (directories if entry.type == "directory" else files).append(entry.name)
+            yield [(folder, directories, files)]  # alone, as the caller may change the list before the next step
+            waiting += [paths.join(folder, name) for name in reversed(directories)]
+
+    async def export_page(
+        self,
+        path: StorePath = "/",
+        *,
+        cursor: str | None = None,
+        revision: int | None = None,
+        data_since: int | None = None,
+        limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
+        timeout: float | None = None,
+    ) -> ExportPage:
+        """Return one page of a recursive export of a path, including the digests of each file's chunks.
+        ``raftfs.backup`` is built on this call. ``cursor`` and ``limit`` are the same as for ``list_page``.
+
+        ``data_since``: also include the contents of small files that changed after this revision. Raises NotFound,
+        InvalidRequest.
+        """
+        request = _export_request(
+            path, timeout, "linearizable", revision, cursor=cursor, data_since=data_since, limit=limit
+        )
+        return await self._json(request, ExportPage)
+
+    async def export_pages(
+        self,
+        path: StorePath = "/",
+        *,
+        revision: int | None = None,
+        data_since: int | None = None,
+        limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
+        consistency: Consistency = "linearizable",
+    ) -> AsyncGenerator[TreePage, None]:
+        """Iterate over all pages of ``export_page``, prefetching the next page while your program processes the current
+        one. Close the iterator (``contextlib.aclosing``) if you might stop early."""
+        from raftfs.client import export_pages  # loading it takes time, and few programs need it
+
+        async def ask(cursor: str | None) -> tuple[bytes, str]:
+            shown = revision if cursor is None else None
+            request = _export_request(path, None, consistency, shown, cursor=cursor, data_since=data_since, limit=limit)
+            return await self._transport.send(request, _read_undecoded)
+
+        body, url = await ask(None)
+        while (cursor := export_pages.next_cursor(body, url)) is not None:
+            following = asyncio.create_task(ask(cursor))
+            try:
+                yield await asyncio.to_thread(export_pages.decode_page, body, url)
+                body, url = await following
+            finally:
+                following.cancel()
+                await asyncio.gather(following, return_exceptions=True)
+        yield await asyncio.to_thread(export_pages.decode_page, body, url)
+
+
+async def pages(calls: ListingCalls, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:
+    """Iterate over the pages that ``list_page`` returns with these options, up to the last one."""
+    cursor: str | None = None
+    while True:
+        page = await calls.list_page(path, cursor=cursor, **options)
+        yield page
+        cursor = page.next
+        if cursor is None:
+            return
+
+
+def _export_request(
+    path: StorePath, timeout_s: float | None, consistency: Consistency, revision: int | None, **more: str | int | None
+) -> Request:
+    """Return the request for a page of an export. ``more``: other query parameters; those with the value None are left
+    out."""
+    query = encoding.read_query(consistency, None, revision) | {"path": paths.normalize(path)}
+    query |= {name: str(value) for name, value in more.items() if value is not None}
+    return Request("GET", "/v1/export", query=query, timeout_s=timeout_s)
+
+
+async def _read_undecoded(response: Answer) -> tuple[bytes, str]:
+    """Return the body of an answer without decoding it, and the URL that it came from."""
+    return await responses.read_answer(response), str(response.url)

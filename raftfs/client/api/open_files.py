@@ -1,0 +1,335 @@
+"""Open files of ``AsyncClient``, on which those of ``Client`` (``blocking/open_files.py``) are built.
+
+A reader shows one version, that of the moment in which it was opened. A writer sends data while the program writes, and
+all of it becomes visible in one step when the writer is closed. After an exception, ``abort`` or a lost connection,
+nothing becomes visible.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import io
+import os
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Generator
+from typing import Any, Generic, Literal, Self, TypeAlias, TypeVar, cast
+
+from raftfs import limits
+from raftfs.client.http.body import Body, Bytes, BytesBody, StreamBody
+from raftfs.client.http.download import Download, Pinned
+from raftfs.client.http.transport import Transport
+from raftfs.models import Entry
+
+BinaryMode: TypeAlias = Literal["rb", "wb", "xb", "ab"]
+TextMode: TypeAlias = Literal["r", "rt", "w", "wt", "x", "xt", "a", "at"]
+Kind: TypeAlias = Literal["r", "w", "x", "a"]
+
+_WINDOW_GROWTH = 4  # factor by which a reader enlarges its requests while the program reads on
+
+
+class _OpenFile:
+    """Base class of open files: ``async with`` closes the file, or aborts a written one if an exception leaves the
+    block."""
+
+    async def close(self) -> None:
+        raise NotImplementedError
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *rest: object) -> None:
+        await (self.close() if kind is None else self._close_after_error())
+
+    async def _close_after_error(self) -> None:
+        await self.close()
+
+
+class AsyncReader(_OpenFile):
+    """A file opened for reading bytes. It supports ``read``, ``seek`` and ``tell``; ``async for`` iterates over its
+    lines."""
+
+    def __init__(self, transport: Transport, pinned: Pinned) -> None:
+        self._transport = transport
+        self._pinned = pinned
+        self._position = 0  # offset of the next byte for the caller
+        self._pieces: AsyncGenerator[bytes, None] | None = None  # the running download, if there is one
+        self._piece = memoryview(b"")  # the unread rest of the last piece; it starts at _position
+        self._window = limits.CLIENT_BLOCK_BYTES  # bytes that the next download asks for, if the caller wants fewer
+        self.size = pinned.size
+        """The size of the file in bytes."""
+        self.revision = pinned.revision
+        """The revision of the store at which the file is read."""
+        self.closed = False
+
+    def __repr__(self) -> str:
+        state = "closed" if self.closed else f"at byte {self._position} of {self.size}"
+        return f"<AsyncReader of {self._pinned.target}, revision {self.revision}, {state}>"
+
+    async def read(self, size: int = -1) -> bytes:
+        """Return up to ``size`` bytes, or the rest of the file if ``size`` is negative. Fewer bytes are returned only
+        at the end of the file."""
+        wanted = self.size if size < 0 else size
+        parts: list[memoryview] = []
+        while part := await self.read_some(wanted):
+            parts.append(part)
+            wanted -= len(part)
+        return b"".join(parts)
+
+    async def read_some(self, size: int) -> memoryview:
+        """Return between 1 and ``size`` bytes as soon as any are available, or ``b""`` at the end of the file."""
+        self._check_open()
+        wanted = min(size, self.size - self._position)
+        if wanted <= 0:
+            return memoryview(b"")
+        while not self._piece:
+            if self._pieces is None:
+                stop = min(self.size, self._position + max(wanted, self._window))
+                self._pieces = Download(self._transport, self._pinned, self._position, stop).chunks()
+            piece = await anext(self._pieces, None)
+            if piece is None:
+                self._pieces = None  # this download has ended and the program reads on, so the next one is larger
+                self._window *= _WINDOW_GROWTH
+            else:
+                self._piece = memoryview(piece)
+        part, self._piece = self._piece[:wanted], self._piece[wanted:]
+        self._position += len(part)
+        return part
+
+    async def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        """Set the position relative to the start of the file, the current position (``os.SEEK_CUR``) or the end
+        (``os.SEEK_END``), and return the new position."""
+        self._check_open()
+        base = {os.SEEK_SET: 0, os.SEEK_CUR: self._position, os.SEEK_END: self.size}.get(whence)
+        if base is None:
+            raise ValueError(f"whence must be 0, 1 or 2, not {whence}")
+        if base + offset < 0:
+            raise ValueError(f"cannot seek to the negative position {base + offset}")
+        step = base + offset - self._position
+        if 0 <= step <= len(self._piece):
+            self._piece = self._piece[step:]
+        elif step:
+            await self._end_download()
+            self._window = limits.CLIENT_BLOCK_BYTES
+        self._position = base + offset
+        return self._position
+
+    def tell(self) -> int:
+        """Return the position in bytes."""
+        return self._position
+
+    async def _end_download(self) -> None:
+        """End the running download."""
+        pieces, self._pieces, self._piece = self._pieces, None, memoryview(b"")
+        if pieces is not None:
+            await pieces.aclose()
+
+    async def close(self) -> None:
+        """Close the file, and its connection if one is in use."""
+        self.closed = True
+        await self._end_download()
+
+    def _check_open(self) -> None:
+        if self.closed:
+            raise ValueError("I/O operation on closed file")
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        rest = b""
+        while block := await self.read(64 * 1024):
+            *lines, rest = (rest + block).split(b"\n")
+            for line in lines:
+                yield line + b"\n"
+        if rest:
+            yield rest
+
+
+class AsyncWriter(_OpenFile):
+    """A file opened for writing bytes. The data becomes visible in the store when the file is closed.
+
+    Up to 1 MiB is buffered in memory and sent by ``close``, which retries a failed request. Larger contents are
+    streamed as the program writes them; once more than 1 MiB has been sent, a failure cannot be retried.
+    """
+
+    def __init__(self, upload: Callable[[Body], Coroutine[Any, Any, Entry]], position: int = 0) -> None:
+        self._upload = upload
+        self._head = bytearray()  # all written bytes, as long as there is no upload
+        self._pieces: asyncio.Queue[bytes] = asyncio.Queue(4)  # written, and not yet taken by the upload
+        self._task: asyncio.Task[Entry] | None = None  # the upload, from the first byte over 1 MiB on
+        self._position = position
+        self.closed = False
+        self.entry: Entry | None = None
+        """The new entry of the file, once it is closed."""
+
+    def __repr__(self) -> str:
+        return f"<AsyncWriter, {'closed ' if self.closed else ''}at byte {self._position}>"
+
+    async def write(self, data: Bytes) -> int:
+        """Write all of ``data`` and return its length. If the upload has already failed, raises its error."""
+        if self.closed:
+            raise ValueError("I/O operation on closed file")
+        view = memoryview(data).cast("B")
+        self._position += len(view)
+        if self._task is None and len(self._head) + len(view) <= limits.BUFFERED_BODY_BYTES_MAX:
+            self._head += view
+            return len(view)
+        if self._task is None:
+            self._task = asyncio.create_task(self._upload(StreamBody(self._written_pieces())))
+            if self._head:
+                await self._queue_piece(self._task, bytes(self._head))
+            self._head.clear()
+        for start in range(0, len(view), limits.CLIENT_BLOCK_BYTES):
+            await self._queue_piece(self._task, bytes(view[start : start + limits.CLIENT_BLOCK_BYTES]))
+        return len(view)
+
+    async def _written_pieces(self) -> AsyncIterator[bytes]:
+        """Iterate over the written pieces, for the upload."""
+        while piece := await self._pieces.get():
+            yield piece
+
+    async def _queue_piece(self, task: asyncio.Task[Entry], piece: bytes) -> None:
+        """Pass a piece to the upload, and wait while its queue is full. An empty piece marks the end. Raises the error
+        with which the upload has ended."""
+        if self._pieces.full():
+            putting = asyncio.ensure_future(self._pieces.put(piece))
+            try:
+                await asyncio.wait((putting, task), return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                putting.cancel()
+        else:
+            self._pieces.put_nowait(piece)
+        if task.done() and piece:
+            self.closed = True
+            await task
+            raise RuntimeError("the server responded before the upload was complete")
+
+    def tell(self) -> int:
+        """Return the position: the number of bytes written, plus the original file size in append mode."""
+        return self._position
+
+    async def close(self) -> None:
+        """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``.
+        Closing it again has no effect."""
+        if self.closed:
+            return
+        self.closed = True
+        if self._task is None:
+            self.entry = await self._upload(BytesBody(self._head))
+            return
+        try:
+            await self._queue_piece(self._task, b"")
+            self.entry = await self._task
+        except BaseException:
+            self._task.cancel()
+            raise
+
+    async def abort(self) -> None:
+        """Discard everything that was written. The file in the store is left unchanged."""
+        self.closed = True
+        self._head.clear()
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+
+    _close_after_error = abort
+
+
+class AsyncTextReader(_OpenFile):
+    """A file opened for reading text. It supports ``read``; ``async for`` iterates over its lines. All line endings are
+    translated to line feeds."""
+
+    def __init__(self, reader: AsyncReader, encoding: str, errors: str) -> None:
+        self._reader = reader
+        decoder = codecs.getincrementaldecoder(encoding)(errors)
+        self._decoder = io.IncrementalNewlineDecoder(decoder, translate=True)
+
+    async def read(self) -> str:
+        """Return the remaining text."""
+        return self._decoder.decode(await self._reader.read(), final=True)
+
+    async def __aiter__(self) -> AsyncIterator[str]:
+        rest = ""
+        while block := await self._reader.read(64 * 1024):
+            *lines, rest = (rest + self._decoder.decode(block)).split("\n")
+            for line in lines:
+                yield line + "\n"
+        *lines, rest = (rest + self._decoder.decode(b"", final=True)).split("\n")
+        for line in lines:
+            yield line + "\n"
+        if rest:
+            yield rest
+
+    async def close(self) -> None:
+        """Close the file, and its connection if one is in use."""
+        await self._reader.close()
+
+
+class AsyncTextWriter(_OpenFile):
+    """A file opened for writing text. The text becomes visible in the store when the file is closed. Line endings are
+    not translated."""
+
+    def __init__(self, writer: AsyncWriter, encoding: str, errors: str) -> None:
+        self._writer = writer
+        self._encoder = codecs.getincrementalencoder(encoding)(errors)
+
+    async def write(self, text: str) -> int:
+        """Write all of ``text``, and return its length in characters."""
+        await self._writer.write(self._encoder.encode(text))
+        return len(text)
+
+    @property
+    def entry(self) -> Entry | None:
+        """The new entry of the file, once it is closed."""
+        return self._writer.entry
+
+    async def close(self) -> None:
+        """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``."""
+        if not self._writer.closed:
+            await self._writer.write(self._encoder.encode("", final=True))
+        await self._writer.close()
+
+    async def abort(self) -> None:
+        """Discard everything that was written. The file in the store is left unchanged."""
+        await self._writer.abort()
+
+    _close_after_error = abort
+
+
+F = TypeVar("F", bound=_OpenFile)
+
+
+class Opening(Generic[F]):
+    """The result of ``AsyncClient.open``, for ``async with fs.open(...) as file`` or ``file = await fs.open(...)``."""
+
+    def __init__(self, opening: Callable[[], Awaitable[F]]) -> None:
+        self._opening = opening
+        self._file: F | None = None
+
+    def __await__(self) -> Generator[Any, None, F]:
+        return self._opening().__await__()
+
+    async def __aenter__(self) -> F:
+        self._file = await self._opening()
+        return self._file
+
+    async def __aexit__(self, kind: type[BaseException] | None, *rest: object) -> None:
+        if self._file is not None:
+            await self._file.__aexit__(kind, *rest)
+
+
+def check_mode(mode: str) -> Kind:
+    """Return the first letter of a mode. Raises ValueError for modes that change a part of a file, which the store does
+    not offer."""
+    kind, rest = mode[:1], mode[1:]
+    if kind not in ("r", "w", "x", "a") or rest not in ("", "b", "t"):
+        raise ValueError(
+            f"mode must be one of rb wb xb ab r w x a, not {mode!r}: a file can be read, appended to or replaced, "
+            "but not modified in place"
+        )
+    return cast("Kind", kind)
+
+
+def encoding_for_append(encoding: str) -> str:
+    """Return the encoding for text that is appended to other text: the same one, without a byte order mark."""
+    order = "le" if sys.byteorder == "little" else "be"
+    unmarked = {"utf-8-sig": "utf-8", "utf-16": f"utf-16-{order}", "utf-32": f"utf-32-{order}"}
+    return unmarked.get(codecs.lookup(encoding).name, encoding)

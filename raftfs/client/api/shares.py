@@ -1,0 +1,109 @@
+"""The calls of ``AsyncClient`` for people without a token: links, and paths that everybody may read."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+from urllib.parse import quote
+
+from raftfs import paths
+from raftfs.client.api.base import Calls
+from raftfs.client.http import encoding
+from raftfs.client.http.request import Request, change
+from raftfs.errors import InvalidRequest, NotFound, UpgradeUnfinished
+from raftfs.models import ShareEntry, ShareList, ShareRequest
+from raftfs.models.validation import made
+from raftfs.net.tokens import make_share_secret, share_digest, share_name
+from raftfs.paths import StorePath
+
+if TYPE_CHECKING:
+    from raftfs.client.async_client import AsyncClient
+
+_LINK = "/s/"
+
+
+class ShareCalls(Calls):
+    """The part of ``AsyncClient`` that is about shares."""
+
+    async def share(
+        self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
+        revision: int | None = None, timeout: float | None = None,
+    ) -> str:  # fmt: skip
+        """Create and return a share link, which lets anyone who has it read a file or a directory tree. Save the link:
+        the servers store only its SHA-256 hash, so it cannot be shown again.
+
+        The link serves the current contents of the path. Its URL starts with this client's first endpoint.
+
+        - ``expires_s``: the link's lifetime in seconds, at most one year. The default is 7 days. A share never outlives
+          the expiry of this client's access token.
+        - ``password``: a password that visitors must enter.
+        - ``public``: make the path readable by anyone, without a secret, until ``unshare`` is called or ``expires_s``
+          has passed. Returns the path's URL in the HTTP API.
+        - ``revision``: share a file only as long as its contents are those written at this revision.
+
+        Raises NotFound, and Forbidden if you do not have write permission on the path.
+        """
+        return (await self._share(path, expires_s, password, public, revision, timeout))[0]
+
+    async def _share(
+        self, path: StorePath, expires_s: float | None, password: str | None, public: bool,
+        revision: int | None = None, timeout: float | None = None,
+    ) -> tuple[str, ShareEntry]:  # fmt: skip
+        """Create a share as ``share`` does, and return its URL and its entry."""
+        normal, endpoint = paths.normalize(path), self.options.endpoints[0]
+        secret = make_share_secret()
+        digest = None if public else share_digest(secret)
+        asked = made(
+            ShareRequest, path=normal, sha256=None if digest is None else digest.hex(), public=public,
+            expires_s=expires_s, password=password, revision=revision,
+        )  # fmt: skip
+        entry = await self._json(change("POST", "/v1/shares", asked, timeout), ShareEntry)
+        return f"{endpoint}{encoding.file_target(normal) if public else _LINK + secret}", entry
+
+    async def shares(self, *, token: str | None = None, timeout: float | None = None) -> list[ShareEntry]:
+        """Return the shares on paths where you have write permission, sorted by path. ``token``: return only those that
+        ``token_revoke(token, shares=True)`` would revoke."""
+        request = Request("GET", "/v1/shares", query={} if token is None else {"token": token}, timeout_s=timeout)
+        try:
+            return (await self._json(request, ShareList)).shares
+        except InvalidRequest:
+            if token is None:
+                raise
+        # Nodes of an older release reject the parameter, and know only the maker's name.
+        return [one for one in await self.shares(timeout=timeout) if one.maker == token]
+
+    async def unshare(self, share: StorePath, *, timeout: float | None = None) -> None:
+        """Revoke a share, effective from the next request. ``share`` is the link, its name as returned by ``shares``,
+        or a path, which revokes all shares of that path. Raises NotFound, Forbidden."""
+        text = str(share)
+        digest = share_digest(text.partition(_LINK)[2].partition("/")[0]) if "://" in text else None
+        if digest is not None:
+            names = [share_name(digest)]
+        elif text.startswith("/"):
+            path = paths.normalize(text)
+            names = [one.name for one in await self.shares(timeout=timeout) if one.path == path]
+            if not names:
+                raise NotFound(f"{path} is not shared")
+        else:
+            names = [text]
+        for name in names:
+            await self._delete(f"/v1/shares/{quote(name, safe='')}", timeout)
+
+
+async def revoke_with_shares(client: AsyncClient, name: str) -> None:
+    """Revoke a token and its shares, also on a cluster that cannot do so atomically yet. There the token is revoked
+    first, so that it cannot create further shares. Raises NotFound, Forbidden."""
+    with suppress(UpgradeUnfinished, InvalidRequest):  # the latter: nodes of an older release
+        await client.token_revoke(name, shares=True)
+        return
+    before = await client.shares(token=name)
+    earlier = {one.name for one in await client.shares() if one.maker == name} - {one.name for one in before}
+    try:
+        await client.token_revoke(name)
+    except NotFound:
+        if not before:
+            raise
+    for one in await client.shares(token=name):
+        if one.name not in earlier:  # of an earlier token with the same name
+            with suppress(NotFound):
+                await client.unshare(one.name)

@@ -1,0 +1,296 @@
+"""Transactions: several changes that are collected first, and then made together or not at all."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import IO, Any, Final, ParamSpec, cast
+
+from raftfs import limits, paths
+from raftfs.client.api import transfer
+from raftfs.client.api.base import Calls
+from raftfs.client.api.compose import Held, Slice, to_file_part
+from raftfs.client.api.leases import HeldLease
+from raftfs.client.api.staging import ContentStager
+from raftfs.client.http import encoding
+from raftfs.client.http.body import Bytes, SeekableBody, local_body, make_body, spooled
+from raftfs.client.http.request import change
+from raftfs.client.http.responses import helping
+from raftfs.client.options import StrPath
+from raftfs.models import EntryType
+from raftfs.models.replication import MarkerChange
+from raftfs.models.transactions import (
+    AppendOperation,
+    ComposeOperation,
+    CopyOperation,
+    MetadataOperation,
+    MkdirOperation,
+    Operation,
+    Precondition,
+    RemoveOperation,
+    RenameOperation,
+    TransactionRequest,
+    TransactionResult,
+    WriteOperation,
+)
+from raftfs.models.validation import made
+from raftfs.paths import StorePath
+
+P = ParamSpec("P")
+
+_UPLOAD_JSON_BYTES: Final = 100  # length of the JSON with which a change names its upload
+
+
+class Transaction:
+    """The operations of a ``with fs.transaction()`` block. They are applied in order, and each sees the effects of the
+    previous ones. They are committed when the block ends, or discarded if it raises an exception."""
+
+    def __init__(self, asked: TransactionRequest | None = None) -> None:
+        """``asked``: the preconditions and changes to begin with."""
+        # ``Any`` instead of ``None``, as in typeshed: type checkers accept ``tx.result.results`` after the block, and
+        # also a test for None.
+        self.result: TransactionResult | Any = None
+        """None until the transaction is committed. After that, ``result.revision`` is the resulting revision of the
+        store, and ``result.results`` holds the result of each operation."""
+        self.conditions: list[Precondition] = [] if asked is None else asked.conditions
+        self.operations: list[Operation] = [] if asked is None else asked.operations
+        self.marker: MarkerChange | None = None if asked is None else asked.marker  # of a replicator
+        # Contents that join their operations when the transaction is sent: index of the operation → the bytes, or the
+        # local file that has them.
+        self.bodies: dict[int, SeekableBody | Path] = {}
+
+    def __repr__(self) -> str:
+        state = "not done" if self.result is None else f"done at revision {self.result.revision}"
+        return f"<Transaction of {len(self.operations)} changes, {state}>"
+
+    def require(
+        self, path: str, *, revision: int | None = None, exists: bool = True, type: EntryType | None = None
+    ) -> None:
+        """Add a precondition: ``path`` must exist before the transaction, with the given ``revision`` and ``type`` if
+        specified. With ``exists=False``, it must not exist. If a precondition fails, nothing is changed and the block
+        raises PreconditionFailed."""
+        path = paths.normalize(path)
+        self.conditions.append(made(Precondition, path=path, exists=exists, revision=revision, type=type))
+
+    def write(
+        self,
+        path: str,
+        data: Bytes | IO[bytes],
+        *,
+        if_absent: bool = False,
+        if_match: int | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        parents: bool = False,
+    ) -> None:
+        """Create or replace a file. The arguments are the same as for the client's ``write``, except that streams are
+        not supported. A file object must be seekable and remain open until the block ends."""
+        self._write(
+            _make_seekable(data), path=path, if_absent=if_absent, if_match=if_match, content_type=content_type,
+            metadata=metadata, parents=parents,
+        )  # fmt: skip
+
+    def put(
+        self,
+        local: StrPath,
+        remote: str,
+        *,
+        if_absent: bool = False,
+        if_match: int | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        parents: bool = False,
+    ) -> None:
+        """Create or replace a file with the contents of the local file ``local``, which is read when the block ends. A
+        pipe or device is read until end of file. The other arguments are the same as for ``write``. Raises OSError."""
+        os.stat(local)
+        self._write(
+            Path(local), path=remote, if_absent=if_absent, if_match=if_match, content_type=content_type,
+            metadata=metadata, parents=parents,
+        )  # fmt: skip
+
+    def _write(self, body: SeekableBody | Path, *, metadata: Mapping[str, str] | None, **options: Any) -> None:
+        self._add(WriteOperation, data=b"", metadata=encoding.strings(metadata), **options)
+        self.bodies[len(self.operations) - 1] = body
+
+    def _add(self, kind: Callable[P, Operation], *args: P.args, **fields: P.kwargs) -> None:
+        """Add an operation, with its paths in their normal form."""
+        for name in fields.keys() & {"path", "source", "target"}:
+            fields[name] = paths.normalize(cast("str", fields[name]))
+        self.operations.append(made(kind, *args, **fields))
+
+    def append(
+        self,
+        path: str,
+        data: Bytes,
+        *,
+        offset: int | None = None,
+        if_match: int | None = None,
+        create: bool = True,
+        parents: bool = False,
+    ) -> None:
+        """Append bytes to a file. ``create`` creates the file if it does not exist. ``offset`` is the size that the
+        file must have before the append."""
+        body = _make_seekable(data)
+        self._add(
+            AppendOperation, path=path, data=b"", offset=offset, if_match=if_match, create=create, parents=parents
+        )
+        self.bodies[len(self.operations) - 1] = body
+
+    def mkdir(self, path: str, *, parents: bool = False, exist_ok: bool = False) -> None:
+        """Create a directory."""
+        self._add(MkdirOperation, path=path, parents=parents, exist_ok=exist_ok)
+
+    def rmdir(self, path: str) -> None:
+        """Remove an empty directory."""
+        self._add(RemoveOperation, path=path, type="directory")
+
+    def remove(self, path: str, *, recursive: bool = False, if_match: int | None = None) -> None:
+        """Delete a file or, with ``recursive``, a directory and its contents."""
+        self._add(
+            RemoveOperation, path=path, type=None if recursive else "file", recursive=recursive, if_match=if_match
+        )
+
+    def rename(
+        self, source: str, target: str, *, replace: bool = False, parents: bool = False, if_match: int | None = None
+    ) -> None:
+        """Rename a file or directory, with the arguments of the client's ``rename``."""
+        self._add(RenameOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match)
+
+    def copy(
+        self, source: str, target: str, *, replace: bool = False, parents: bool = False, if_match: int | None = None
+    ) -> None:
+        """Copy a file or directory, with the arguments of the client's ``copy``. No file contents are transferred."""
+        self._add(CopyOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match)
+
+    def compose(
+        self,
+        path: str,
+        parts: Iterable[StorePath | Slice | Held | Bytes],
+        *,
+        if_absent: bool = False,
+        if_match: int | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        parents: bool = False,
+    ) -> None:
+        """Create or replace a file by concatenating ``parts``, like the client's ``compose``. Source files are read as
+        they were before the transaction. New bytes are sent inline in the request and must total less than 1 MiB."""
+        self._add(
+            ComposeOperation, path=path, parts=[to_file_part(part) for part in parts], content_type=content_type,
+            metadata=encoding.strings(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
+        )  # fmt: skip
+
+    def set_metadata(
+        self,
+        path: str,
+        metadata: Mapping[str, str | None] | None = None,
+        *,
+        content_type: str | None = None,
+        if_match: int | None = None,
+    ) -> None:
+        """Update metadata. A key with the value None is removed; keys that are not in ``metadata`` are left
+        unchanged."""
+        changes = encoding.strings(metadata, or_none=True)
+        self._add(MetadataOperation, path=path, metadata=changes, content_type=content_type, if_match=if_match)
+
+
+class TransactionCalls(Calls):
+    """The part of ``AsyncClient`` about transactions."""
+
+    @asynccontextmanager
+    async def transaction(
+        self, *, lease: HeldLease | None = None, timeout: float | None = None
+    ) -> AsyncIterator[Transaction]:
+        """Apply several operations atomically: ``with fs.transaction() as tx: tx.write(...)``. With ``AsyncClient``,
+        use ``async with``; the methods of ``tx`` are not awaited.
+
+        The operations, at most 1,000, are sent and committed when the block ends. ``lease`` is the same as for
+        ``write``.
+
+        Raises PreconditionFailed if a ``tx.require`` precondition fails, or the error of the first operation that
+        fails. The message starts with the zero-based index of that operation: ``do[3]: ...``. In both cases nothing is
+        changed. Otherwise raises the same errors as ``write``.
+        """
+        asked = Transaction()
+        yield asked
+        with helping(no_directory="pass parents=True to create it"):
+            await self.commit(asked, lease=lease, timeout=timeout)
+
+    async def commit(
+        self, asked: Transaction, *, lease: HeldLease | None = None, timeout: float | None = None
+    ) -> TransactionResult:
+        """Commit a transaction that was built without a ``with`` block. The arguments and errors are the same as for
+        ``transaction``."""
+        # Checked before any content is uploaded: a transaction with too many changes is refused.
+        request = made(
+            TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker
+        )
+        claim = encoding.precondition(None, lease=lease)
+        async with ContentStager(self._transport) as stager:
+            request = request.model_copy(update={"operations": await _add_contents(asked, request, stager)})
+            sent = change("POST", "/v1/transactions", request, timeout, headers=claim)
+            asked.result = await self._json(sent, TransactionResult)
+        return asked.result
+
+
+def _make_seekable(data: Any) -> SeekableBody:
+    if isinstance(data, str):
+        raise TypeError("file contents must be bytes, not str; convert the text with text.encode()")
+    body = make_body(data)
+    if not isinstance(body, SeekableBody):
+        raise TypeError("a stream cannot be part of a transaction: pass bytes or a seekable file")
+    return body
+
+
+async def _add_contents(asked: Transaction, request: TransactionRequest, stager: ContentStager) -> list[Operation]:
+    """Return the operations with their contents: in the operation itself if they are small and the request has room,
+    else as uploads, which are sent ahead of the request."""
+    operations = list(asked.operations)
+    json_bytes = len(request.model_dump_json(by_alias=True, exclude_none=True))
+    # Bytes that remain in the JSON of the request for contents, after a reserve with which each can name an upload.
+    left = limits.TRANSACTION_BODY_BYTES_MAX - json_bytes - len(asked.bodies) * _UPLOAD_JSON_BYTES
+
+    async def add(number: int) -> None:
+        nonlocal left
+        body = source = asked.bodies[number]
+        if isinstance(body, Path):  # opened only now, as a process may have a limited number of open files
+            body = await spooled(await asyncio.to_thread(local_body, body))
+        try:
+            inline = None
+            if body.size <= limits.INLINE_BYTES_MAX:
+                inline = _encode_inline(b"".join([chunk async for chunk in body.chunks()]))
+            if inline is not None and (inline[1] <= left + _UPLOAD_JSON_BYTES or not body.size):
+                changes, length = inline
+                left -= length - _UPLOAD_JSON_BYTES
+            else:
+                name = await stager.send(asked.operations[number].path, body)  # type: ignore[union-attr]
+                changes = {"data": None, "upload": name, "size": body.size}
+        finally:
+            if body is not source:
+                body.close()
+        operations[number] = operations[number].model_copy(update=changes)
+
+    smallest_first = await asyncio.to_thread(sorted, asked.bodies, key=lambda n: _size(asked.bodies[n]))
+    await transfer.each(smallest_first, add, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+    await stager.finish()
+    return operations
+
+
+def _size(body: SeekableBody | Path) -> int:
+    """Return the size of a content in bytes. Raises OSError."""
+    return os.stat(body).st_size if isinstance(body, Path) else body.size
+
+
+def _encode_inline(data: bytes) -> tuple[dict[str, Any], int]:
+    """Return the field with which these bytes take the fewest characters of JSON, text or base64, and their number."""
+    encoded = len(data) // 3 * 4 + 6
+    with suppress(UnicodeDecodeError):
+        text = data.decode()
+        if (length := len(json.dumps(text, ensure_ascii=False).encode())) < encoded:
+            return {"data": None, "text": text}, length
+    return {"data": data}, encoded

@@ -1,0 +1,158 @@
+"""``watch``: a stream of all changes. When a connection ends, the next one continues where it ended."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+
+import aiohttp
+
+from raftfs import limits, paths
+from raftfs.client.api.listing import ListingCalls
+from raftfs.client.http import encoding, responses
+from raftfs.client.http.request import Request
+from raftfs.client.signatures import one_by_one
+from raftfs.errors import BadAnswer, Diverged, NoSuchRoute, UpgradeUnfinished
+from raftfs.models import Bookmark, WatchEvent
+from raftfs.outgoing.sessions import Answer
+from raftfs.paths import StorePath
+
+_BROKEN = (aiohttp.ClientError, OSError, TimeoutError)
+
+
+class WatchCalls(ListingCalls):
+    """The part of ``AsyncClient`` with ``watch`` and ``bookmark``."""
+
+    async def bookmark(self, after: Bookmark | None = None, *, timeout: float | None = None) -> Bookmark:
+        """Return a bookmark, which identifies the current position in the store's history.
+
+        A program that caches the state of the store should save a bookmark with that state, and pass it as ``after``
+        before it deletes or overwrites anything. Raises Diverged if that position is not part of the store's history,
+        because the store was recovered or restored to an earlier state or is a different store. A bookmark without a
+        ``timeline`` detects this only while the store's revision is lower than the bookmark's.
+        """
+        try:
+            return await self._json(Request("GET", "/v1/bookmark", query=_resuming(after), timeout_s=timeout), Bookmark)
+        except NoSuchRoute:
+            if after is not None and after.timeline is not None:
+                raise UpgradeUnfinished(
+                    "this server runs an older release, which cannot verify a bookmark (a saved position in the "
+                    "history); upgrade all nodes and frontends"
+                ) from None
+        revision = await self.revision(timeout=timeout)
+        if after is not None and after.revision > revision:
+            raise Diverged.at(after.revision, revision)
+        return Bookmark(revision=revision)
+
+    async def _bookmark_at(self, revision: int, after: Bookmark | None = None) -> Bookmark:
+        """Return the bookmark of an earlier revision. Raises as ``bookmark``, also if the store lacks that revision."""
+        try:
+            query = {"at": str(revision), **_resuming(after)}
+            return await self._json(Request("GET", "/v1/bookmark", query=query), Bookmark)
+        except NoSuchRoute:
+            await self.bookmark(after)
+            await self.bookmark(found := Bookmark(revision=revision))
+            return found
+
+    @one_by_one
+    async def watch(
+        self, path: StorePath = "/", *, since: int | Bookmark | None = None
+    ) -> AsyncIterator[list[WatchEvent]]:
+        """Watch a path and everything below it. Yields each change exactly once and in order, as it happens. The
+        iterator never ends.
+
+        Each event holds the ``changes`` of one atomic operation and their ``revision``. ``since``: start after this
+        revision (for example that of a listing), or after the ``bookmark`` of the last event that your program
+        processed. By default, the watch starts when iteration begins. If a server fails, the client resumes on another
+        server without missing or repeating events.
+
+        Raises Pruned if the changes after ``since`` are no longer retained, and Diverged if the store's history no
+        longer includes that bookmark or an event that was already yielded. In both cases, list the directory again and
+        resume from the revision of that listing. Raises Forbidden, and Unavailable if no server is reachable within the
+        client's deadline.
+        """
+        async with aclosing(self._watch_positions(path, since)) as steps:
+            async for _, events in steps:
+                if events:
+                    yield events
+
+    async def _watch_positions(
+        self, path: StorePath, since: int | Bookmark | None = None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
+        """Iterate over (position, events): ``events`` are all changes since the step before, up to that position.
+
+        The server reports a position every few seconds also if nothing has changed below the path, and with
+        ``progress`` as soon as anything has changed in the store. ``events`` is empty then.
+        """
+        while True:
+            if isinstance(since, Bookmark) and since.timeline is None:
+                await self.bookmark(since)  # the watch itself verifies only a bookmark with a timeline
+            async with aclosing(self._watch_once(path, since, progress=progress)) as steps:
+                async for since, events in steps:
+                    yield since, events
+            await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
+
+    async def _watch_revisions(
+        self, path: StorePath, since: int | None = None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[int, list[WatchEvent]], None]:
+        """Iterate as ``_watch_positions`` does, for callers that keep no position beyond the iteration."""
+        async with aclosing(self._watch_positions(path, since, progress=progress)) as steps:
+            async for position, events in steps:
+                yield position.revision, events
+
+    async def _watch_once(
+        self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
+        """Iterate as ``_watch_positions`` does, until the connection ends."""
+        query = {"prefix": paths.normalize(path), **encoding.flags(progress=progress), **_resuming(since)}
+        response = await self._transport.send(Request("GET", "/v1/watch", query=query), _opened)
+        url = str(response.url)
+        try:
+            async with aclosing(_blocks(response)) as groups:
+                async for blocks in groups:
+                    events, position = [], None
+                    for fields in blocks:
+                        position = responses.number_of(fields, "id", url), fields.get("timeline")
+                        if "data" in fields and "event" not in fields:
+                            events.append(responses.parse(WatchEvent, fields["data"].encode(), url))
+                            position = position[0], events[-1].timeline
+                    if position is not None:
+                        yield Bookmark(revision=position[0], timeline=position[1]), events
+        except _BROKEN:
+            pass
+        finally:
+            response.close()
+
+
+def _resuming(since: int | Bookmark | None) -> dict[str, str]:
+    """Return the query parameters that name an earlier position."""
+    if not isinstance(since, Bookmark):
+        return {} if since is None else {"since": str(since)}
+    return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})
+
+
+async def _opened(response: Answer) -> Answer:
+    """Return the response unread, for a stream that is read later."""
+    return response
+
+
+async def _blocks(response: Answer) -> AsyncGenerator[list[dict[str, str]], None]:
+    """Iterate over the blocks of a stream of server-sent events, each as its fields, in groups of those that arrive
+    together. Raises TimeoutError if the server sends nothing for ``WATCH_SILENCE_S_MAX``, although it should report a
+    revision."""
+    kept = b""
+    while True:
+        async with asyncio.timeout(limits.WATCH_SILENCE_S_MAX):
+            piece = await response.content.readany()
+        if not piece:
+            return
+        *blocks, kept = (kept + piece).split(b"\n\n")
+        if len(kept) > limits.CLIENT_ANSWER_BYTES_MAX:
+            raise BadAnswer(f"{response.url} sent an event that exceeds the size limit")
+        yield [_fields(block) for block in blocks]
+
+
+def _fields(block: bytes) -> dict[str, str]:
+    lines = (line.partition(":") for line in block.decode("utf-8", "replace").split("\n"))
+    return {name: value.removeprefix(" ") for name, _, value in lines if name}

@@ -1,0 +1,564 @@
+"""``AsyncClient``, the client for asyncio. The blocking ``Client`` runs the calls of this one."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import aclosing, suppress
+from os import PathLike
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Any, Self
+
+from raftfs import limits, paths
+from raftfs.client.api import transfer
+from raftfs.client.api.cluster import ClusterCalls
+from raftfs.client.api.compose import ComposeCalls
+from raftfs.client.api.files import Ack, FileCalls
+from raftfs.client.api.history import HistoryCalls
+from raftfs.client.api.leases import HeldLease, LeaseCalls
+from raftfs.client.api.listing import pages
+from raftfs.client.api.shares import ShareCalls
+from raftfs.client.api.transactions import Transaction, TransactionCalls
+from raftfs.client.api.transfer import BothSummary, LocalFile, OnError, SyncSummary, TreeSummary
+from raftfs.client.api.watching import WatchCalls
+from raftfs.client.http import encoding
+from raftfs.client.http.body import Body, PathBody, local_body, make_body
+from raftfs.client.http.download import deadline, open_download
+from raftfs.client.http.responses import helping
+from raftfs.client.http.resume import find
+from raftfs.client.local import names as local_names
+from raftfs.client.local import temporary_files
+from raftfs.client.options import Configured, StrPath
+from raftfs.client.progress import Report, Tally, reporting
+from raftfs.client.time_parsing import Moment
+from raftfs.disk.file_attributes import kept_of
+from raftfs.errors import DeadlineExceeded, Forbidden, RaftfsError, Unauthorized, Unavailable
+from raftfs.models import Consistency, Entry
+from raftfs.paths import StorePath
+
+if TYPE_CHECKING:
+    from raftfs.client.export_pages import TreeEntry
+    from raftfs.models.transactions import OperationResult
+
+
+class AsyncClient(
+    FileCalls, ComposeCalls, TransactionCalls, WatchCalls, LeaseCalls, HistoryCalls, ShareCalls, ClusterCalls
+):  # fmt: skip
+    """A client for a raftfs cluster. It can connect through any node or frontend.
+
+    - ``endpoints``: one or more URLs. The default is the comma-separated list in the environment variable
+      RAFTFS_ENDPOINTS, or ``http://127.0.0.1:7400`` if that is not set.
+    - ``deadline_s``: the default timeout of a call in seconds, including all retries. A call's ``timeout`` argument
+      overrides it. For large or streamed files it is an inactivity timeout: the transfer fails when it has made no
+      progress for this long. Replication between members counts as progress while the call waits for it.
+    - ``attempt_s``: the inactivity timeout of a single attempt in seconds, after which the client retries. A read waits
+      for up to two thirds of its remaining time as long as its server responds to health probes.
+    - ``connect_s``: the timeout for opening a connection, in seconds.
+    - ``ca``, ``cert``, ``key``: PEM files for ``https`` endpoints. ``ca`` is the certificate authority used to verify
+      the server; None uses the system's trust store. ``cert`` is a client certificate, for servers that require one,
+      and ``key`` is its private key if ``cert`` does not include it. The defaults come from RAFTFS_CA, RAFTFS_CERT and
+      RAFTFS_KEY.
+    - ``token``: the access token, or ``"@file"`` to read it from a file on each request. The default comes from
+      RAFTFS_TOKEN.
+    - ``direct``: if False, all requests go to the endpoints. Otherwise the client discovers the cluster's nodes after
+      16 requests, or when it uploads a large file. It then sends writes directly to the leader and, if the endpoint is
+      a frontend, reads directly to a member, as long as those nodes are reachable.
+
+    Calls may run concurrently. Up to 100 small calls, 100 large uploads and 100 large downloads run at the same time;
+    further calls are queued.
+
+    The client retries a failed request until the call times out. A retried write carries the same idempotency key, so
+    it is applied at most once. After UnknownOutcome or BadAnswer, a write may or may not have been applied; after any
+    other error it has not. NotTrusted means that the client or the server rejected the other's certificate. All
+    exceptions are in ``raftfs.errors``.
+
+    A client can be pickled; the pickle contains its configuration, including the token. It can also be used after a
+    fork: the child process opens its own connections.
+    """
+
+    async def close(self) -> None:
+        """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
+        await self._transport.aclose()
+
+    def let_go(self) -> None:
+        """Close all connections from a finalizer, which may run on any thread. Has no effect if the event loop that
+        owns the connections has stopped."""
+        self._transport.abandon()
+
+    async def __aenter__(self) -> Self:
+        self._transport.session()
+        return self
+
+    async def __aexit__(self, *exc: object) -> None:
+        await self.close()
+
+    async def put(
+        self,
+        local: StrPath | IO[bytes],
+        remote: StorePath,
+        *,
+        progress: bool | Report | None = None,
+        if_absent: bool = False,
+        if_match: int | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        parents: bool = False,
+        ack: Ack = "quorum",
+        checksum: bool = False,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Upload a local file (a path or a binary file object) to the path ``remote``, and return the new entry.
+
+        A pipe or device is read until end of file. If a file grows during the upload, only its original length is
+        uploaded. The executable bit is stored as metadata, and ``get`` restores it.
+
+        An upload larger than 1 MiB resumes from the last durable byte after a connection failure. If ``local`` is a
+        path and the process is killed, the next ``put`` of the unchanged file to the same ``remote`` also resumes.
+
+        - ``progress``: True shows a progress bar if standard error is a terminal. A function is called with
+          ``Progress``.
+        - ``content_type``: by default it is guessed from the name in ``remote``, so that browsers display pages and
+          images.
+
+        The other arguments and errors are the same as for ``write``. Also raises OSError if the local file cannot be
+        read, and InvalidRequest if it is modified during the upload.
+        """
+        name = paths.normalize(remote)
+        body = await asyncio.to_thread(local_body, local) if isinstance(local, (str, PathLike)) else make_body(local)
+        with reporting(progress, name) as report:
+            tally = Tally(report, body.size, 1)
+            return await self._send(
+                name, body, tally, timeout,
+                if_absent=if_absent, if_match=if_match, content_type=content_type, metadata=metadata,
+                parents=parents, ack=ack, checksum=checksum, lease=lease,
+            )  # fmt: skip
+
+    async def _send(
+        self,
+        name: str,
+        body: Body,
+        tally: Tally,
+        timeout: float | None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        **options: Any,
+    ) -> Entry:
+        """Write one local file to the store. Of a large file, send only the chunks that differ from the stored version,
+        or the rest of an upload that an earlier process left unfinished."""
+        options |= {"content_type": content_type or encoding.guess_type(name), "timeout": timeout}
+        options["metadata"] = kept_of(body.mode) | dict(metadata or {})
+        body.moved = tally.file(name)
+        try:
+            entry = None
+            if isinstance(body, PathBody) and body.size >= limits.CLIENT_COMPARED_BYTES_MIN:
+                from raftfs.client.synchronization.delta_upload import put_changes  # few programs need to hash chunks
+
+                entry = await put_changes(self, name, body, tally.resume, **options)
+            if entry is None:
+                with await asyncio.to_thread(find, body, name) as upload:
+                    upload.on_found, body.upload = tally.resume, upload
+                    entry = await self.write(name, body, **options)
+        finally:
+            body.close()
+        tally.add(name, 0, 1)
+        return entry
+
+    async def get(
+        self,
+        remote: StorePath,
+        local: StrPath | IO[bytes],
+        *,
+        progress: bool | Report | None = None,
+        consistency: Consistency = "linearizable",
+        max_staleness: float | None = None,
+        revision: int | None = None,
+        at: Moment | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Download a file and return its size in bytes. ``local`` is a file path, a directory (the file keeps its
+        name), or a binary file object.
+
+        All bytes come from the same version, even if the download resumes after a connection failure. An existing local
+        file is replaced only when the download is complete, and keeps its mode; a failed download leaves it unchanged.
+        Symbolic links are followed. A pipe or device receives the data as it arrives.
+
+        ``progress`` is the same as for ``put``. Raises the same errors as ``read``, OSError for the local file, and
+        Conflict or Pruned if the version becomes unavailable during the download.
+        """
+        name, revision = paths.normalize(remote), await self._find_revision(revision, at, timeout)
+        query = encoding.read_query(consistency, max_staleness, revision)
+        target = _local_target(local, name) if isinstance(local, (str, PathLike)) else local
+        with reporting(progress, name) as report:
+            tally = Tally(report, None, 1)
+            with helping(is_a_directory="use get_tree to download a directory"):
+                async with deadline(timeout):
+                    return await self._download(name, target, query, tally, timeout)
+
+    async def _download(
+        self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: Tally, timeout: float | None,
+        changed_ns: int | None = None,
+    ) -> int:  # fmt: skip
+        """Download one file to a path or an open file, and return its size. ``changed_ns``: the modification time that
+        a local file gets; None: the present time."""
+        download = await open_download(self._transport, name, query, timeout)
+        tally.announce(download.stop)
+        try:
+            if isinstance(local, Path):
+                await transfer.save(download, local, tally.file(name), changed_ns)
+            else:
+                await transfer.write_download(download, local, tally.file(name))
+        finally:
+            await download.aclose()
+        tally.add(name, 0, 1)
+        return download.stop
+
+    async def put_tree(
+        self,
+        local: StrPath,
+        remote: StorePath,
+        *,
+        progress: bool | Report | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        ack: Ack = "quorum",
+        on_error: OnError | None = None,
+    ) -> TreeSummary:
+        """Upload a local directory recursively to the directory ``remote``, which is created if necessary.
+
+        Existing files with the same names are replaced; other files are kept. Symbolic links are followed. The first
+        error stops the transfer and is raised; files that were already uploaded remain in the store.
+
+        - ``concurrency``: the number of files uploaded in parallel.
+        - ``on_error``: a function called with the path and the error for each local file or directory that cannot be
+          read or cannot be stored in raftfs. The upload continues unless the function raises. Errors from the cluster
+          are always raised.
+
+        Raises the same errors as ``put``; NotADirectoryError; InvalidPath for a local name that is not valid in the
+        store; and InvalidRequest, before anything is uploaded, for devices, sockets and symbolic link loops.
+        """
+        top = paths.normalize(remote)
+        tree = await asyncio.to_thread(transfer.scan, Path(local), top)
+        for path, error in tree.refused:
+            if on_error is None:
+                raise error
+            on_error(path, error)
+        with reporting(progress, top) as report:
+            if top != paths.ROOT:
+                await self.mkdir(top, parents=True, exist_ok=True)
+            sent = await self.send_files(tree.files, tree.empty, report, concurrency, ack, on_error)
+        return TreeSummary(len(sent), tree.directories, sum(sent.values()))
+
+    async def send_files(
+        self, files: list[LocalFile], empty: list[str], report: Report | None, concurrency: int, ack: Ack,
+        on_error: OnError | None, keep: transfer.Keep = lambda found: kept_of(found.st_mode), *,
+        conditions: Mapping[str, Mapping[str, Any]] | None = None, on_sent: Callable[[str, int], object] | None = None,
+    ) -> dict[str, int]:  # fmt: skip
+        """Upload files of a local tree and create its empty directories. Returns the size of each uploaded file, keyed
+        by its path in the store.
+
+        - ``on_error``: the same as for ``put_tree``. It is also called for failed ``conditions``.
+        - ``keep``: returns the metadata to store with a file.
+        - ``conditions``: ``if_match`` or ``if_absent`` for each file, keyed by its path in the store.
+        - ``on_sent``: called with the path and the new revision of each file.
+        """
+        conditions = conditions or {}
+        sent: dict[str, int] = {}
+        tally = Tally(report, sum(size for _, _, size in files), len(files))
+        bundles, time_s = transfer.Bundles(files), asyncio.get_running_loop().time
+
+        def note(name: str, made: Entry | OperationResult) -> None:
+            sent[name] = made.size
+            if on_sent is not None:
+                on_sent(name, made.revision)
+
+        async def send(item: LocalFile) -> None:
+            path, name, _ = item
+            try:
+                kept = keep(await asyncio.to_thread(os.stat, path))
+                body = await asyncio.to_thread(local_body, path)
+                options = conditions.get(name, {})
+                entry = await self._send(name, body, tally, None, metadata=kept, parents=True, ack=ack, **options)
+            except Exception as error:
+                is_expected = transfer.is_about_local(error) or (conditions and isinstance(error, transfer.UNMET))
+                if on_error is None or not is_expected:
+                    raise
+                on_error(path, error)
+            else:
+                note(name, entry)
+
+        async def send_all(files: list[LocalFile]) -> None:
+            if len(files) > 1 and ack == "quorum":
+                begun_s = time_s()
+                for name, made in (await self._send_bundle(files, tally, keep, conditions)).items():
+                    note(name, made)
+                bundles.adapt(time_s() - begun_s)
+            for file in files:
+                if file[1] not in sent:
+                    await send(file)
+
+        async def make(name: str) -> None:
+            await self.mkdir(name, parents=True, exist_ok=True)
+
+        await transfer.each(empty, make, concurrency)
+        await transfer.each(bundles, send_all, concurrency)
+        return sent
+
+    async def _send_bundle(
+        self, files: list[LocalFile], tally: Tally, keep: transfer.Keep, conditions: Mapping[str, Mapping[str, Any]]
+    ) -> dict[str, OperationResult]:
+        """Write small files with their missing directories in one transaction. Returns the result for each file that
+        was written, by path in the store.
+
+        Returns nothing if the store refuses the transaction: sent one by one, only the file at fault is refused. Raises
+        an error if the servers could not be reached or the outcome is unknown, as sending the files again would not
+        help.
+        """
+        contents = await asyncio.to_thread(transfer.read_contents, files, keep)
+        if not contents:
+            return {}
+        changes = Transaction()
+        for name, (data, kept) in contents.items():
+            options = conditions.get(name, {})
+            changes.write(name, data, content_type=encoding.guess_type(name), metadata=kept, parents=True, **options)
+        try:
+            results = (await self.commit(changes)).results
+        except RaftfsError as error:
+            if isinstance(error, (Unavailable, DeadlineExceeded)) or error.outcome == "unknown":
+                raise
+            return {}
+        for name, (data, _) in contents.items():
+            tally.add(name, len(data), 1)
+        return dict(zip(contents, results, strict=True))
+
+    async def sync_put(
+        self,
+        local: StrPath,
+        remote: StorePath,
+        *,
+        delete: bool = False,
+        update: bool = False,
+        exclude: Iterable[str] = (),
+        max_delete: float | None = None,
+        dry_run: bool = False,
+        progress: bool | Report | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        on_error: OnError | None = None,
+    ) -> SyncSummary:
+        """Synchronize the directory ``remote`` with the local directory ``local`` (one-way). Files are compared by
+        content, and only differences are uploaded. After an error, call it again to resume.
+
+        - ``delete``: delete files and directories that exist only in ``remote``. If part of ``local`` could not be
+          read, nothing is deleted, and the summary lists the skipped deletions in ``kept``.
+        - ``update``: skip files that are newer in ``remote``. The modification times of the local files are stored for
+          this comparison.
+        - ``exclude``: rsync-style patterns for paths to ignore on both sides, such as ``["*.tmp", "/cache/"]``. A
+          pattern that starts with ``+`` and a space includes matching paths instead. The first matching pattern wins.
+        - ``max_delete``: abort if ``delete`` would delete more than this percentage of the files in ``remote``. 100
+          also disables the check for a source that looks like an unmounted disk.
+        - ``dry_run``: change nothing, and return a summary of what would be done.
+
+        ``on_error``, the supported file types and the errors are the same as for ``put_tree``. Also raises Conflict,
+        before anything is uploaded, if a file would replace a directory or vice versa without ``delete``; and
+        InvalidRequest if ``delete`` would exceed ``max_delete`` or ``local`` looks like an unmounted disk.
+        """
+        from raftfs.client.local.filters import Excluded
+        from raftfs.client.synchronization import local_sync  # few programs need to hash files
+
+        options = local_sync.SyncOptions(
+            delete, update, dry_run, progress, concurrency, Excluded(exclude), None, max_delete
+        )
+        return await local_sync.put(self, Path(local), paths.normalize(remote), options, on_error)
+
+    async def sync_get(
+        self,
+        remote: StorePath,
+        local: StrPath,
+        *,
+        delete: bool = False,
+        update: bool = False,
+        exclude: Iterable[str] = (),
+        max_delete: float | None = None,
+        dry_run: bool = False,
+        revision: int | None = None,
+        at: Moment | None = None,
+        progress: bool | Report | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    ) -> SyncSummary:
+        """Synchronize the local directory ``local`` with the directory ``remote`` (one-way). Only differences are
+        downloaded.
+
+        ``revision`` or ``at`` selects a past state of ``remote``, as for ``read``. The other arguments are the same as
+        for ``sync_put``, and local files are written as by ``get_tree``. ``delete`` never deletes what the store cannot
+        represent: sockets, devices, broken symbolic links and names that are not UTF-8. It deletes a symbolic link
+        rather than its target, and replaces a link with a real directory if anything below it differs.
+        """
+        from raftfs.client.local.filters import Excluded
+        from raftfs.client.synchronization import local_sync
+
+        shown = await self._find_revision(revision, at)
+        options = local_sync.SyncOptions(
+            delete, update, dry_run, progress, concurrency, Excluded(exclude), shown, max_delete
+        )
+        return await local_sync.get(self, paths.normalize(remote), Path(local), options)
+
+    async def sync_copy(
+        self,
+        source: StorePath,
+        target: StorePath,
+        *,
+        to: Configured | None = None,
+        delete: bool = False,
+        update: bool = False,
+        exclude: Iterable[str] = (),
+        max_delete: float | None = None,
+        dry_run: bool = False,
+        revision: int | None = None,
+        at: Moment | None = None,
+        progress: bool | Report | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    ) -> SyncSummary:
+        """Synchronize the directory ``target`` with ``source`` (one-way), including content types and metadata.
+
+        ``to`` is a client for the cluster that contains ``target``. None means the same cluster, in which case no file
+        contents are transferred. ``revision`` or ``at`` selects a past state of ``source``, as for ``read``. The other
+        arguments and errors are the same as for ``sync_put``. Also raises Conflict if the two directories are the same
+        or one contains the other.
+        """
+        if not isinstance(to, Configured | None):
+            raise TypeError(f"`to` must be a client, such as raftfs.connect(url), not {to!r}")
+        from raftfs.client.local.filters import Excluded
+        from raftfs.client.synchronization import local_sync, remote_sync
+
+        shown = await self._find_revision(revision, at)
+        options = local_sync.SyncOptions(
+            delete, update, dry_run, progress, concurrency, Excluded(exclude), shown, max_delete
+        )
+        return await remote_sync.copy(self, paths.normalize(source), to, paths.normalize(target), options)
+
+    async def sync_both(
+        self,
+        local: StrPath,
+        remote: StorePath,
+        *,
+        exclude: Iterable[str] = (),
+        max_delete: float | None = None,
+        resync: bool = False,
+        trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT,
+        dry_run: bool = False,
+        progress: bool | Report | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        on_error: OnError | None = None,
+    ) -> BothSummary:
+        """Synchronize the local directory ``local`` and the directory ``remote`` in both directions.
+
+        The state after each sync is saved on this machine, so modifications and deletions propagate in both directions.
+        If a file was modified on both sides, both versions are kept and the local one is renamed. A file that was
+        modified on one side and deleted on the other is restored. The first sync never deletes or overwrites anything,
+        nor does the first sync after the store was rolled back. Symbolic links are followed for reading, but nothing is
+        written or deleted through them.
+
+        - ``max_delete``: abort if more than this percentage of the files on one side would be deleted. None means 50,
+          with an allowance of a few files for small directories. 100 also disables the check for unmounted disks.
+        - ``resync``: discard the saved state, and merge both sides as in a first sync.
+        - ``trash_days``: how long the local trash keeps replaced and deleted files. 0 empties and disables the trash.
+
+        The other arguments are the same as for ``sync_put``. Raises InvalidRequest, before anything is changed, if too
+        many files would be deleted or a disk appears to be unmounted; Diverged if the store is rolled back during the
+        call; Conflict if another process on this machine is running the same sync; and ConfigError on Windows.
+        """
+        from raftfs.client.local.filters import Excluded
+        from raftfs.client.synchronization.two_way import both
+
+        own = [*temporary_files.private_patterns(Path(local)), *temporary_files.PARTIAL_PATTERNS]
+        return await both(
+            self, Path(local), paths.normalize(remote), Excluded(exclude).after(own), dry_run=dry_run,
+            progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete, resync=resync,
+            trash_days=trash_days,
+        )  # fmt: skip
+
+    async def get_tree(
+        self,
+        remote: StorePath,
+        local: StrPath,
+        *,
+        progress: bool | Report | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        consistency: Consistency = "linearizable",
+        revision: int | None = None,
+        at: Moment | None = None,
+    ) -> TreeSummary:
+        """Download a directory recursively, at a single revision, into the local directory ``local``.
+
+        Local files with the same names are replaced; other files are kept. The first error stops the transfer and is
+        raised. Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that are
+        invalid or collide on the local file system, as ``a`` and ``A`` do on macOS and Windows.
+        """
+        top, revision = paths.normalize(remote), await self._find_revision(revision, at)
+        entries: list[Entry] = []
+        with helping(not_a_directory="use get to download a file"):
+            async for listed in pages(self, top, recursive=True, consistency=consistency, revision=revision):
+                entries += listed.entries
+                revision = listed.revision
+        folders = [entry.path for entry in entries if entry.type == "directory"]
+        files = [entry for entry in entries if entry.type == "file"]
+
+        def place(path: str) -> Path:
+            return local_names.local_path(Path(local), paths.below(path, top))
+
+        names = dict.fromkeys(paths.below(entry.path, top) for entry in entries)
+        await asyncio.to_thread(local_names.check, Path(local), names)
+        await asyncio.to_thread(transfer.make_folders, map(place, [top, *folders]))
+        abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(place, [top, *folders]))
+        with reporting(progress, top) as report:
+            sizes = {entry.path: entry.size for entry in files}
+            tally = Tally(report, sum(sizes.values()), len(sizes))
+            await self.fetch_files(top, sizes, place, tally, concurrency, revision=revision, consistency=consistency)
+        abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in names]
+        await asyncio.to_thread(temporary_files.remove_abandoned, abandoned)
+        return TreeSummary(len(files), len(folders) + 1, sum(sizes.values()))
+
+    async def fetch_files(
+        self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: Tally, concurrency: int,
+        *, revision: int | None, consistency: Consistency = "linearizable", together: bool = True,
+        changed_ns: Mapping[str, int] | None = None,
+    ) -> None:  # fmt: skip
+        """Download selected files below the directory ``top``, at a single revision.
+
+        - ``sizes``: the size of each file to download, keyed by path.
+        - ``place``: returns the local path for a file.
+        - ``together``: fetch small files in batches, from a paged export of everything below ``top``. If most files are
+          needed, this is faster than one request per file.
+        - ``changed_ns``: the modification times to set on the local files, keyed by path in the store.
+        """
+        times = changed_ns or {}
+        alone, query = set(sizes), encoding.read_query(consistency, None, revision)
+
+        async def save(entries: list[TreeEntry]) -> None:
+            for path, length in await asyncio.to_thread(transfer.write_contents, entries, place, times):
+                tally.add(path, length, 1)
+                alone.discard(path)
+
+        async def fetch(path: str) -> None:
+            await self._download(path, place(path), query, tally, None, times.get(path))
+
+        small = [size for size in sizes.values() if size <= limits.INLINE_BYTES_MAX]
+        if together and len(small) > 1:
+            exported = self.export_pages(
+                top, revision=revision, data_since=0, limit=transfer.page_entries(small), consistency=consistency
+            )
+            step = limits.CLIENT_BUNDLE_FILES_MAX
+            # What everybody may read can be listed and read without a token, but not exported.
+            with suppress(Unauthorized, Forbidden):
+                async with aclosing(exported):
+                    async for page in exported:
+                        found = [entry for entry in page.entries if entry.data is not None and entry.path in sizes]
+                        groups = (found[at : at + step] for at in range(0, len(found), step))
+                        await transfer.each(groups, save, concurrency)
+        await transfer.each([path for path in sizes if path in alone], fetch, concurrency)
+
+
+def _local_target(local: StrPath, remote: str) -> Path:
+    """Return the local path for a download: inside of ``local`` if that is a directory, else ``local`` itself."""
+    path = Path(local)
+    return local_names.local_path(path, paths.split(remote)[1]) if path.is_dir() else path

@@ -1,0 +1,375 @@
+"""The blocking client, which runs the calls of the asynchronous one on a thread of its own. No call is implemented
+twice."""
+
+from __future__ import annotations
+
+import inspect
+import io
+import os
+import sys
+import threading
+import weakref
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any, Concatenate, Literal, ParamSpec, Self, TypeVar, cast, get_args, overload
+
+from raftfs import limits
+from raftfs.client.api.leases import AsyncLease, HeldLease
+from raftfs.client.api.open_files import BinaryMode, TextMode, check_mode, encoding_for_append
+from raftfs.client.api.transactions import Transaction
+from raftfs.client.async_client import AsyncClient
+from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.open_files import RawReader, RawWriter, WritableFile, WritableTextFile
+from raftfs.client.http.responses import helping
+from raftfs.client.options import Configured, Options
+from raftfs.client.signatures import look_like, started
+from raftfs.models import Entry
+from raftfs.paths import StorePath
+
+P = ParamSpec("P")
+T = TypeVar("T")
+C = TypeVar("C", bound=Callable[..., Any])
+
+
+def blocking(
+    call: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Client, P], T]:
+    """Return the method of ``Client`` that runs this method of ``AsyncClient`` and waits for its result, with the same
+    signature and docstring."""
+
+    def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return client._run(lambda c: started(call, c, *args, **kwargs))
+
+    # Not functools.wraps: its __wrapped__ makes frameworks take this for a coroutine function and await the result.
+    run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
+    look_like(run, call)
+    return run
+
+
+def iterating(
+    call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]],
+) -> Callable[Concatenate[Client, P], Iterator[T]]:
+    """Return the method of ``Client`` for a method of ``AsyncClient`` that returns an iterator. Items pass between the
+    threads in groups, which is faster than one by one."""
+    groups = inspect.unwrap(call)
+
+    def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
+        for group in client._iterate(lambda c: started(groups, c, *args, **kwargs)):
+            yield from group
+
+    return _named_after(run, call)
+
+
+def iterating_at_once(
+    call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]],
+) -> Callable[Concatenate[Client, P], Iterator[T]]:
+    """As ``iterating``, for a method that requests the first group when it is called, so that the call itself raises
+    its errors."""
+    groups = inspect.unwrap(call)
+
+    def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
+        following = client._iterate(lambda c: started(groups, c, *args, **kwargs))
+        return chained(next(following, ()), following)
+
+    def chained(first: Iterable[T], following: Iterator[Iterable[T]]) -> Iterator[T]:
+        yield from first
+        for group in following:
+            yield from group
+
+    return _named_after(run, call)
+
+
+def _named_after(
+    run: Callable[Concatenate[Client, P], Iterator[T]], call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]]
+) -> Callable[Concatenate[Client, P], Iterator[T]]:
+    """Give a method of ``Client`` the name, docstring and signature of the one of ``AsyncClient``."""
+    run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
+    (item,) = get_args(inspect.signature(call).return_annotation)
+    look_like(run, call, Iterator[item])  # type: ignore[valid-type]
+    return run
+
+
+def with_docstring_of(original: Callable[..., Any]) -> Callable[[C], C]:
+    """Give a method of ``Client`` the docstring of ``original``, the same call of ``AsyncClient``."""
+
+    def decorate(call: C) -> C:
+        call.__doc__ = original.__doc__
+        return call
+
+    return decorate
+
+
+class Core:
+    """The parts of a client that belong to one process: thread, event loop and asynchronous client."""
+
+    def __init__(self, options: Options) -> None:
+        self.pid = os.getpid()
+        self.thread = LoopThread()
+        self.client = AsyncClient.from_options(options)
+
+    def stop(self) -> None:
+        """Close the connections and end the thread. Does nothing in a child process, where the thread does not
+        exist."""
+        if self.pid == os.getpid():
+            try:
+                self.thread.run(self.client.close())
+            finally:
+                self.thread.stop()
+
+
+_lock = threading.Lock()  # held while a client starts or is closed
+_clients: weakref.WeakSet[Client] = weakref.WeakSet()  # clients that have a core, or had one
+_abandoned: list[Core] = []
+"""Cores of the parent process, in a child. They are never destroyed, as that would close sockets that the parent
+uses."""
+
+
+class Client(Configured):
+    __doc__ = (AsyncClient.__doc__ or "").replace(
+        "Calls may run concurrently.", "The client is thread-safe. Use it in a ``with`` block, or call ``close``."
+    )
+
+    _closed = False
+    _core: Core | None = None
+    _finalizer: weakref.finalize[[Core], Client] | None = None
+
+    def close(self) -> None:
+        """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
+        with _lock:
+            self._closed, self._core = True, None
+        if self._finalizer is not None:
+            self._finalizer()
+
+    def __enter__(self) -> Self:
+        self._get_core()
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self.close()
+
+    def _get_core(self) -> Core:
+        """Return the core, which starts with the first call: a client that was only created, or pickled, has no
+        thread."""
+        with _lock:
+            if self._closed:
+                raise RuntimeError("this raftfs client is closed; connect again")
+            if self._core is None:
+                _clients.add(self)
+                self._core = Core(self.options)
+                self._finalizer = weakref.finalize(self, Core.stop, self._core)
+            return self._core
+
+    def _run(self, call: Callable[[AsyncClient], Coroutine[Any, Any, T]]) -> T:
+        """Run a call of the asynchronous client, and return its result."""
+        core = self._get_core()
+        return core.thread.run(call(core.client))
+
+    def _iterate(self, call: Callable[[AsyncClient], AsyncIterator[T]]) -> Iterator[T]:
+        """Iterate over an iterator of the asynchronous client."""
+        core = self._get_core()
+        source = cast("AsyncGenerator[T, None]", call(core.client))
+
+        async def step() -> T | None:
+            return await anext(source, None)
+
+        try:
+            while (found := core.thread.run(step())) is not None:
+                yield found
+        finally:
+            core.thread.post(source.aclose())
+
+    read = blocking(AsyncClient.read)
+    stat = blocking(AsyncClient.stat)
+    exists = blocking(AsyncClient.exists)
+    isdir = blocking(AsyncClient.isdir)
+    isfile = blocking(AsyncClient.isfile)
+    read_text = blocking(AsyncClient.read_text)
+    write = blocking(AsyncClient.write)
+    write_text = blocking(AsyncClient.write_text)
+    append = blocking(AsyncClient.append)
+    mkdir = blocking(AsyncClient.mkdir)
+    rmdir = blocking(AsyncClient.rmdir)
+    remove = blocking(AsyncClient.remove)
+    rename = blocking(AsyncClient.rename)
+    copy = blocking(AsyncClient.copy)
+    compose = blocking(AsyncClient.compose)
+    set_metadata = blocking(AsyncClient.set_metadata)
+
+    put = blocking(AsyncClient.put)
+    get = blocking(AsyncClient.get)
+    put_tree = blocking(AsyncClient.put_tree)
+    get_tree = blocking(AsyncClient.get_tree)
+    sync_put = blocking(AsyncClient.sync_put)
+    sync_get = blocking(AsyncClient.sync_get)
+    sync_copy = blocking(AsyncClient.sync_copy)
+    sync_both = blocking(AsyncClient.sync_both)
+
+    list_page = blocking(AsyncClient.list_page)
+    revision = blocking(AsyncClient.revision)
+    revision_at = blocking(AsyncClient.revision_at)
+
+    list = iterating_at_once(AsyncClient.list)
+    glob = iterating(AsyncClient.glob)
+    walk = iterating(AsyncClient.walk)
+    bookmark = blocking(AsyncClient.bookmark)
+    watch = iterating(AsyncClient.watch)
+
+    @with_docstring_of(AsyncClient.iterdir)
+    def iterdir(self, path: StorePath = "/") -> Iterator[Entry]:
+        return self.list(path)
+
+    @overload
+    def open(self, path: StorePath, mode: Literal["rb"]) -> io.BufferedReader: ...
+    @overload
+    def open(
+        self, path: StorePath, mode: Literal["wb", "xb", "ab"], *, parents: bool = ..., lease: HeldLease | None = ...
+    ) -> WritableFile: ...
+    @overload
+    def open(
+        self,
+        path: StorePath,
+        mode: Literal["r", "rt"] = ...,
+        *,
+        encoding: str = ...,
+        errors: str = ...,
+        newline: str | None = ...,
+    ) -> io.TextIOWrapper: ...
+    @overload
+    def open(
+        self,
+        path: StorePath,
+        mode: Literal["w", "wt", "x", "xt", "a", "at"],
+        *,
+        encoding: str = ...,
+        errors: str = ...,
+        newline: str | None = ...,
+        parents: bool = ...,
+        lease: HeldLease | None = ...,
+    ) -> WritableTextFile: ...
+
+    @with_docstring_of(AsyncClient.open)
+    def open(
+        self,
+        path: StorePath,
+        mode: BinaryMode | TextMode = "r",
+        *,
+        encoding: str = "utf-8",
+        errors: str = "strict",
+        newline: str | None = None,
+        parents: bool = False,
+        lease: HeldLease | None = None,
+    ) -> io.BufferedReader | WritableFile | io.TextIOWrapper:
+        kind = check_mode(mode)
+        thread = self._get_core().thread
+        if kind == "r":
+            raw = RawReader(thread, self._run(lambda c: c.open_reader(path)), str(path))
+            file: io.BufferedReader = io.BufferedReader(raw, limits.CLIENT_BLOCK_BYTES)
+            if "b" in mode:
+                return file
+            return io.TextIOWrapper(file, encoding=encoding, errors=errors, newline=newline)
+        writer = self._run(lambda c: c.open_writer(path, kind, parents=parents, lease=lease))
+        writable = WritableFile(RawWriter(thread, writer, str(path)))
+        if "b" in mode:
+            return writable
+        return WritableTextFile(writable, encoding_for_append(encoding) if writer.tell() else encoding, errors, newline)
+
+    @with_docstring_of(AsyncClient.lease)
+    @contextmanager
+    def lease(
+        self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
+        timeout: float | None = None,
+    ) -> Iterator[HeldLease]:  # fmt: skip
+        async def enter(client: AsyncClient) -> AsyncLease:
+            return await client.lease(name, ttl_s=ttl_s, holder=holder, timeout=timeout).__aenter__()
+
+        held = self._run(enter)
+        with ExitStack() as stack:
+            stack.push(lambda *error: self._run(lambda _: held.__aexit__(*error)))
+            yield held
+
+    lease_acquire = blocking(AsyncClient.lease_acquire)
+    lease_renew = blocking(AsyncClient.lease_renew)
+    lease_release = blocking(AsyncClient.lease_release)
+    lease_list = blocking(AsyncClient.lease_list)
+
+    @contextmanager
+    @with_docstring_of(AsyncClient.transaction)
+    def transaction(self, *, lease: HeldLease | None = None, timeout: float | None = None) -> Iterator[Transaction]:
+        asked = Transaction()
+        yield asked
+        with helping(no_directory="pass parents=True to create it"):
+            self._run(lambda c: c.commit(asked, lease=lease, timeout=timeout))
+
+    history = blocking(AsyncClient.history)
+    removed = blocking(AsyncClient.removed)
+    undelete = blocking(AsyncClient.undelete)
+    forget = blocking(AsyncClient.forget)
+    snapshot_create = blocking(AsyncClient.snapshot_create)
+    snapshot_list = blocking(AsyncClient.snapshot_list)
+    snapshot_delete = blocking(AsyncClient.snapshot_delete)
+    quota = blocking(AsyncClient.quota)
+    quota_list = blocking(AsyncClient.quota_list)
+    set_quota = blocking(AsyncClient.set_quota)
+
+    cluster_status = blocking(AsyncClient.cluster_status)
+    cluster_settings = blocking(AsyncClient.cluster_settings)
+    cluster_configure = blocking(AsyncClient.cluster_configure)
+    cluster_scrub = blocking(AsyncClient.cluster_scrub)
+    cluster_add = blocking(AsyncClient.cluster_add)
+    cluster_replace = blocking(AsyncClient.cluster_replace)
+    cluster_move = blocking(AsyncClient.cluster_move)
+    cluster_place = blocking(AsyncClient.cluster_place)
+    cluster_placement = blocking(AsyncClient.cluster_placement)
+    cluster_remove = blocking(AsyncClient.cluster_remove)
+    cluster_transfer = blocking(AsyncClient.cluster_transfer)
+    cluster_wait = blocking(AsyncClient.cluster_wait)
+    cluster_wait_erased = blocking(AsyncClient.cluster_wait_erased)
+
+    share = blocking(AsyncClient.share)
+    shares = blocking(AsyncClient.shares)
+    unshare = blocking(AsyncClient.unshare)
+
+    token_create = blocking(AsyncClient.token_create)
+    token_s3_secret = blocking(AsyncClient.token_s3_secret)
+    token_list = blocking(AsyncClient.token_list)
+    token_revoke = blocking(AsyncClient.token_revoke)
+    certificate_allow = blocking(AsyncClient.certificate_allow)
+    whoami = blocking(AsyncClient.whoami)
+
+
+def _after_fork() -> None:
+    """Give each client of a child process a new start: the parent's threads do not exist here, and a thread that held
+    the lock will not release it."""
+    global _lock
+    _lock = threading.Lock()
+    for client in list(_clients):
+        if client._core is not None:
+            _abandoned.append(client._core)
+            client._core = None
+        if client._finalizer is not None:
+            client._finalizer.detach()
+
+
+if sys.platform != "win32":
+    os.register_at_fork(after_in_child=_after_fork)
+
+
+def _with_arguments_of(made: Callable[P, T]) -> Callable[[Callable[..., T]], Callable[P, T]]:
+    """Give a function the signature with which ``made`` is created."""
+
+    def decorate(call: Callable[..., T]) -> Callable[P, T]:
+        signature = inspect.signature(made, eval_str=True).replace(return_annotation=made)
+        call.__signature__ = signature  # type: ignore[attr-defined]
+        return call
+
+    return decorate
+
+
+@_with_arguments_of(Client)
+def connect(*arguments: Any, **options: Any) -> Client:
+    """Return a blocking client: ``with raftfs.connect("http://10.0.0.1:7400") as fs: ...``.
+
+    The arguments are the same as for ``Client``. The client connects on its first call, so ``connect`` succeeds even if
+    no server is running. Raises ConfigError for an invalid URL or option.
+    """
+    return started(Client, *arguments, **options)

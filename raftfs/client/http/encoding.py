@@ -1,0 +1,150 @@
+"""Makes the parts of an HTTP request from the arguments of calls: targets, query parameters and headers. Refuses wrong
+values."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import hashlib
+import re
+from collections.abc import AsyncIterator, Mapping
+from typing import TYPE_CHECKING, TypeVar
+from urllib.parse import quote
+
+from raftfs import paths
+from raftfs.errors import InvalidRequest
+from raftfs.paths import StorePath
+
+if TYPE_CHECKING:
+    from mimetypes import MimeTypes
+
+    from raftfs.client.api.files import Ack
+    from raftfs.client.api.leases import HeldLease
+    from raftfs.models import Consistency
+
+V = TypeVar("V")
+
+_KEY_UNSAFE = re.compile(r"[^a-z0-9._-]")
+_SAY_THEIR_ENCODING = frozenset({"text/css", "text/html", "text/xml"})
+_CONSISTENCIES = ("linearizable", "bounded", "stale")
+
+
+def file_target(path: StorePath) -> str:
+    """Return the request target of a file. Raises InvalidPath."""
+    return "/v1/files" + quoted(path)
+
+
+def directory_target(path: StorePath) -> str:
+    return "/v1/dirs" + quoted(path)
+
+
+def quoted(path: StorePath) -> str:
+    """Return a path as it follows the route in a target."""
+    if isinstance(path, str) and paths.is_usual(path):
+        return path
+    return quote(paths.normalize(path), safe="/")
+
+
+def read_query(consistency: Consistency, max_staleness: float | None, revision: int | None) -> dict[str, str]:
+    """Return the query parameters that say how current a read must be; none for the default."""
+    if consistency not in _CONSISTENCIES:
+        raise InvalidRequest(f"consistency must be one of {', '.join(_CONSISTENCIES)}, not {consistency!r}")
+    query: dict[str, str] = {}
+    if consistency != "linearizable":
+        query["consistency"] = consistency
+    if max_staleness is not None:
+        if consistency != "bounded":
+            raise InvalidRequest("max_staleness requires consistency='bounded'")
+        query["max_staleness"] = f"{max_staleness:g}"
+    if revision is not None:
+        query["revision"] = str(revision)
+    return query
+
+
+def flags(**values: bool) -> dict[str, str]:
+    """Return query parameters for the flags that are set."""
+    return {name: "true" for name, value in values.items() if value}
+
+
+def ack_query(ack: Ack) -> dict[str, str]:
+    """Return the query parameter that says when a write is acknowledged; none for the default."""
+    if ack not in ("quorum", "all"):
+        raise InvalidRequest(f"ack must be 'quorum' or 'all', not {ack!r}")
+    return {} if ack == "quorum" else {"ack": ack}
+
+
+def precondition(if_match: int | None, if_absent: bool = False, lease: HeldLease | None = None) -> dict[str, str]:
+    """Return the headers of a write's preconditions. Raises LeaseLost if the lease is known to be over."""
+    if lease is not None:
+        if not hasattr(lease, "claim"):
+            raise TypeError(f"lease must be the object from `with fs.lease(name) as lease`, not {lease!r}")
+        return {"Raftfs-Lease": lease.claim} | precondition(if_match, if_absent)
+    if if_absent and if_match is not None:
+        raise InvalidRequest("if_absent and if_match are mutually exclusive")
+    if if_absent:
+        return {"If-None-Match": "*"}
+    if if_match is None:
+        return {}
+    if not str(if_match).isdecimal():
+        raise InvalidRequest(f"if_match must be a revision, such as entry.revision, not {if_match!r}")
+    return {"If-Match": f'"r{if_match}"'}
+
+
+def content(content_type: str | None, metadata: Mapping[str, str] | None) -> dict[str, str]:
+    """Return the headers that describe a file. Metadata that a header cannot hold is encoded as ``%XX``."""
+    headers: dict[str, str] = {}
+    if content_type is not None:
+        if not (isinstance(content_type, str) and content_type.isascii() and content_type.isprintable()) or (
+            not content_type.strip()
+        ):
+            raise InvalidRequest(f"content_type must be printable ASCII, not {content_type!r}")
+        headers["Content-Type"] = content_type
+    for key, value in strings(metadata).items():
+        try:
+            headers["Raftfs-Meta-" + _KEY_UNSAFE.sub(_escape, key)] = quote(value, safe="")
+        except UnicodeEncodeError as error:
+            raise InvalidRequest(f"metadata {key!r} is not valid UTF-8: {error.reason}") from None
+        if not key:
+            raise InvalidRequest("a metadata key is empty")
+    return headers
+
+
+def strings(metadata: Mapping[str, V] | None, *, or_none: bool = False) -> dict[str, V]:
+    """Return metadata as a new dict. Raises TypeError if a key or value is no string; ``or_none`` allows None as a
+    value."""
+    if metadata is not None and not isinstance(metadata, Mapping):
+        raise TypeError(f"metadata must be a dict such as {{'author': 'ann'}}, not {metadata!r}")
+    for key, value in (metadata or {}).items():
+        if not isinstance(key, str) or not (isinstance(value, str) or (or_none and value is None)):
+            way_out = "omit the key" if value is None else "convert it to str"
+            raise TypeError(f"metadata keys and values must be strings, not {{{key!r}: {value!r}}}; {way_out}")
+    return dict(metadata or {})
+
+
+def guess_type(path: str) -> str | None:
+    """Return the content type that the extension of a normal path tells, as browsers need it to show pages and
+    pictures; None if it is not known. Text gets ``charset=utf-8``, as browsers assume an older encoding otherwise."""
+    found, compression = _known_types().guess_type(path, strict=False)
+    if found is None or compression is not None:
+        return None
+    return f"{found}; charset=utf-8" if found.startswith("text/") and found not in _SAY_THEIR_ENCODING else found
+
+
+@functools.cache
+def _known_types() -> MimeTypes:
+    """Return Python's own table. The type of a file must not depend on the machine that sends it."""
+    import mimetypes
+
+    return mimetypes.MimeTypes()
+
+
+def _escape(match: re.Match[str]) -> str:
+    return "".join(f"%{byte:02x}" for byte in match[0].encode())
+
+
+async def digest(chunks: AsyncIterator[bytes]) -> dict[str, str]:
+    """Read a body once, and return its ``Repr-Digest`` (RFC 9530)."""
+    sha = hashlib.sha256()
+    async for chunk in chunks:
+        sha.update(chunk)
+    return {"Repr-Digest": f"sha-256=:{base64.b64encode(sha.digest()).decode()}:"}

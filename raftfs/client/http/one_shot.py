@@ -1,0 +1,127 @@
+"""Reads one small file or directory over a plain socket, for a process that does nothing else.
+
+To import ``AsyncClient`` takes ten times as long as such a request. This module tries one server once, and understands
+only its simplest answer. In all other cases it returns None, and ``AsyncClient`` has to be used, which handles retries,
+TLS and errors. What may never happen here: it returns other bytes than ``AsyncClient`` would.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import socket
+import time
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from raftfs import limits
+from raftfs.client import environment
+from raftfs.client.http.encoding import directory_target, file_target
+from raftfs.net.tokens import read_token
+
+_ENDPOINT: Final = re.compile(r"http://(([a-z0-9][a-z0-9.-]*):([0-9]{1,5}))/?")
+_THIS_MACHINE: Final = ("127.0.0.1", "localhost")  # to other machines, no token is sent without TLS
+_OF_TLS: Final = (environment.CA_VARIABLE, environment.CERT_VARIABLE, environment.KEY_VARIABLE)
+_HEADER: Final = re.compile(rb"([A-Za-z0-9-]+): ([ -~]*)")
+_OF_ALL: Final = {b"content-length": rb"[0-9]{1,9}", b"raftfs-revision": rb"[0-9]+"}
+_OF_A_FILE: Final = {**_OF_ALL, b"etag": rb'"r[0-9]+"'}
+_OF_A_LIST: Final = {**_OF_ALL, b"content-type": rb"application/json"}
+_ENCODED: Final = {b"content-encoding", b"transfer-encoding"}
+
+
+class Listed(NamedTuple):
+    """The fields of an ``Entry`` that a list of names shows."""
+
+    path: str
+    name: str
+    type: str
+
+
+def read(path: str, endpoints: str | None = None) -> bytes | None:
+    """Return the same as ``AsyncClient(endpoints).read(path)``; None if that takes more than one simple answer."""
+    return _get(file_target, path, "", _OF_A_FILE, endpoints)
+
+
+def entries(path: str, endpoints: str | None = None) -> list[Listed] | None:
+    """Return the same as ``AsyncClient(endpoints).list(path)``, or None as ``read`` does."""
+    body = _get(directory_target, path, f"?limit={limits.PAGE_ENTRIES_DEFAULT}", _OF_A_LIST, endpoints)
+    if body is None:
+        return None
+    try:
+        page = json.loads(body)
+        found = [Listed(entry["path"], entry["name"], entry["type"]) for entry in page["entries"]]
+        whole = page["next"] is None and all(isinstance(text, str) for entry in found for text in entry)
+    except (LookupError, RecursionError, TypeError, ValueError):
+        return None
+    return found if whole else None
+
+
+def _get(
+    to_target: Callable[[str], str], path: str, query: str, needed: Mapping[bytes, bytes], endpoints: str | None
+) -> bytes | None:
+    """Return the body of the answer, or None. ``needed``: headers that it must have."""
+    endpoints = endpoints or os.environ.get(environment.ENDPOINTS_VARIABLE) or environment.ENDPOINT_DEFAULT
+    parts = endpoints.split(",")
+    servers = [match for part in parts if (match := _ENDPOINT.fullmatch(part.strip()))]
+    token = os.environ.get(environment.TOKEN_VARIABLE)
+    exposed = token and any(server[2] not in _THIS_MACHINE for server in servers)
+    if len(servers) < len(parts) or exposed or any(map(os.environ.get, _OF_TLS)):
+        return None
+    address, host, port = servers[0].groups()
+    try:
+        head = _request(to_target(path) + query, address, read_token(token) if token else None)
+        with socket.create_connection((host, int(port)), limits.CLIENT_PLAIN_S_MAX) as connection:
+            ends_s = time.monotonic() + limits.CLIENT_PLAIN_S_MAX  # not before: the name server may have been slow
+            connection.sendall(head)
+            return _body(connection, needed, ends_s)
+    except (OSError, OverflowError, ValueError):  # ValueError: a wrong path, port or token
+        return None
+
+
+def _request(target: str, address: str, token: str | None) -> bytes:
+    """Return the request as ``Transport`` would send it."""
+    lines = [
+        f"GET {target} HTTP/1.1",
+        f"Host: {address}",
+        "User-Agent: raftfs-python",
+        "Accept: */*",
+        "Accept-Encoding: identity",
+        f"Raftfs-Timeout: {limits.CLIENT_PLAIN_S_MAX * 0.9:.3f}",
+    ]
+    if token is not None:
+        lines.append(f"Authorization: Bearer {token}")
+    return "\r\n".join([*lines, "", ""]).encode("ascii")
+
+
+def _body(connection: socket.socket, needed: Mapping[bytes, bytes], ends_s: float) -> bytes | None:
+    """Return the body of the answer, or None. Raises OSError if it does not arrive completely and in time."""
+    received = bytearray()
+    size: int | None = None
+    start = 0
+    while size is None or len(received) < start + size:
+        connection.settimeout(max(ends_s - time.monotonic(), 0.001))
+        piece = connection.recv(limits.WRITE_SLICE_BYTES)
+        if not piece:
+            raise ConnectionError("the response was truncated")
+        received += piece
+        if size is None and (end := received.find(b"\r\n\r\n")) >= 0:
+            size, start = _size(bytes(received[:end]), needed), end + 4
+            if size is None:
+                return None
+        elif size is None and len(received) > limits.ANSWER_HEAD_BYTES_MAX:
+            return None
+    return bytes(received[start:]) if len(received) == start + size else None
+
+
+def _size(head: bytes, needed: Mapping[bytes, bytes]) -> int | None:
+    """Return the length of the body; None if this is not the head of a small and simple answer."""
+    status, *lines = head.split(b"\r\n")
+    fields = [match.groups() for line in lines if (match := _HEADER.fullmatch(line))]
+    headers = {name.lower(): value for name, value in fields}
+    if status != b"HTTP/1.1 200 OK" or len(headers) < len(lines) or headers.keys() & _ENCODED:
+        return None
+    if not all(re.fullmatch(form, headers.get(name, b"")) for name, form in needed.items()):
+        return None
+    size = int(headers[b"content-length"])
+    return size if size <= limits.CLIENT_PLAIN_BYTES_MAX else None

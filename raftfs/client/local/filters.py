@@ -1,0 +1,114 @@
+"""Patterns for the files that ``sync`` leaves out, with the rules of rsync."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from raftfs.disk import text_files
+from raftfs.errors import InvalidRequest
+
+
+class Excluded:
+    """The files and directories that no side of a sync shows to the other one.
+
+    A pattern leaves out what fits it. One that begins with ``+`` and a space takes it in, and the first that fits
+    decides. Nothing below a directory that is left out is looked at.
+    """
+
+    def __init__(self, patterns: Iterable[str] = ()) -> None:
+        """Raises InvalidRequest for a pattern that fits nothing."""
+        if isinstance(patterns, str):
+            raise TypeError(f"exclude must be a list of patterns, such as [{patterns!r}], not a str")
+        self._rules = [_parse(pattern) for pattern in patterns]
+
+    def after(self, patterns: Iterable[str]) -> Excluded:
+        """Return these rules preceded by other patterns, which no rule can override."""
+        combined = Excluded(patterns)
+        combined._rules += self._rules
+        return combined
+
+    def __bool__(self) -> bool:
+        return bool(self._rules)
+
+    def has(self, name: str, *, is_directory: bool) -> bool:
+        """Return True if the entry with this path, relative to the directory of the sync, is left out itself."""
+        shown = f"/{name}/" if is_directory else f"/{name}"
+        return next((leaves_out for fits, leaves_out in self._rules if fits.fullmatch(shown)), False)
+
+    def has_local(self, path: Path, top: Path) -> bool:
+        """Return True if a local file or directory below ``top`` is left out itself. Links count as their targets."""
+        return self.has(path.relative_to(top).as_posix(), is_directory=path.is_dir())
+
+    def find(self, entries: Mapping[str, bool]) -> set[str]:
+        """Return the paths that are left out, and those below them. ``entries`` says of each path whether it is a
+        directory, and has each directory."""
+        found: set[str] = set()
+        if self:
+            for name in sorted(entries):  # a directory comes before what is in it
+                above = name.rpartition("/")[0]
+                if above in found or self.has(name, is_directory=entries[name]):
+                    found.add(name)
+        return found
+
+
+def read_patterns(data: bytes, source: str) -> list[str]:
+    """Return the patterns of a file with one on each line. Blank lines, lines that start with ``#`` or ``;``, and
+    spaces around a pattern are ignored. Raises InvalidRequest, which names ``source`` and the line."""
+    try:
+        lines = text_files.decode(data).split("\n")
+    except text_files.NotText as error:
+        raise InvalidRequest(f"cannot read the patterns in {source}: {error}", outcome="not_applied") from None
+    patterns = []
+    for number, line in enumerate(lines, 1):
+        pattern = line.lstrip("\ufeff").strip()  # files that were concatenated have a byte order mark in the middle
+        if not pattern or pattern[0] in "#;":
+            continue
+        try:
+            if pattern[0] == "!":
+                raise InvalidRequest(
+                    f"{pattern!r} is a .gitignore-style negation, which is not supported. Put '+ {pattern[1:]}' "
+                    f"before the pattern that it overrides, or use '- {pattern}' to exclude a name that starts "
+                    "with '!'"
+                )
+            _parse(pattern)
+        except InvalidRequest as error:
+            raise InvalidRequest(f"{source}, line {number}: {error}", outcome="not_applied") from None
+        patterns.append(pattern)
+    return patterns
+
+
+def _parse(pattern: str) -> tuple[re.Pattern[str], bool]:
+    """Return the regular expression for a pattern, and whether paths that fit it are left out. Paths begin with a
+    slash, and those of directories end with one."""
+    sign, glob = (pattern[0], pattern[2:]) if pattern[:2] in ("+ ", "- ") else ("-", pattern)
+    if not glob.strip("/"):
+        raise InvalidRequest(f"the pattern {pattern!r} cannot match any name", outcome="not_applied")
+    if not re.search(r"[*?\[]", glob):
+        glob = glob.replace("\\", r"\\")  # without a wildcard, a backslash stands for itself
+    if glob.startswith("/"):
+        start, glob = "/", glob[1:]
+    else:  # it fits the end of a path
+        start = "" if glob.startswith("**") else ".*/"
+    if glob.endswith("/***"):
+        glob, end = glob[:-4], "/.*"
+    else:
+        glob, end = glob.removesuffix("/"), "/" if glob.endswith("/") else "/?"
+    try:
+        return re.compile(f"{start}{_PARTS.sub(_translate, glob)}(?<!/){end}", re.DOTALL), sign == "-"
+    except re.error as error:
+        raise InvalidRequest(f"the pattern {pattern!r} is invalid: {error.msg}", outcome="not_applied") from None
+
+
+_PARTS: Final = re.compile(r"(\*\*+)|(\*)|(\?)|\[([!^]?)(\](?:\\.|[^\]\\])*|(?:\\.|[^\]\\])+)\]|\\?(.)", re.DOTALL)
+
+
+def _translate(found: re.Match[str]) -> str:
+    """Return the regular expression for a part of a pattern. Only ``**`` fits a slash."""
+    everything, some, one, negated, listed, text = found.groups()
+    if listed is not None:
+        plain = re.sub(r"\\(.)|([^\w-])", lambda each: re.escape(each[1] or each[2]), listed, flags=re.DOTALL)
+        return f"(?!/)[{'^' if negated else ''}{plain}]"
+    return ".*" if everything else "[^/]*" if some else "[^/]" if one else re.escape(text)

@@ -1,0 +1,40 @@
+"""Symbolic links in a local directory in which a sync deletes files. A link can lead anywhere, so writing or
+deleting through it would change files that the user did not name."""
+
+from __future__ import annotations
+
+import os
+import stat
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+
+from raftfs.client.local.names import parents_of
+
+
+def is_link(path: Path) -> bool:
+    """Return True for a symbolic link, and on Windows also for a junction."""
+    try:
+        found = os.lstat(path)
+    except OSError:
+        return False
+    if sys.platform == "win32" and getattr(found, "st_reparse_tag", 0) == 0xA0000003:  # IO_REPARSE_TAG_MOUNT_POINT
+        return True
+    return stat.S_ISLNK(found.st_mode)
+
+
+def is_behind_link(top: Path, name: str) -> bool:
+    """Return True if one of the directories between ``top`` and the relative path ``name`` is a link."""
+    return any(is_link(top / above) for above in parents_of(name))
+
+
+def find_links(top: Path, names: Iterable[str]) -> dict[str, str]:
+    """Return the names that are links below ``top`` or lie behind one, each with the first link on its path. ``names``
+    must include the directories above each name."""
+    found: dict[str, str] = {}
+    for name in sorted(names) if top.is_dir() else ():  # a directory comes before its entries
+        if (above := name.rpartition("/")[0]) in found:
+            found[name] = found[above]
+        elif is_link(top / name):
+            found[name] = name
+    return found

@@ -1,0 +1,125 @@
+"""Downloads of large files that replace an older local version: only the chunks that differ are fetched.
+
+The new version is put together in a file beside its target, which has the same name each time. So a download continues
+after this process was killed. A chunk that this file or the old version has at the same place is used if its digest is
+right.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import os
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
+
+from blake3 import blake3
+
+from raftfs.client.api import transfer
+from raftfs.client.local.files import DownloadTarget, default_mode, keep_rights
+from raftfs.client.synchronization.chunk_lists import Chunk, locate_chunks
+
+assert sys.platform != "win32"  # which cannot replace a file that is open
+
+if TYPE_CHECKING:
+    from raftfs.client.async_client import AsyncClient
+    from raftfs.client.export_pages import TreeEntry
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_CHUNKS_AT_ONCE: Final = 4
+
+
+async def fetch(
+    client: AsyncClient, entry: TreeEntry, local: Path, revision: int, moved: Callable[[int], None], changed_ns: int
+) -> bool:
+    """Make the local file equal to ``entry``, as it was at ``revision``.
+
+    Returns False, and has changed nothing, if another process is downloading the same file, or if no file can be
+    created beside it. Raises OSError, and what ``AsyncClient.read`` raises.
+    """
+    target = Path(os.path.realpath(local))
+    with ExitStack() as stack:
+        made = await _in_thread(_open_files, target, stack)
+        if made is None:
+            return False
+        partial, new, old = made
+        done = 0
+
+        async def get(chunk: Chunk) -> None:
+            nonlocal done
+            start, digest, length = chunk
+            if not await _in_thread(_reuse_chunk, new, old, start, digest, length):
+                data = await client.read(entry.path, start=start, stop=start + length, revision=revision)
+                await _in_thread(_write, new, data, start)
+            done += length
+            moved(done)
+
+        await transfer.each(locate_chunks(entry.chunks), get, _CHUNKS_AT_ONCE)
+        await _in_thread(_finish, target, partial, new, entry.size, changed_ns)
+    return True
+
+
+async def _in_thread(call: Callable[P, T], *args: P.args, **options: P.kwargs) -> T:
+    """Run a call in a thread. If this task is cancelled, still wait for the end of the call, as the files that it uses
+    are closed then."""
+    running = asyncio.create_task(asyncio.to_thread(call, *args, **options))
+    try:
+        return await asyncio.shield(running)
+    except asyncio.CancelledError:
+        await asyncio.wait([running])
+        raise
+
+
+def _open_files(target: Path, stack: ExitStack) -> tuple[Path, int, int | None] | None:
+    """Open and lock the unfinished file beside the target, and open the old version. Returns the path of the first and
+    both file descriptors, or None if another process has the lock or a file cannot be opened."""
+    partial = target.with_name(f".{target.name[:50]}.sync.part")
+    try:
+        new = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+        stack.callback(os.close, new)
+        fcntl.flock(new, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if not os.path.samestat(os.fstat(new), os.lstat(partial)):  # another process has just finished it
+            return None
+        old = None
+        with suppress(FileNotFoundError):
+            old = os.open(target, os.O_RDONLY | os.O_CLOEXEC)
+            stack.callback(os.close, old)
+    except OSError:
+        return None
+    return partial, new, old
+
+
+def _reuse_chunk(new: int, old: int | None, start: int, digest: str, length: int) -> bool:
+    """Return True if the new file has a chunk already, or after copying it from the old version."""
+    if blake3(os.pread(new, length, start)).hexdigest() == digest:
+        return True
+    data = b"" if old is None else os.pread(old, length, start)
+    if blake3(data).hexdigest() != digest:
+        return False
+    _write(new, data, start)
+    return True
+
+
+def _write(file: int, data: bytes, start: int) -> None:
+    view = memoryview(data)
+    while view:
+        written = os.pwrite(file, view, start)
+        view, start = view[written:], start + written
+
+
+def _finish(target: Path, partial: Path, new: int, size: int, changed_ns: int) -> None:
+    """Cut the new file to its size, give it the mode and owner of the old one, and put it in the place of the
+    target."""
+    os.ftruncate(new, size)
+    try:
+        keep_rights(new, target, os.stat(target))
+    except FileNotFoundError:
+        with suppress(OSError):
+            os.fchmod(new, default_mode(target))
+    with os.fdopen(os.dup(new), "rb") as file:
+        DownloadTarget(target, file, partial, changed_ns).finish()

@@ -1,0 +1,139 @@
+"""Uploads of large local files of which the store has another version: only the chunks that differ are sent."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import aclosing
+from functools import partial
+from itertools import groupby
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any, Final
+
+from raftfs import limits
+from raftfs.client.api.compose import Slice
+from raftfs.client.http.body import ChangedMeanwhile, PathBody, SeekableBody
+from raftfs.client.synchronization.chunk_lists import digest_of, locate_chunks
+from raftfs.errors import Conflict, NoSuchRoute, NotFound, Pruned, UpgradeUnfinished
+from raftfs.models import Entry
+
+if TYPE_CHECKING:
+    from raftfs.client.async_client import AsyncClient
+
+_CANNOT_COMPOSE: Final = (NotFound, Pruned, Conflict, ChangedMeanwhile, NoSuchRoute, UpgradeUnfinished)
+"""Errors that mean that the file cannot be composed from chunks of the stored version; it is sent as a whole then."""
+
+
+class _FileSlice(SeekableBody):
+    """A part of a local file: ``size`` bytes from ``start`` on."""
+
+    def __init__(self, file: PathBody, start: int, size: int) -> None:
+        self._file, self._start, self.size = file, start, size
+
+    async def since(self, start: int) -> AsyncIterator[bytes]:
+        left = self.size - start
+        async with aclosing(self._file.since(self._start + start)) as blocks:  # type: ignore[type-var]
+            while left > 0:
+                block = (await anext(blocks))[:left]
+                left -= len(block)
+                yield block
+        # All chunks were compared before any byte was sent. If the file was touched since, the sent bytes and the equal
+        # chunks may not belong to one version of it.
+        if self._file.identity() != self._file.first_identity:
+            raise ChangedMeanwhile("the file was modified during the upload", outcome="not_applied")
+
+
+async def put_changes(
+    client: AsyncClient,
+    path: str,
+    file: PathBody,
+    found: Callable[[int], None],
+    *,
+    checksum: bool = False,
+    if_absent: bool = False,
+    **options: Any,
+) -> Entry | None:
+    """Replace the file at ``path`` by a large local file, sending only what differs. ``found`` is called with the
+    number of bytes that do not.
+
+    Returns None, and has changed nothing, if all of the file has to be sent. Raises what ``compose`` raises.
+    """
+    if checksum or if_absent:  # the digest of a whole file cannot be sent for one that is composed
+        return None
+    try:
+        parts = await _find_parts(client, path, file)
+        if parts is None or await _has_lost_chunks(client):
+            return None
+        _report_progress(parts, file.moved, found)
+        return await client.compose(path, parts, **options)
+    except _CANNOT_COMPOSE:
+        return None
+
+
+async def _has_lost_chunks(client: AsyncClient) -> bool:
+    """Return True if the store may refer to chunks that no member has, as after a recovery. Writing a file again is the
+    way to repair it, so its unchanged chunks must be sent too."""
+    members = (await client.cluster_status()).members
+    return any(one.lost_chunks or (one.role == "leader" and not one.complete_index) for one in members)
+
+
+def _report_progress(
+    parts: Sequence[Slice | _FileSlice], moved: Callable[[int], None], found: Callable[[int], None]
+) -> None:
+    """Report the progress of all parts as that of one file: ``moved`` is called with the sum."""
+    done = {number: part.length or 0 for number, part in enumerate(parts) if isinstance(part, Slice)}
+    found(sum(done.values()))
+
+    def note(number: int, size: int) -> None:
+        done[number] = size
+        moved(sum(done.values()))
+
+    for number, part in enumerate(parts):
+        if isinstance(part, _FileSlice):
+            part.moved = partial(note, number)
+        else:
+            note(number, done[number])
+
+
+async def _find_parts(client: AsyncClient, path: str, file: PathBody) -> list[Slice | _FileSlice] | None:
+    """Return the parts of which the store can compose the local file: unchanged chunks of the version at ``path``, and
+    the bytes between them, which have to be sent.
+
+    Returns None if a sample of chunks, taken all over the file, has no unchanged one. Then the others have probably
+    changed, too, and to compare them would take as long as to send them.
+    """
+    chunks, revision = await _list_chunks(client, path)
+    known = {chunk.start: chunk for chunk in locate_chunks(chunks) if chunk.start + chunk.length <= file.size}
+    same: dict[int, bool] = {}
+
+    async def is_same(start: int) -> bool:
+        if start not in same:
+            same[start] = await digest_of(_FileSlice(file, start, known[start].length)) == known[start].digest
+        return same[start]
+
+    samples = list(known)[:: max(1, len(known) // limits.CLIENT_CHUNKS_SAMPLED)]
+    if not any([await is_same(start) for start in samples]):
+        return None
+    parts: list[Slice | _FileSlice] = []
+    at = 0
+    for equal, group in groupby([(await is_same(start), start) for start in known], key=itemgetter(0)):
+        starts = [start for _, start in group]
+        if equal:
+            if starts[0] > at:
+                parts.append(_FileSlice(file, at, starts[0] - at))
+            at = starts[-1] + known[starts[-1]].length
+            parts.append(Slice(path, starts[0], at - starts[0], revision))
+    if at < file.size:
+        parts.append(_FileSlice(file, at, file.size - at))
+    return parts
+
+
+async def _list_chunks(client: AsyncClient, path: str) -> tuple[list[tuple[str, int]], int]:
+    """Return digest and length of each chunk of a file, and its revision. A directory has no chunks."""
+    chunks, cursor = list[tuple[str, int]](), None
+    while True:
+        page = await client.export_page(path, cursor=cursor, limit=1)
+        (entry,) = page.entries
+        chunks += entry.chunks
+        cursor = page.next
+        if not entry.more:
+            return chunks, entry.revision

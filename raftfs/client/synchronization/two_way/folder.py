@@ -1,0 +1,148 @@
+"""The local side of a run: its files with their digests, its links and its mount points."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import stat
+import sys
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from blake3 import blake3
+
+from raftfs import limits, paths
+from raftfs.client.api import transfer
+from raftfs.client.local import symlinks
+from raftfs.client.local.filters import Excluded
+from raftfs.client.synchronization.local_sync import parents_of
+from raftfs.client.synchronization.two_way.record import Known, Volume
+
+_TICK_NS: Final = 20_000_000  # two changes of a file within this time may leave the same timestamps
+
+
+class Folder:
+    """A local folder as one run sees it. Names are paths relative to ``path``; the folder itself is ``""``."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.sizes: dict[str, int] = {}  # of all files
+        self.identities: dict[str, tuple[int, ...]] = {}  # of the files, when they were compared
+        self.contents: dict[str, str] = {}  # see ``content_of``
+        self.directories: set[str] = set()
+        self.unreadable: set[str] = set()  # paths of which only the name is known
+        self.vanished: set[str] = set()  # files that were listed, but could not be opened
+        self.links: dict[str, str] = {}  # directories that are links or lie behind one, with the first such link
+        self.volumes: dict[str, Volume] = {}
+
+    async def read(
+        self, top: str, excluded: Excluded, known: Mapping[str, Known], concurrency: int,
+        refuse: Callable[[Path, Exception], None],
+    ) -> None:  # fmt: skip
+        """List the folder, and hash the files that may differ from what is ``known``."""
+        if not self.path.exists():
+            return
+        tree = await asyncio.to_thread(transfer.scan, self.path, top, excluded)
+        for path, error in tree.refused:
+            refuse(path, error)
+            self.unreadable.add(path.relative_to(self.path).as_posix())
+        self.sizes = {paths.below(name, top): size for _, name, size in tree.files}
+        empty = [paths.below(name, top) for name in tree.empty]
+        self.directories = {above for name in (*self.sizes, *self.unreadable, *empty) for above in parents_of(name)}
+        self.directories.update(empty)
+        await asyncio.to_thread(self._find_volumes)
+
+        async def digest(name: str) -> None:
+            identity, before = identity_of(self.path / name), known.get(name)
+            self.identities[name] = identity
+            if before is not None and before.content and before.identity == identity != ():
+                self.contents[name] = before.content
+                return
+            try:
+                self.contents[name] = await asyncio.to_thread(content_of, self.path / name)
+            except OSError:
+                self.vanished.add(name)
+
+        await transfer.each(self.sizes, digest, concurrency)
+        self.unreadable |= self.vanished
+
+    def _find_volumes(self) -> None:
+        self.links = symlinks.find_links(self.path, self.directories)
+        bound = _mount_points()
+        for name in ("", *self.directories):
+            with suppress(OSError):
+                volume = volume_at(self.path / name, bound)
+                if not name or volume.is_mount or self.links.get(name) == name:
+                    self.volumes[name] = volume
+
+    def is_readable(self, name: str) -> bool:
+        return not self.unreadable or self.unreadable.isdisjoint((name, *parents_of(name)))
+
+    def is_unchanged(self, name: str) -> bool:
+        """Return True if a file is still as it was compared, or still missing."""
+        if name not in self.sizes:
+            return not os.path.lexists(self.path / name)
+        return identity_of(self.path / name) == self.identities[name]
+
+    def link_above(self, name: str) -> str | None:
+        """Return the first link among the directories above a path."""
+        return self.links.get(name.rpartition("/")[0])
+
+    def file_systems(self) -> list[str]:
+        """Return the folder itself and the mount points in it: the places to which files can be renamed."""
+        return ["", *(name for name in self.volumes if name and name not in self.links)]
+
+    def file_system_of(self, name: str) -> str:
+        """Return the innermost of ``file_systems`` above a path that is not behind a link."""
+        return next((above for above in parents_of(name) if above in self.volumes), "")
+
+    def renamed(self, name: str, new: str) -> None:
+        self.sizes[new], self.contents[new] = self.sizes.pop(name), self.contents.pop(name)
+        self.identities[new] = identity_of(self.path / new)
+
+
+def volume_at(path: Path, mount_points: frozenset[str] = frozenset()) -> Volume:
+    """Return what identifies a directory. ``mount_points`` adds bind mounts, which have no device of their own."""
+    found, above = os.stat(path), os.stat(path / "..")
+    is_mount = found.st_dev != above.st_dev
+    if not is_mount and os.path.basename(os.path.abspath(path)) in mount_points:
+        is_mount = os.path.realpath(path) in mount_points
+    return Volume(found.st_ino, is_mount)
+
+
+def _mount_points() -> frozenset[str]:
+    """Return the mount points of this machine, and their last components for a quick first test."""
+    found: set[str] = set()
+    if sys.platform == "linux":
+        with suppress(OSError):
+            for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
+                path = os.fsdecode(line.split(b" ")[4].decode("unicode_escape").encode("latin-1"))
+                found |= {path, os.path.basename(path)}
+    return frozenset(found)
+
+
+def identity_of(path: Path) -> tuple[int, ...]:
+    """Return the attributes by which a changed file is recognized; none if it is gone."""
+    try:
+        found = path.stat()
+    except OSError:
+        return ()
+    return found.st_ino, found.st_size, found.st_mode, found.st_mtime_ns, found.st_ctime_ns
+
+
+def settled(identity: tuple[int, ...]) -> tuple[int, ...]:
+    """Return the identity of a file, or nothing if it is so new that a further change could leave it the same."""
+    return identity if identity and time.time_ns() - max(identity[-2:]) > _TICK_NS else ()
+
+
+def content_of(path: Path) -> str:
+    """Return the digest of a file's bytes, followed by ``x`` if it is executable. Raises OSError."""
+    hashed = blake3()
+    with path.open("rb", buffering=0) as file:
+        is_executable = os.fstat(file.fileno()).st_mode & stat.S_IXUSR
+        while block := file.read(limits.CLIENT_BLOCK_BYTES):
+            hashed.update(block)
+    return hashed.hexdigest() + ("x" if is_executable else "")

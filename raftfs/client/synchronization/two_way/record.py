@@ -1,0 +1,90 @@
+"""The local sync state, persisted between runs. Fields are only ever added, so that every release reads the file."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from blake3 import blake3
+
+from raftfs.models import Bookmark
+
+if TYPE_CHECKING:
+    from raftfs.client.export_pages import TreeEntry
+
+_OF_NO_BYTES: Final = blake3().hexdigest()
+
+
+class Known(msgspec.Struct, array_like=True, frozen=True):
+    """A file as both sides had it."""
+
+    revision: int
+    content: str  # see ``folder.content_of``; empty if the file changed while it was sent
+    identity: tuple[int, ...]  # shows without reading that the local file is unchanged
+
+    @property
+    def digest(self) -> str:
+        return self.content.removesuffix("x")
+
+
+class Volume(msgspec.Struct, array_like=True, frozen=True):
+    """Identifies the top of the folder, a mount point in it, or a directory that a link leads to. Device numbers are
+    of no use for that, as they change with a reboot."""
+
+    inode: int
+    is_mount: bool
+
+
+class Record(msgspec.Struct):
+    """The state after the last run. Names are paths relative to the two directories."""
+
+    files: dict[str, Known] = {}
+    folders: set[str] = set()
+    revision: int = 0  # with ``timeline``: the store has confirmed all files up to this revision
+    timeline: str | None = None
+    volumes: dict[str, Volume] = {}
+    pending: set[str] = set()  # a run began to send or delete these, and may have been killed before it saved that
+    is_merging: bool = False  # the store has diverged, and no run has finished since
+
+    @classmethod
+    def load(cls, path: Path) -> Record:
+        with suppress(FileNotFoundError, msgspec.DecodeError):  # a power cut can leave the file empty
+            return msgspec.msgpack.decode(path.read_bytes(), type=cls)
+        return cls()
+
+    def save(self, path: Path) -> None:
+        new = path.with_suffix(".new")
+        try:
+            new.write_bytes(msgspec.msgpack.encode(self))
+        except OSError as error:
+            error.filename = str(new)  # the error of a failed write names no file
+            raise
+        new.replace(path)
+
+    @property
+    def bookmark(self) -> Bookmark:
+        """The latest position that this record depends on."""
+        if self.timeline is not None:
+            return Bookmark(revision=self.revision, timeline=self.timeline)
+        return Bookmark(revision=max([self.revision, *(known.revision for known in self.files.values())]))
+
+    def advance(self, bookmark: Bookmark) -> None:
+        self.revision, self.timeline = bookmark.revision, bookmark.timeline
+
+    def remember(self, name: str, known: Known) -> None:
+        self.files[name] = known
+        self.pending.discard(name)
+
+    def forget(self, *, has_diverged: bool) -> None:
+        """Forget all files, so that the next comparison deletes and overwrites nothing."""
+        self.files, self.folders, self.pending = {}, set(), set()
+        self.revision, self.timeline, self.is_merging = 0, None, has_diverged
+
+
+def digest_of(entry: TreeEntry) -> str | None:
+    """Return the digest of a stored file's bytes if its entry shows it, which it does for at most one chunk."""
+    if not entry.size:
+        return _OF_NO_BYTES
+    return entry.chunks[0][0] if len(entry.chunks) == 1 else None

@@ -1,0 +1,123 @@
+"""Checks the record against the store's history.
+
+A recovered or restored store lacks its latest changes and assigns their revisions again. Compared with the record, it
+appears as a deletion of the new files and a revert of the others. A bookmark with a timeline resolves this for all
+files up to its revision. The other files are looked up in the history one by one: those of a record without a timeline,
+and those that a run sent after its bookmark.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from blake3 import blake3
+
+from raftfs import limits, paths
+from raftfs.client.api import transfer
+from raftfs.client.synchronization.local_sync import Stored, has_chunks, list_stored
+from raftfs.client.synchronization.two_way.folder import identity_of
+from raftfs.client.synchronization.two_way.record import Known, Record, digest_of
+from raftfs.errors import Diverged, NotADirectory, NotFound, Pruned
+from raftfs.models import Bookmark
+
+if TYPE_CHECKING:
+    from raftfs.client.async_client import AsyncClient
+    from raftfs.client.export_pages import TreeEntry
+
+
+class History:
+    """The history of the directory ``top``, as far as the record of the folder ``local`` depends on it."""
+
+    def __init__(self, client: AsyncClient, local: Path, top: str, concurrency: int) -> None:
+        self._client, self._local, self._top, self._concurrency = client, local, top, concurrency
+
+    async def list_confirmed(self, record: Record) -> Stored:
+        """List the directory, and advance the record to the position of that listing. What the store does not confirm
+        is removed from the record. Raises Diverged if the store is rolled back during this call."""
+        try:
+            now = await self._client.bookmark(record.bookmark)
+        except Diverged:
+            record.forget(has_diverged=True)
+            now = await self._client.bookmark()
+        stored, _ = await list_stored(self._client, self._top, may_lack=True, revision=now.revision)
+        confirmed = 0 if record.timeline is None else record.revision
+        doubtful = {name: known for name, known in record.files.items() if known.revision > confirmed}
+        await self._verify(record, doubtful, stored, now)
+        await self._client.bookmark(now)  # so all answers came from the history that leads to ``now``
+        record.advance(now)
+        return stored
+
+    async def confirm_run(self, record: Record, made: set[str]) -> None:
+        """Advance the record past the changes of a run, and add the directories that it ``made`` in the store. Raises
+        Diverged if the store has lost any of them, or what the run was based on."""
+        before = record.bookmark
+        now = await self._client.bookmark(before)
+        sent = [known.revision for known in record.files.values() if known.revision > before.revision]
+        if now.timeline is not None and now.timeline == before.timeline and now.revision >= max(sent, default=0):
+            record.advance(now)
+        elif sent or made or now.timeline is not None:
+            was_merging, record.is_merging = record.is_merging, False
+            made = made & (await self.list_confirmed(record)).keys()
+            if record.is_merging:
+                raise Diverged.at(max(sent, default=before.revision), now.revision)
+            record.is_merging = was_merging
+        record.folders |= made
+
+    async def _verify(self, record: Record, doubtful: dict[str, Known], stored: Stored, now: Bookmark) -> None:
+        """Remove the files from the record that the store never had in this version. If the history of a file is
+        pruned, a confirmed later revision of another file vouches for it."""
+        verdicts: dict[str, bool | None] = {}
+
+        async def look_up(name: str) -> None:
+            verdicts[name] = await self._had(name, doubtful[name], stored.get(name), now)
+
+        await transfer.each(doubtful, look_up, self._concurrency)
+        latest = max((doubtful[name].revision for name, verdict in verdicts.items() if verdict), default=0)
+        for name, verdict in verdicts.items():
+            is_vouched_for = doubtful[name].revision <= latest
+            if verdict is False and not is_vouched_for:
+                record.forget(has_diverged=True)
+                return
+            if verdict is False or not is_vouched_for:
+                del record.files[name]
+
+    async def _had(self, name: str, known: Known, entry: TreeEntry | None, now: Bookmark) -> bool | None:
+        """Return whether the store had this version of a file, or None if that is unknown. ``entry``: as it is now."""
+        if known.revision > now.revision:
+            return False
+        revision = now.revision
+        try:
+            if entry is None or entry.revision != known.revision:
+                revision = known.revision
+                entry = await self._entry_at(name, revision)
+            if entry is None or entry.type != "file" or entry.revision != known.revision:
+                return False
+            if not known.content:
+                return None
+            return await self._has_content(name, known, entry, revision)
+        except Pruned:
+            return None
+
+    async def _entry_at(self, name: str, revision: int) -> TreeEntry | None:
+        """Return the entry of a path at a revision. Of a file with very many chunks, it lists only the first."""
+        with suppress(NotFound, NotADirectory):
+            async with aclosing(self._client.export_pages(paths.join(self._top, name), revision=revision)) as pages:
+                async for page in pages:
+                    return next(iter(page.entries), None)
+        return None
+
+    async def _has_content(self, name: str, known: Known, entry: TreeEntry, revision: int) -> bool:
+        if not entry.more and (digest := digest_of(entry)) is not None:
+            return digest == known.digest
+        path = self._local / name
+        with suppress(OSError):  # reading the local file saves a download
+            if identity_of(path) == known.identity != () and await asyncio.to_thread(has_chunks, path, entry.chunks):
+                return True
+        hashed = blake3()
+        for start in range(0, entry.size, limits.CHUNK_BYTES):
+            data = await self._client.read(entry.path, start=start, stop=start + limits.CHUNK_BYTES, revision=revision)
+            await asyncio.to_thread(hashed.update, data)
+        return hashed.hexdigest() == known.digest

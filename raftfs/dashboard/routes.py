@@ -1,0 +1,62 @@
+"""The dashboard: the static files in the folder ``static`` beside this module, served at ``/`` and below ``/ui/``.
+
+They are read once, at the start of the process, so that a browser never gets files of two releases.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from pathlib import Path
+from typing import Final
+
+from raftfs.errors import NoSuchRoute
+from raftfs.http.header_names import PAGE_PREFIX
+from raftfs.http.request import Request
+from raftfs.http.response import Response
+
+_FOLDER: Final = Path(__file__).with_name("static")
+_TYPES: Final = {
+    ".html": "text/html; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".svg": "image/svg+xml",
+}
+_HEADERS: Final = {
+    # No inline code, and nothing from other hosts. No text can become markup (require-trusted-types-for), such as the
+    # name of a file.
+    "Content-Security-Policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; media-src 'self'; frame-src 'self'; "
+        "connect-src 'self'; "
+        "frame-ancestors 'none'; base-uri 'none'; form-action 'none'; "
+        "require-trusted-types-for 'script'; trusted-types 'none'"
+    ),
+    "X-Content-Type-Options": "nosniff",
+    "Referrer-Policy": "no-referrer",
+    "Cache-Control": "no-cache",  # browsers keep it, but ask each time whether the ETag has changed
+}
+
+
+def _load() -> dict[str, tuple[bytes, dict[str, str]]]:
+    """Return all files and their headers, by the path at which they are served."""
+    found = {}
+    for file in _FOLDER.iterdir():
+        body = file.read_bytes()
+        own = {"Content-Type": _TYPES[file.suffix], "ETag": f'"{hashlib.sha256(body).hexdigest()[:32]}"'}
+        path = "/" if file.name == "index.html" else PAGE_PREFIX + file.name
+        found[path] = body, {**_HEADERS, **own}
+    return found
+
+
+_ASSETS: Final = _load()
+
+
+def page_response(request: Request) -> Response:
+    """Return a file of the dashboard. Raises NoSuchRoute."""
+    if not request.target:  # links in the page are relative, so its URL must end with a slash
+        return Response(status=308, headers={"Location": "/"})
+    if request.path not in _ASSETS:
+        raise NoSuchRoute(f"the dashboard has no file {request.path!r}")
+    body, headers = _ASSETS[request.path]
+    if headers["ETag"] in request.headers.get("If-None-Match", ""):
+        return Response(status=304, headers=headers)
+    return Response(body, headers=headers)

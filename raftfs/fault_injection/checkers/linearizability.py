@@ -1,0 +1,250 @@
+"""Checks that a history is linearizable: that there is an order of all operations in which each takes effect at one
+instant between its begin and its end, and each result follows from the operations before it.
+
+The search is "just in time" (Lowe, "Testing for linearizability", 2017, after Wing and Gong, 1993). It goes through all
+begins and ends in the order of time, and keeps every possible *configuration*: a state, and the set of operations under
+way that have already taken effect in it. An operation must have taken effect when it ends. Only then does the search
+try orders of the operations under way. Equal configurations are merged, which makes the search fast.
+
+Three rules keep the set of configurations small, without changing the result:
+
+- An operation under way takes effect at once if it changes nothing and would get its actual result. (Results must
+  therefore tell whether anything changed. That of a transaction which writes a file and removes it again does not.)
+- An operation with an unknown outcome never has to take effect. If two configurations have the same state and one used
+  only a part of the other's unknown operations, the other one is dropped.
+- Of several unknown operations with equal calls, the first to begin is used first. Unknown writes count as equal if no
+  answer shows their values.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, Generic, TypeVar
+
+from raftfs.fault_injection.checkers import file_model
+from raftfs.fault_injection.checkers.history import Operation
+
+CONFIGURATIONS_MAX: Final = 300_000
+"""The number of configurations that are examined for one part of a history before the search gives up."""
+
+_SHOWN_MAX: Final = 12
+
+S = TypeVar("S", bound=Hashable)
+Step = Callable[[S, Any], tuple[S, str]]
+
+
+class Undecided(Exception):
+    """The search gave up, as too many operations are under way at once."""
+
+
+@dataclass(frozen=True)
+class Violation:
+    """A result that no linearizable store gives: ``operation`` could not have its result in any order. ``states`` are
+    all possible states when it ended, and ``open`` are the operations that were under way."""
+
+    operation: Operation
+    states: list[str]
+    open: list[Operation]
+    part: list[Operation]
+
+    def __str__(self) -> str:
+        lines = ["no order explains this answer:", f"  {self.operation}", "possible states before it:"]
+        lines += [f"  {state}" for state in self.states[:_SHOWN_MAX]]
+        lines += ["under way, or of unknown outcome, then:"]
+        lines += [f"  {one}" for one in self.open[-_SHOWN_MAX:]]
+        before = [one for one in self.part if one.known and one.end <= self.operation.end]
+        lines += ["the last to end before it:"]
+        lines += [f"  {one}" for one in sorted(before, key=lambda one: one.end)[-_SHOWN_MAX:]]
+        return "\n".join(lines)
+
+
+@dataclass
+class Verdict:
+    """The result for a history. ``undecided`` counts the parts for which the search gave up."""
+
+    violations: list[Violation] = field(default_factory=list)
+    parts: int = 0
+    undecided: int = 0
+
+    @property
+    def linearizable(self) -> bool:
+        """True if an order was found for every part. An undecided part makes it False."""
+        return not self.violations and not self.undecided
+
+
+def check(history: Sequence[Operation], *, configurations_max: int = CONFIGURATIONS_MAX) -> Verdict:
+    """Check a history of files; at its begin there are none. Each part is checked up to its first violation."""
+    verdict = Verdict()
+    for part in file_model.partitions(history):
+        verdict.parts += 1
+        try:
+            violation = search(
+                file_model.without_unseen_values(part),
+                file_model.step,
+                file_model.EMPTY,
+                configurations_max=configurations_max,
+            )
+        except Undecided:
+            verdict.undecided += 1
+            continue
+        if violation is not None:
+            verdict.violations.append(violation)
+    return verdict
+
+
+def revision_faults(history: Sequence[Operation]) -> list[str]:
+    """Check the revisions in the answers, over all files together. Returns descriptions of the errors.
+
+    If an answer arrived before another request began, its revision must not be higher than that of the other answer. A
+    change must have a higher revision than all answers that arrived before it began, and no two changes may have the
+    same one.
+    """
+    complaints: list[str] = []
+    told = [one for one in history if one.known and one.revision is not None]
+    ends = sorted(told, key=lambda one: one.end)
+    highest: Operation | None = None
+    done = 0
+    for one in sorted(told, key=lambda one: one.begin):
+        while ends[done].end < one.begin:
+            highest = max(highest or ends[done], ends[done], key=_revision)
+            done += 1
+        if highest is not None and _revision(one) < _revision(highest) + one.changed:
+            complaints.append(f"the revision does not grow from\n  {highest}\nto the later\n  {one}")
+    changes: dict[int, Operation] = {}
+    for one in told:
+        if one.changed and (other := changes.setdefault(_revision(one), one)) is not one:
+            complaints.append(f"two changes with one revision:\n  {other}\n  {one}")
+    return complaints
+
+
+def _revision(operation: Operation) -> int:
+    assert operation.revision is not None
+    return operation.revision
+
+
+def search(
+    history: Sequence[Operation], step: Step[S], initial: S, *, configurations_max: int = CONFIGURATIONS_MAX
+) -> Violation | None:
+    """Check a history whose effects ``step`` describes. Returns None if it is linearizable. Raises Undecided."""
+    run = _Search(history, step, initial, configurations_max)
+    for is_end, operation in _events(history):
+        if not is_end:
+            run.begin(operation)
+        elif not run.end(operation):
+            return run.violation(operation)
+    return None
+
+
+def _events(history: Sequence[Operation]) -> list[tuple[bool, Operation]]:
+    """Return all begins and ends in the order of time. Operations that only touch at one instant count as
+    concurrent."""
+    ends = [(one.end, True, number) for number, one in enumerate(history) if one.known]
+    begins = [(one.begin, False, number) for number, one in enumerate(history)]
+    return [(is_end, history[number]) for _, is_end, number in sorted([*begins, *ends])]
+
+
+class _Search(Generic[S]):
+    """All possible configurations at one moment. A configuration is a state, the set of operations with a known result
+    that have taken effect, and the set of those with an unknown outcome. A set is an int with one bit for each
+    operation under way."""
+
+    def __init__(self, history: Sequence[Operation], step: Step[S], initial: S, configurations_max: int) -> None:
+        self._history, self._step = history, step
+        self._left = configurations_max
+        self._open: dict[int, Operation] = {}
+        self._bits: dict[int, int] = {}
+        self._free: list[int] = []
+        self._now = _Configurations[S]()
+        self._now.add(initial, 0, 0)
+
+    def begin(self, operation: Operation) -> None:
+        bit = self._free.pop() if self._free else 1 << len(self._open)
+        self._open[bit] = operation
+        self._bits[id(operation)] = bit
+
+    def end(self, operation: Operation) -> bool:
+        """Keep the configurations in which ``operation`` has taken effect. Return False if there are none."""
+        bit = self._bits[id(operation)]
+        ended, seen = _Configurations[S](), _Configurations[S]()
+        work = deque(self._settle(*one) for one in self._now)
+        while work:
+            state, known, unknown = (
+                work.popleft()
+            )  # those with the fewest unknown operations first, as they make others unnecessary
+            if known & bit:
+                ended.add(state, known & ~bit, unknown)
+                continue
+            if not seen.add(state, known, unknown):
+                continue
+            self._left -= 1
+            if self._left < 0:
+                raise Undecided
+            work.extend(self._next(state, known, unknown))
+        if not ended:
+            return False
+        self._now = ended
+        del self._open[bit], self._bits[id(operation)]
+        self._free.append(bit)
+        return True
+
+    def _next(self, state: S, known: int, unknown: int) -> list[tuple[S, int, int]]:
+        """Return all configurations after one more operation that changes the state."""
+        found = []
+        tried = set()
+        for bit, operation in self._open.items():
+            if (known | unknown) & bit or (operation.result is None and operation.call in tried):
+                continue
+            if operation.result is None:
+                tried.add(operation.call)
+            after, told = self._step(state, operation.call)
+            if after == state:
+                continue
+            if operation.result is None:
+                found.append(self._settle(after, known, unknown | bit))
+            elif told == operation.result:
+                found.append(self._settle(after, known | bit, unknown))
+        return found
+
+    def _settle(self, state: S, known: int, unknown: int) -> tuple[S, int, int]:
+        """Let all operations take effect that change nothing and get their actual result."""
+        for bit, operation in self._open.items():
+            if operation.result is not None and not known & bit:
+                after, told = self._step(state, operation.call)
+                if after == state and told == operation.result:
+                    known |= bit
+        return state, known, unknown
+
+    def violation(self, operation: Operation) -> Violation:
+        states = sorted({_show(state) for state, _, _ in self._now})
+        others = [one for one in self._open.values() if one is not operation]
+        return Violation(operation, states, others, list(self._history))
+
+
+def _show(state: object) -> str:
+    if isinstance(state, frozenset):
+        return " ".join(f"{path}={value}" for path, value in sorted(state)) or "no file"
+    return str(state)
+
+
+class _Configurations(Generic[S]):
+    """A set of configurations. Of those that only differ in their unknown operations, it keeps the minimal ones."""
+
+    def __init__(self) -> None:
+        self._least: dict[tuple[S, int], list[int]] = {}
+
+    def add(self, state: S, known: int, unknown: int) -> bool:
+        """Add a configuration. Return False if an existing one makes it unnecessary."""
+        there = self._least.setdefault((state, known), [])
+        if any(used & unknown == used for used in there):
+            return False
+        there[:] = [used for used in there if unknown & used != unknown]
+        there.append(unknown)
+        return True
+
+    def __iter__(self) -> Any:
+        return ((state, known, unknown) for (state, known), sets in self._least.items() for unknown in sets)
+
+    def __bool__(self) -> bool:
+        return bool(self._least)

@@ -1,0 +1,116 @@
+"""Several nodes in one process, without Raft: real HTTP servers on loopback with real services, states and chunks, on
+the in-memory log of :mod:`raftfs.fault_injection.in_memory.fakes`. For tests of the API, the frontend and the
+client."""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack
+from pathlib import Path
+from types import TracebackType
+from typing import Self
+
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.disk.space import Space
+from raftfs.fault_injection.in_memory.fakes import FakeConsensus, FakeLog, FakeNetwork, FakeTransport, FakeVolume
+from raftfs.http import HttpServer
+from raftfs.server.api import NodeApp
+from raftfs.server.chunks import ChunkStore
+from raftfs.server.frontend import Forwarder, NodeDirectory
+from raftfs.server.frontend.upstream import Upstream
+from raftfs.server.service.cluster.membership import bootstrap
+from raftfs.server.service.context import SystemClock
+from raftfs.server.service.service import Service
+from raftfs.server.state import Reader, StateMachine
+from raftfs.settings import AuthConfig, MemberConfig, NodeSettings
+from raftfs.testing.ports import free_ports
+
+
+class InProcessNode:
+    """One node, with ``service`` behind an HTTP server at ``url``. ``stop`` makes it unreachable at once."""
+
+    def __init__(self, config: NodeSettings, log: FakeLog, machine: StateMachine) -> None:
+        self.id, self.url = config.id, config.me.url
+        self.consensus = FakeConsensus(log, config.id, SystemClock())
+        self._config, self._log, self._machine = config, log, machine
+        self._stack, self.volume = AsyncExitStack(), FakeVolume()
+        self.service: Service
+
+    async def start(self) -> None:
+        config, stack = self._config, AsyncExitStack()
+        self.service = Service(
+            config=config,
+            consensus=self.consensus,
+            transport=FakeTransport(self._log.network, config.id),
+            chunks=ChunkStore(config.data_dir / "chunks", verify_once=config.verify == "once"),
+            open_reader=lambda: Reader(config.data_dir / "state.db"),
+            clock=SystemClock(),
+            space=Space(config.data_dir, volume=self.volume),
+        )
+        stack.push_async_callback(self.service.stop)
+        upstream = Upstream()
+        stack.push_async_callback(upstream.close)
+        directory = NodeDirectory(
+            upstream, [m.url for m in config.members], me=self.url, local=lambda: self.service.cluster.leader
+        )
+        stack.push_async_callback(directory.close)
+        forwarder = Forwarder(directory, upstream)
+        app = self.app = NodeApp(self.service, forwarder, deadline_s=config.request_deadline_s, auth=config.auth)
+        await stack.enter_async_context(HttpServer(app, config.client_address, grace_s=0.1, lane=app.lane))
+        self._stack = stack
+        self._log.network.down.discard(self.id)
+
+    async def stop(self) -> None:
+        self._log.network.down.add(self.id)
+        await self._stack.aclose()
+
+
+class InProcessCluster:
+    """A cluster for ``async with``. The first node leads until a test calls ``cluster.log.lead(id)``; None stands for
+    no leader. ``version``: the active data format."""
+
+    def __init__(
+        self, path: Path, *, nodes: int = 3, deadline_s: float = 5.0, auth: AuthConfig | None = None,
+        verify: str = "always", cluster_id: str = "test", version: int = FORMAT_VERSION,
+    ) -> None:  # fmt: skip
+        ids, ports = [f"n{i + 1}" for i in range(nodes)], free_ports(2 * nodes)
+        members = [
+            MemberConfig(id=name, peer=f"127.0.0.1:{ports[nodes + i]}", url=f"http://127.0.0.1:{ports[i]}")
+            for i, name in enumerate(ids)
+        ]
+        self.network, self._version = FakeNetwork(ids), version
+        self._machines: dict[str, StateMachine] = {}
+        self.log = FakeLog(self.network, self._machines, ids[0], bootstrap(members))
+        self.nodes: dict[str, InProcessNode] = {}
+        self._configs = [
+            NodeSettings(
+                id=name,
+                cluster_id=cluster_id,
+                data_dir=path / name,
+                members=members,
+                request_deadline_s=deadline_s,
+                auth=auth,
+                verify=verify,
+            )
+            for name in ids
+        ]
+
+    @property
+    def urls(self) -> list[str]:
+        return [node.url for node in self.nodes.values()]
+
+    async def __aenter__(self) -> Self:
+        for config in self._configs:
+            config.data_dir.mkdir(parents=True, exist_ok=True)
+            machine = self._machines[config.id] = StateMachine(config.data_dir / "state.db", version=self._version)
+            self.nodes[config.id] = InProcessNode(config, self.log, machine)
+        for node in self.nodes.values():
+            await node.start()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        for node in self.nodes.values():
+            await node.stop()
+        for machine in self._machines.values():
+            machine.close()

@@ -1,0 +1,375 @@
+"""In-memory consensus, transport and clock, for tests of the service layer.
+
+A ``FakeLog`` is the replicated log of all members in this process. Each member applies its commands with a real state
+machine. A ``FakeNetwork`` connects the members. Both can fail as the real ones do: members can be stopped or cut off,
+requests can hang, and answers can get lost. Nothing is durable, and there are no elections: the test chooses the
+leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TypeVar
+
+from raftfs.disk.fsync import Kernel
+from raftfs.disk.space import Volume
+from raftfs.errors import Conflict, InvalidRequest, NotLeader, Unavailable, UnknownOutcome
+from raftfs.server.consensus import Clocks, Configuration, ConsensusStatus, PeerStatus
+from raftfs.server.consensus.raft_state import RaftState
+from raftfs.server.consensus.transport.link_state import LinkState
+from raftfs.server.service.context import Buffer, Clock, Handler
+from raftfs.server.state import StateMachine
+from raftfs.server.state.commands import Result
+
+T = TypeVar("T")
+
+
+class ManualClock:
+    """A clock that only moves when a test moves it."""
+
+    def __init__(self, wall_ms: int = 1_700_000_000_000) -> None:
+        self._wall_ms = wall_ms
+        self._monotonic_s = 1000.0
+
+    def monotonic(self) -> float:
+        return self._monotonic_s
+
+    def boottime(self) -> float:
+        return self._monotonic_s
+
+    def wall_ms(self) -> int:
+        return self._wall_ms
+
+    def advance(self, seconds: float) -> None:
+        self._monotonic_s += seconds
+        self._wall_ms += round(seconds * 1000)
+
+    def set_wall(self, later_ms: int) -> None:
+        """Move the wall clock by ``later_ms``. A moment passes, too, after which a leader looks at the clocks again."""
+        self.advance(0.02)
+        self._wall_ms += later_ms
+
+
+class WatchedKernel(Kernel):
+    """The real system calls, for ``raftfs.disk.fsync.simulated``. Before each, ``look(what, path)`` is called with
+    "data", "directory" or "replace", and finds the disk as a power cut at this moment would leave it."""
+
+    def __init__(self, look: Callable[[str, Path], object]) -> None:
+        self._look = look
+
+    def sync_data(self, fd: int, path: Path) -> None:
+        self._look("data", path)
+        super().sync_data(fd, path)
+
+    def sync_directory(self, fd: int, path: Path) -> None:
+        self._look("directory", path)
+        super().sync_directory(fd, path)
+
+    def replace(self, source: Path, target: Path) -> None:
+        self._look("replace", target)
+        super().replace(source, target)
+
+
+class FakeVolume(Volume):
+    """A disk in memory for ``raftfs.disk.space``. Tests set ``free_bytes`` to the space that other programs leave."""
+
+    def __init__(self, free_bytes: int = 2**40, total_bytes: int = 2**40) -> None:
+        self.free_bytes, self.total_bytes, self._held = free_bytes, total_bytes, 0
+
+    def measure(self, folder: Path) -> tuple[int, int]:
+        return self.free_bytes, self.total_bytes
+
+    def files(self, folder: Path) -> tuple[int, int] | None:
+        return None
+
+    def reserved(self, path: Path) -> int:
+        return self._held
+
+    def reserve(self, path: Path, size: int) -> None:
+        if size - self._held > self.free_bytes:
+            raise OSError(errno.ENOSPC, "no space left on the disk in memory")
+        self.free_bytes, self._held = self.free_bytes + self._held - size, size
+
+
+class FakeNetwork:
+    """The connections between the members. Members in ``down`` cannot talk to any other, and pairs in ``cut`` not to
+    each other.
+
+    ``block(peer, kind)`` makes requests of a kind hang at ``peer`` until ``unblock``. With ``done=True`` the peer
+    processes them, and only its answers hang. ``lie(peer)`` makes its answers wrong. ``in_flight`` and
+    ``most_in_flight`` count the bytes on their way to each peer. ``requests`` and ``done`` count the requests that were
+    sent and processed, by (peer, kind).
+    """
+
+    def __init__(self, members: Sequence[str]) -> None:
+        self.members = list(members)
+        self.down: set[str] = set()
+        self.cut: set[frozenset[str]] = set()
+        self.lying: set[str] = set()
+        self.in_flight: Counter[str] = Counter()
+        self.most_in_flight: Counter[str] = Counter()
+        self.requests: Counter[tuple[str, str]] = Counter()
+        self.done: Counter[tuple[str, str]] = Counter()
+        self.handlers: dict[tuple[str, str], Handler] = {}
+        self._blocked: dict[tuple[str, str], tuple[asyncio.Event, bool]] = {}
+
+    def reaches(self, a: str, b: str) -> bool:
+        return a == b or not ({a, b} & self.down or frozenset((a, b)) in self.cut)
+
+    def has_majority(self, member: str) -> bool:
+        reached = sum(self.reaches(member, other) for other in self.members)
+        return member not in self.down and reached > len(self.members) // 2
+
+    def block(self, peer: str, kind: str, *, done: bool = False) -> None:
+        self._blocked[peer, kind] = asyncio.Event(), done
+
+    def unblock(self, peer: str, kind: str) -> None:
+        self._blocked.pop((peer, kind))[0].set()
+
+    def lie(self, peer: str) -> None:
+        self.lying.add(peer)
+
+    async def deliver(self, source: str, peer: str, kind: str, payload: bytes) -> bytes:
+        self._check(source, peer)
+        handler = self.handlers.get((peer, kind))
+        if handler is None:
+            if any(name == peer for name, _ in self.handlers):
+                raise InvalidRequest(f"requests of kind {kind!r} are not known here")
+            raise Unavailable(f"{peer} was never started")
+        self.requests[peer, kind] += 1
+        self.in_flight[peer] += len(payload)
+        self.most_in_flight[peer] = max(self.most_in_flight[peer], self.in_flight[peer])
+        try:
+            released, done = self._blocked.get((peer, kind), (None, False))
+            if released is not None and not done:
+                await released.wait()
+            self._check(source, peer)
+            answer = await handler(source, memoryview(payload))
+            self.done[peer, kind] += 1
+            if released is not None and done:
+                await released.wait()
+            self._check(source, peer)
+        finally:
+            self.in_flight[peer] -= len(payload)
+        return bytes(byte ^ 1 for byte in answer[:1]) + answer[1:] if peer in self.lying else answer
+
+    def _check(self, source: str, peer: str) -> None:
+        if not self.reaches(source, peer):
+            raise Unavailable(f"{peer} cannot be reached")
+
+
+class FakeTransport:
+    """The transport of one member."""
+
+    def __init__(self, network: FakeNetwork, me: str) -> None:
+        self._network, self._me = network, me
+
+    def handle(self, kind: str, handler: Handler) -> None:
+        self._network.handlers[self._me, kind] = handler
+
+    async def request(self, peer: str, kind: str, payload: bytes | Sequence[Buffer], *, timeout_s: float) -> bytes:
+        whole = payload if isinstance(payload, bytes) else b"".join(payload)
+        try:
+            async with asyncio.timeout(timeout_s):
+                await asyncio.sleep(0)
+                return await self._network.deliver(self._me, peer, kind, whole)
+        except TimeoutError:
+            raise Unavailable(f"{peer} did not answer in {timeout_s:g} s") from None
+
+    def connected(self, peer: str) -> bool:
+        return self._network.reaches(self._me, peer)
+
+    def link(self, peer: str) -> LinkState:
+        return LinkState()
+
+
+class FakeLog:
+    """The replicated log. An entry is committed at once if the leader has a majority, and applied on every member that
+    the leader reaches.
+
+    Members in ``slow`` are connected but receive no entries. The next ``forget_answers`` proposals are applied, but
+    reported as unknown.
+    """
+
+    def __init__(
+        self, network: FakeNetwork, machines: Mapping[str, StateMachine], leader: str,
+        configuration: Configuration | None = None,
+    ) -> None:  # fmt: skip
+        self.network, self.machines = network, machines
+        self.leader: str | None = leader
+        self.term = 1
+        self.entries: list[tuple[int, bytes]] = []
+        self.forget_answers = 0
+        self.slow: set[str] = set()
+        self.configuration = configuration or Configuration.of(network.members)
+        self.change_s = 0.0  # time limit of the last change of the members
+
+    def lead(self, leader: str | None) -> None:
+        """Make another member the leader; None for none."""
+        self.leader, self.term = leader, self.term + 1
+
+    def append(self, leader: str, command: bytes) -> Result:
+        """Commit a command, apply it, and return the leader's result."""
+        self.entries.append((self.term, command))
+        reached = [name for name in self.machines if name not in self.slow and self.network.reaches(leader, name)]
+        results = {member: self.catch_up(member) for member in reached}
+        if self.forget_answers:
+            self.forget_answers -= 1
+            raise UnknownOutcome("the answer was lost")
+        last = results[leader]
+        assert last is not None
+        return last
+
+    def catch_up(self, member: str) -> Result | None:
+        """Apply all entries that a member lacks, and return the last result."""
+        machine = self.machines[member]
+        last = None
+        for index in range(machine.applied_index + 1, len(self.entries) + 1):
+            term, command = self.entries[index - 1]
+            last = machine.apply(index, term, [command])[0]
+            if machine.is_untidy:
+                machine.tidy()
+        return last
+
+
+class FakeConsensus:
+    """One member's interface to the log."""
+
+    def __init__(self, log: FakeLog, me: str, clock: Clock) -> None:
+        self._log, self._me, self._clock = log, me, clock
+        self._heard_s: float | None = None
+        self._current_s: float | None = None
+        self.retained_index: int | None = None
+        self.rejoining: str | None = None
+        self.clocks = Clocks(RaftState(me, frozenset()), clock.monotonic, clock.wall_ms)
+
+    async def propose(self, command: bytes, *, timeout_s: float) -> Result:
+        # No await before the append: commands enter the log in the order of the calls.
+        if not self.is_leader:
+            raise NotLeader(f"{self._me} is not the leader", outcome="not_applied")
+        self._require_majority()
+        result = self._log.append(self._me, command)
+        await asyncio.sleep(0)
+        return result
+
+    def begin(self, command: bytes, *, timeout_s: float) -> asyncio.Future[Result]:
+        return asyncio.ensure_future(self.propose(command, timeout_s=timeout_s))
+
+    async def between_entries(self, work: Callable[[StateMachine], T]) -> T:
+        await asyncio.sleep(0)
+        return work(self._log.machines[self._me])
+
+    async def barrier(self, *, timeout_s: float) -> int:
+        leader = self._log.leader
+        await asyncio.sleep(0)
+        network = self._log.network
+        if leader is None or not network.reaches(self._me, leader) or not network.has_majority(leader):
+            raise Unavailable("no leader with a quorum can be reached", retry_after_s=1.0)
+        self._log.catch_up(self._me)
+        return self.applied_index
+
+    @property
+    def leader_id(self) -> str | None:
+        return self._log.leader
+
+    @property
+    def is_leader(self) -> bool:
+        return self._log.leader == self._me
+
+    @property
+    def term(self) -> int:
+        return self._log.term
+
+    @property
+    def commit_index(self) -> int:
+        return len(self._log.entries) if self._hears_leader() else self.applied_index
+
+    @property
+    def applied_index(self) -> int:
+        return self._log.machines[self._me].applied_index
+
+    @property
+    def configuration(self) -> Configuration:
+        return self._log.configuration
+
+    async def change_members(self, change: Callable[[Configuration], Configuration], *, timeout_s: float) -> None:
+        self._require_majority()
+        self._log.change_s = timeout_s
+        try:
+            self._log.configuration = change(self.configuration)
+        except ValueError as error:
+            raise Conflict(str(error), outcome="not_applied", retry_after_s=1.0) from None
+
+    async def transfer(self, *, timeout_s: float, to: str | None = None) -> bool:
+        others = [name for name in self._log.network.members if name != self._me]
+        self._log.lead(to or (others[0] if others else self._me))
+        return self._log.leader != self._me
+
+    def retain_log(self, index: int | None) -> None:
+        """Only note the index, as the log in memory is never shortened."""
+        self.retained_index = index
+
+    def shorten_log(self, segment_bytes: int) -> None:
+        """Does nothing, as the log is in memory."""
+
+    @property
+    def log_files(self) -> list[tuple[Path, int | None]]:
+        """Empty, as the log is in memory."""
+        return []
+
+    def discard_log(self, path: Path) -> None:
+        raise NotImplementedError("there is no file")
+
+    @property
+    def log_start(self) -> int:
+        return self.applied_index
+
+    def end_segment(self, index: int) -> int | None:
+        raise NotImplementedError("there is no file")
+
+    def expire_log(self, below: int) -> None:
+        raise NotImplementedError("there is no file")
+
+    def withdraw(self, reason: str) -> None:
+        self.rejoining = reason
+
+    def fail(self, error: BaseException) -> None:
+        raise error
+
+    @property
+    def awaited(self) -> list[str]:
+        return []
+
+    def last_contact_s(self) -> float | None:
+        if self._hears_leader():
+            self._heard_s = self._clock.monotonic()
+        return None if self._heard_s is None else self._clock.monotonic() - self._heard_s
+
+    def age_s(self) -> float | None:
+        if self._hears_leader() and self.applied_index == len(self._log.entries):
+            self._current_s = self._clock.monotonic()
+        return None if self._current_s is None else self._clock.monotonic() - self._current_s
+
+    def _require_majority(self) -> None:
+        if not self._log.network.has_majority(self._me):
+            raise Unavailable("no quorum", outcome="not_applied", retry_after_s=1.0)
+
+    def _hears_leader(self) -> bool:
+        leader = self._log.leader
+        network = self._log.network
+        return leader is not None and network.reaches(self._me, leader) and network.has_majority(leader)
+
+    def status(self) -> ConsensusStatus:
+        peers = {
+            peer: PeerStatus(self._log.network.reaches(self._me, peer), self._log.machines[peer].applied_index, None)
+            for peer in self._log.network.members
+            if peer != self._me
+        }
+        return ConsensusStatus(
+            self.term, self.leader_id, self.is_leader, self.commit_index, self.applied_index, self._hears_leader(),
+            peers,
+        )  # fmt: skip

@@ -1,0 +1,10 @@
+"""``python -m raftfs.fault_injection.nemesis`` runs ``raftfs-nemesis``."""
+
+from __future__ import annotations
+
+import sys
+
+from raftfs.fault_injection.nemesis.command import main
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,196 @@
+"""A network of namespaces: one for each server, all connected by a bridge in a further one, the hub, where the clients
+run.
+
+It is not connected to the machine's own network, so its addresses (from the block that RFC 2544 reserves for tests)
+cannot conflict with others. Packets are dropped by nftables in the namespace of the receiver. Connections therefore
+stay half-open, as when a cable is unplugged. Bandwidth is limited by the token bucket filter of ``tc``, and latency is
+added by ``delay_line``.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import threading
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from typing import Final
+
+from raftfs.fault_injection.nemesis import delay_line
+from raftfs.fault_injection.nemesis.machine import NEMESIS, CannotRun, Tool, call
+
+HUB: Final = "hub"
+_CLONE_NEWNET: Final = 0x40000000
+_SUBNET: Final = "198.18.7"
+_QUEUE: Final = ("burst", "64k", "latency", "100ms")
+_DELAYED_PACKETS_MAX: Final = 20_000
+
+Drop = tuple[str, str]
+"""(sender, receiver) whose packets are dropped."""
+
+
+class Network:
+    """The network of ``hosts`` and the hub. ``up`` creates it, and ``machine.clean_up`` removes it."""
+
+    def __init__(self, run: str, hosts: Iterable[str], tool: Tool = NEMESIS) -> None:
+        self._run, self._tool = run, tool
+        self.hosts = list(hosts)
+        self.addresses = {host: f"{_SUBNET}.{number}" for number, host in enumerate([HUB, *self.hosts], start=1)}
+        self._drops: Counter[Drop] = Counter()
+        self._losses: Counter[str] = Counter()
+        self._rates_kbit: dict[str, list[int]] = {host: [] for host in self.hosts}
+        self._delays_s: dict[str, list[float]] = {host: [] for host in self.hosts}
+        self._delay_line: delay_line.DelayLine | None = None
+        self._shaping = threading.Lock()
+        self._can_kill_sockets = True
+
+    def up(self) -> None:
+        """Create the network. Raises CannotRun if this machine does not allow it."""
+        for host in (HUB, *self.hosts):
+            call("ip", "netns", "add", self.namespace(host))
+            self._in(host, "ip", "link", "set", "lo", "up")
+        self._in(HUB, "ip", "link", "add", "bridge0", "type", "bridge")
+        self._in(HUB, "ip", "address", "add", f"{self.addresses[HUB]}/24", "dev", "bridge0")
+        self._in(HUB, "ip", "link", "set", "bridge0", "up")
+        for host in self.hosts:
+            ends = ("ip", "link", "add", f"to-{host}", "type", "veth", "peer", "name", "eth0")
+            self._in(HUB, *ends, "netns", self.namespace(host))
+            self._in(HUB, "ip", "link", "set", f"to-{host}", "master", "bridge0", "up")
+            self._in(host, "ip", "address", "add", f"{self.addresses[host]}/24", "dev", "eth0")
+            self._in(host, "ip", "link", "set", "eth0", "up")
+            rules = "table inet nemesis {\nchain input {\ntype filter hook input priority -10; policy accept;\n}\n}\n"
+            self._in(host, "nft", "-f", "-", text=rules)
+        self._can_kill_sockets = self._try_socket_kill()
+
+    def inside(self, host: str) -> list[str]:
+        """Return the words to put before a command so that it runs in the namespace of ``host``."""
+        return ["ip", "netns", "exec", self.namespace(host)]
+
+    def enter_hub(self) -> AbstractContextManager[None]:
+        """Move this thread, and threads that it starts from now on, into the hub during the ``with`` block. Call it
+        before there are other threads."""
+        return self._enter(HUB)
+
+    @contextmanager
+    def _enter(self, host: str) -> Iterator[None]:
+        libc = ctypes.CDLL(None, use_errno=True)
+        own = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+        other = os.open(f"/run/netns/{self.namespace(host)}", os.O_RDONLY)
+        try:
+            if libc.setns(other, _CLONE_NEWNET):
+                raise CannotRun(f"setns: {os.strerror(ctypes.get_errno())}")
+            yield
+        finally:
+            libc.setns(own, _CLONE_NEWNET)
+            os.close(own)
+            os.close(other)
+
+    # Faults. Packets that two faults drop are dropped until both are over.
+
+    def drop(self, drops: Iterable[Drop]) -> None:
+        drops = list(drops)
+        self._drops.update(drops)
+        self._apply(drop[1] for drop in drops)
+
+    def restore(self, drops: Iterable[Drop]) -> None:
+        drops = list(drops)
+        self._drops.subtract(drops)
+        self._apply(drop[1] for drop in drops)
+
+    def lose(self, host: str, percent: int) -> None:
+        """Drop ``percent`` more of the packets from other servers to ``host``."""
+        self._losses[host] += percent
+        self._apply([host])
+
+    def limit_rate(self, host: str, kbit_per_s: int, *, on: bool) -> None:
+        """Start or end a limit on the bandwidth of a host, in both directions. Of several, the lowest applies."""
+        with self._shaping:
+            rates = self._rates_kbit[host]
+            rates.append(kbit_per_s) if on else rates.remove(kbit_per_s)
+            for namespace, device in ((host, "eth0"), (HUB, f"to-{host}")):
+                queue = ("tbf", "rate", f"{min(rates)}kbit", *_QUEUE) if rates else ()
+                self._in(namespace, "tc", "qdisc", "replace" if rates else "del", "dev", device, "root", *queue)
+
+    def delay(self, host: str, one_way_s: float, *, on: bool) -> None:
+        """Start or end a delay of the packets between a host and all other servers. Of several, the longest applies.
+        Delayed packets bypass the limits of ``limit_rate``."""
+        with self._shaping:
+            line = self._delay_line = self._delay_line or self._start_delay_line()
+            delays = self._delays_s[host]
+            delays.append(one_way_s) if on else delays.remove(one_way_s)
+            line.set_delay(self.addresses[host], max(delays, default=0.0))
+            for sender in self.hosts:
+                routes = [
+                    f"route replace {self.addresses[to]}/32 src {self.addresses[sender]} dev "
+                    + (delay_line.DEVICE if self._delays_s[sender] or self._delays_s[to] else "eth0")
+                    for to in self.hosts
+                    if to != sender
+                ]
+                self._in(sender, "ip", "-batch", "-", text="\n".join(routes) + "\n")
+
+    def _start_delay_line(self) -> delay_line.DelayLine:
+        devices = {}
+        for host in self.hosts:
+            try:
+                with self._enter(host):
+                    devices[self.addresses[host]] = delay_line.open_device()
+                    for device in ("all", "eth0", delay_line.DEVICE):  # packets in flight arrive by the earlier route
+                        Path(f"/proc/sys/net/ipv4/conf/{device}/rp_filter").write_text("0", encoding="ascii")
+            except OSError as error:
+                raise CannotRun(f"the fault `delay` needs TUN devices: {error}") from error
+            self._in(host, "ip", "link", "set", delay_line.DEVICE, "txqueuelen", str(_DELAYED_PACKETS_MAX), "up")
+        return delay_line.DelayLine(devices)
+
+    def close(self) -> None:
+        """Stop the thread that ``delay`` has started."""
+        if self._delay_line is not None:
+            self._delay_line.close()
+            self._delay_line = None
+
+    def heal(self) -> None:
+        """Drop no more packets."""
+        self._drops.clear()
+        self._losses.clear()
+        self._apply(self.hosts)
+
+    def _apply(self, hosts: Iterable[str]) -> None:
+        for host in sorted(set(hosts) - {HUB}):
+            lines = ["flush chain inet nemesis input"]
+            senders = sorted({sender for (sender, to), count in self._drops.items() if to == host and count > 0})
+            lines += [f"add rule inet nemesis input ip saddr {self.addresses[sender]} drop" for sender in senders]
+            if (percent := min(90, self._losses[host])) > 0:
+                others = f"ip saddr != {self.addresses[HUB]} ip saddr {_SUBNET}.0/24"
+                lines.append(f"add rule inet nemesis input {others} numgen random mod 100 < {percent} drop")
+            self._in(host, "nft", "-f", "-", text="\n".join(lines) + "\n")
+
+    def break_connections(self, host: str) -> int:
+        """Reset all TCP connections of a host, so that both ends notice it. Returns their number."""
+        where = ("state", "established", "dst", f"{_SUBNET}.0/24")
+        if self._can_kill_sockets:
+            return len(self._in(host, "ss", "--kill", "--no-header", "--tcp", "--numeric", *where).splitlines())
+        found = len(self._in(host, "ss", "--no-header", "--tcp", "--numeric", *where).splitlines())
+        rule = "add rule inet nemesis input meta l4proto tcp tcp flags & (syn | ack) == ack reject with tcp reset\n"
+        self._in(host, "nft", "-f", "-", text=rule)
+        self._apply([host])
+        return found
+
+    def _try_socket_kill(self) -> bool:
+        """Return True if the kernel allows ``ss --kill`` to end connections (INET_DIAG_DESTROY)."""
+        try:
+            self._in(self.hosts[0], "ss", "--kill", "--tcp", "dst", "127.0.0.2")
+        except CannotRun:
+            return False
+        return True
+
+    def namespace(self, host: str) -> str:
+        """Return the name of a host's namespace for ``ip netns``."""
+        return f"{self._tool.prefix}-{self._run}-{host}"
+
+    def plug(self, host: str, *, into: bool) -> None:
+        """Connect a host to the bridge, or disconnect it."""
+        self._in(HUB, "ip", "link", "set", f"to-{host}", "up" if into else "down")
+
+    def _in(self, host: str, *command: str, text: str | None = None) -> str:
+        return call(*self.inside(host), *command, text=text)

@@ -1,0 +1,280 @@
+"""Checks the guarantees: on the nodes after each of their steps, and in the clients' histories at the end.
+
+While the nodes run, it checks Raft's invariants (``raftfs.fault_injection.checkers.invariants``), that equal applied
+indexes have equal state hashes, and that no command has a later time than a majority of the clocks (``walls``).
+
+At the end, it checks that each acknowledged write was applied once, each write with an unknown outcome at most once,
+and each refused one never; that each read, also a stale one, returned the content at the revision in its answer; and
+that the whole history is linearizable (``raftfs.fault_injection.checkers.linearizability``).
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from raftfs.fault_injection.checkers.history import Operation
+from raftfs.fault_injection.checkers.invariants import Checker, Violation
+from raftfs.fault_injection.checkers.linearizability import check, revision_faults
+from raftfs.fault_injection.simulation.checks.cluster_time import Walls
+from raftfs.fault_injection.simulation.checks.large_files import ChunkWatch, LargeContents
+from raftfs.server.consensus.core.raft import SafetyViolation
+from raftfs.server.state import StateMachine
+from raftfs.server.state.commands import (
+    Code,
+    CommitFile,
+    Envelope,
+    Forget,
+    Remove,
+    Result,
+    Transaction,
+    decode_envelope,
+)
+
+if TYPE_CHECKING:
+    from raftfs.fault_injection.simulation.environment.node import Node
+    from raftfs.server.consensus.core.raft import Raft
+
+_FULL_LOOK_EVERY = 64
+_CALL_S_MAX = 3.0  # twice the time limit that clients set
+_DONE = (Code.OK, Code.CREATED, Code.REPLACED)
+COMPOSED_KEY = "composed"
+"""The metadata key of a composed file. Its value is also the end of the file's content, and unique."""
+
+
+@dataclass
+class Seen:
+    """The result of a read: at ``revision``, ``path`` had the content ``value``; None is no file."""
+
+    path: str
+    revision: int
+    value: bytes | None
+    who: str
+
+
+@dataclass
+class Written:
+    """The result of a write, with its value as ``key``, or of a removal, with its idempotency key. ``times`` is how
+    often it must have been applied: "once", "never" or "perhaps"."""
+
+    key: str
+    times: str
+    who: str
+
+
+@dataclass
+class Judge:
+    """Checks all ``nodes``, by name, and calls ``fail`` with the first Violation."""
+
+    fail: Callable[[BaseException], None]
+    nodes: Mapping[str, Node]
+    checker: Checker = field(default_factory=Checker)
+    history: list[Operation] = field(default_factory=list)
+    seen: list[Seen] = field(default_factory=list)
+    written: list[Written] = field(default_factory=list)
+    hashes: dict[int, bytes] = field(default_factory=dict)  # applied index to the state hash that all nodes must have
+    applications: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
+    """The value of a write, or the idempotency key of a removal, with the indexes of the entries in which it was
+    applied."""
+    versions: dict[str, dict[int, bytes | None]] = field(default_factory=lambda: defaultdict(dict))
+    """Path to revision to content, for all versions that were not deleted from history."""
+    timeline: dict[str, list[tuple[int, bytes | None]]] = field(default_factory=lambda: defaultdict(list))
+    """Path to (revision, content) after each change, in order; None is no file."""
+    walls: Walls = field(init=False)
+    large: LargeContents = field(default_factory=LargeContents)
+    chunks: ChunkWatch = field(init=False)
+    _last: dict[str, tuple[int, bool, int, int]] = field(default_factory=dict)
+    """Node to its term, whether it led, and the index and term of its last entry, when it was last checked."""
+    _committed: dict[str, int] = field(default_factory=dict)  # leader to the highest committed index that was checked
+    _looks: int = 0
+
+    def __post_init__(self) -> None:
+        self.walls = Walls(self.nodes)
+        self.chunks = ChunkWatch(self.fail, self.nodes)
+
+    # --- while it runs -------------------------------------------------------------------------------------------
+
+    def restarted(self, name: str, state: StateMachine) -> None:
+        self._last.pop(name, None)
+        self._committed.pop(name, None)
+        self.checker.restarted(name, state.applied_index)
+
+    def forget(self) -> None:
+        """Begin again with a new cluster, after one that never applied anything."""
+        self.checker = Checker()
+        self._last.clear()
+        self._committed.clear()
+
+    def node_failed(self, name: str, error: BaseException) -> None:
+        """Report a node that stopped itself. None has a reason to, as the simulation does not damage durable data."""
+        if isinstance(error, Violation):
+            self.fail(error)
+        elif isinstance(error, SafetyViolation):
+            self.fail(Violation("a node stops itself", f"{name}: {error}"))
+        else:
+            self.fail(Violation("a node goes on", f"{name}: {type(error).__name__}: {error}"))
+
+    def look(self, node: Node) -> None:
+        """Check a node after one of its steps."""
+        self._check_rejoin(node)
+        has_withdrawn = node.consensus._raft.rejoin.withdrawn is not None
+        if (has_withdrawn and not node.service.snapshots._eviction.has_evicted) or node.service.divergence.doubt:
+            self.fail(Violation("one state", f"{node.label} finds that its state differs from the others'"))
+        raft, journal = node.consensus._raft, node.consensus._journal
+        last = self._last.get(node.label)
+        leads = raft.state.is_leader
+        if leads and raft.safe_index > self._committed.get(node.label, 0):
+            self._check_commit(node.label, raft)
+        if last is not None and leads == last[1] and not node.changed():
+            return
+        now = raft.state.term, leads, journal.last_index, journal.last_term
+        if now == last:
+            return
+        self._last[node.label] = now
+        term, _, last_index, _ = now
+        self._looks += 1
+        first = journal.first_index
+        if first > 1:
+            first += 1  # after a state snapshot, the log begins with an empty entry in place of the snapshot's last one
+        began_to_lead = leads and (last is None or not last[1] or last[0] != term)
+        if last is not None and not began_to_lead and self._looks % _FULL_LOOK_EVERY:
+            # If the last entry seen before is unchanged, so are all entries before it.
+            known = min(last[2], last_index)
+            if known >= first and (known < last[2] or journal.term(known) == last[3]):
+                first = known
+        log = [(index, journal.term(index), journal.data(index)) for index in range(first, last_index + 1)]
+        try:
+            self.checker.observe(node.label, term=term, leads=leads, log=log)
+        except Violation as violation:
+            self.fail(violation)
+
+    def _check_rejoin(self, node: Node) -> None:
+        """Check that a node rejoins only once after each rollback, and never without one."""
+        if node.consensus._raft.rejoin.stage is None:
+            if node.rolled_back == "rejoining":
+                node.rolled_back = None
+        elif node.rolled_back is None:
+            self.fail(Violation("no false alarm", f"{node.label} rejoins although it was not rolled back"))
+        else:
+            node.rolled_back = "rejoining"
+
+    def _check_commit(self, label: str, raft: Raft) -> None:
+        """Check that an entry which a leader considers committed is durable on a majority (the Raft paper, section
+        5.3). Nodes that are down, or have lost their data since, count as having it."""
+        index = self._committed[label] = raft.safe_index
+        term = raft.journal.term(index)
+        if term != raft.state.term or raft.configuration_index > index:
+            return  # committed by an earlier leader, or by a majority of other members
+        voters = raft.configuration.voters
+        holders = [name for name in voters if not self._lacks(name, raft, index, term)]
+        if 2 * len(holders) <= len(voters):
+            self.fail(
+                Violation("commitment", f"{label} calls {index} committed, and only {sorted(holders)} may have it")
+            )
+
+    def _lacks(self, name: str, raft: Raft, index: int, term: int) -> bool:
+        node, record = self.nodes.get(name), raft.configuration.get(name)
+        if node is None or record is None or not node.up or node.rolled_back or record.uuid not in ("", node.uuid):
+            return False
+        journal = node.consensus._journal
+        if index < journal.first_index:
+            return False
+        return index > journal.durable_index or journal.term(index) != term
+
+    def applied(
+        self, node: Node, index: int, term: int, commands: Sequence[bytes], results: Sequence[Result], state_hash: bytes
+    ) -> None:
+        """Check an entry that a node has applied."""
+        consensus = node.consensus
+        try:
+            self.checker.apply(
+                node.label, node_term=consensus.term, index=index, term=term, data=consensus._journal.data(index)
+            )
+        except Violation as violation:
+            self.fail(violation)
+            return
+        known = self.hashes.get(index)
+        if known is None:
+            self.hashes[index] = state_hash
+            for command, result in zip(commands, results, strict=True):
+                envelope = decode_envelope(command)
+                self._note(index, envelope, result)
+                try:
+                    self.walls.check_command(envelope.time_ms, node.machine.loop.now_s)
+                except Violation as violation:
+                    self.fail(violation)
+        elif known != state_hash:
+            self.fail(Violation("equal states", f"{node.name} has another state at index {index} than others"))
+
+    def _note(self, index: int, envelope: Envelope, result: Result) -> None:
+        if result.replayed or result.code not in _DONE:
+            return
+        command = envelope.command
+        if (changed := self.large.follow(command, envelope.key or "")) is not None:
+            path, content = changed
+            self.applications[envelope.key or ""].append(index)
+            self.timeline[path].append((result.revision, content))
+            return
+        for one in command.operations if isinstance(command, Transaction) else [command]:
+            if isinstance(one, CommitFile):
+                value = one.metadata.get(COMPOSED_KEY)
+                if value is not None:
+                    self._check_composed(one, value)
+                self.applications[value or (one.data or b"").decode()].append(index)
+                self.timeline[one.path].append((result.revision, one.data))
+                self.versions[one.path][result.revision] = one.data
+            elif isinstance(one, Remove):
+                if one is command:  # transactions have the value that they write as their key
+                    self.applications[envelope.key or ""].append(index)
+                self.timeline[one.path].append((result.revision, None))
+                self.versions[one.path][result.revision] = None
+            elif isinstance(one, Forget):
+                self.applications[envelope.key or ""].append(index)
+                left = self.versions[one.path]
+                for revision in one.revisions:
+                    left.pop(revision, None)
+                self.timeline[one.path].append((result.revision, left[max(left)] if left else None))
+
+    def _check_composed(self, made: CommitFile, value: str) -> None:
+        """Check that a composed file has the content that its source has at the same revision."""
+        (source,) = made.sources
+        changes = self.timeline[source.path]
+        present = changes[-1][1] if changes else None
+        if present is None or made.data != present + value.encode():
+            detail = f"{source.path} held {present!r}, and {made.data!r} was made of it"
+            self.fail(Violation("composed of what is there", detail))
+
+    def ended(self, name: str, oldest_call_s: float | None, now_s: float) -> None:
+        """Check that calls end at their deadline at the latest: applied, refused or unknown."""
+        if oldest_call_s is not None and now_s - oldest_call_s > _CALL_S_MAX:
+            raise Violation("every call ends", f"{name} has not answered for {now_s - oldest_call_s:.1f} s")
+
+    # --- at the end ----------------------------------------------------------------------------------------------
+
+    def finish(self) -> None:
+        """Check the results of all clients. Raises Violation."""
+        for write in self.written:
+            times = len(self.applications.get(write.key, ()))
+            if times > 1:
+                raise Violation("exactly once", f"{write.who} was done {times} times")
+            if write.times == "once" and times == 0:
+                raise Violation("durability", f"{write.who} was acknowledged and is not there")
+            if write.times == "never" and times:
+                raise Violation("exactly once", f"{write.who} was done, and its client was told that it was not")
+        for read in self.seen:
+            changes = self.timeline[read.path]
+            at = bisect_right(changes, read.revision, key=lambda change: change[0])
+            value = changes[at - 1][1] if at else None
+            if value != read.value:
+                raise Violation(
+                    "reads are of their revision",
+                    f"{read.who}: {read.path} at revision {read.revision} gave {read.value!r}, not {value!r}",
+                )
+        for complaint in revision_faults(self.history):
+            raise Violation("revisions follow real time", complaint)
+        verdict = check(self.history)
+        if not verdict.linearizable:
+            raise Violation("linearizability", str(next(iter(verdict.violations), "the search for an order gave up")))

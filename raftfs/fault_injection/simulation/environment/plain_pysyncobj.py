@@ -1,0 +1,92 @@
+"""PySyncObj without the additional rules of raftfs. This module only translates its messages.
+
+It uses the journal of raftfs, but never waits until an entry is durable, as PySyncObj does not. Its own timer decides
+about elections. The timeout is drawn once at each start of a node, since PySyncObj would use a random source that no
+seed controls.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.core.elections import Elections
+from raftfs.server.consensus.core.raft import Raft
+
+_TICK_S = 0.02
+
+
+class _NoElections(Elections):
+    """Leaves elections to PySyncObj's own timer, and only sees to it that this is checked often enough."""
+
+    def tick(self) -> None:
+        pass
+
+    @property
+    def due_s(self) -> float:
+        return self._clock() + _TICK_S
+
+
+class PlainRaft(Raft):
+    """PySyncObj as a program uses it according to its documentation, except for the journal."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options, elections=_NoElections)
+        times, clock, raft = options["times"], options["clock"], self._engine._raft
+        timeout_s = options["rng"].uniform(times.election_timeout_ms_min, times.election_timeout_ms_max) / 1000
+        raft._SyncObj__conf.raftMinTimeout = raft._SyncObj__conf.raftMaxTimeout = timeout_s
+        raft._SyncObj__raftElectionDeadline = clock() + timeout_s
+        raft._SyncObj__conf.appendEntriesPeriod = times.heartbeat_ms / 1000
+
+    @property
+    def safe_index(self) -> int:
+        return self.state.commit_index
+
+    def tick(self, applied_index: int) -> None:
+        self._engine.tick()
+        self.reads.tick()
+
+    def _send(self, peer: str, message: dict[str, Any]) -> None:
+        kind, term = message["type"], message.get("term", 0)
+        if kind == "append_entries" and message.get("prevLogIdx") is not None and message["prevLogTerm"] is not None:
+            entries = [m.WireEntry(entry_term, bytes(data)) for data, _, entry_term in message["entries"]]
+            commit = message["commit_index"]
+            self._emit(peer, m.Append(term, 0, message["prevLogIdx"], message["prevLogTerm"], commit, entries))
+        elif kind == "next_node_idx":
+            term = self._engine._raft.raftCurrentTerm
+            self._emit(peer, m.AppendAck(term, 0, message["next_node_idx"] - 1, message["reset"]))
+        elif kind == "request_vote":
+            self._emit(peer, m.VoteRequest(term, message["last_log_index"], message["last_log_term"]))
+        elif kind == "response_vote":
+            self._emit(peer, m.VoteGrant(term))
+        elif kind == "timeout_now":
+            self._emit(peer, m.TimeoutNow(term))
+
+    def step(self, peer: str, message: m.Message) -> None:
+        if isinstance(message, m.READS):
+            self.reads.step(peer, message)
+        elif isinstance(message, m.Append):
+            self.state.leader_heard_s = self._clock()
+            first = message.prev_index + 1
+            self._engine.deliver(
+                peer, type="append_entries", term=message.term, commit_index=message.commit_index,
+                prevLogIdx=message.prev_index, prevLogTerm=message.prev_term,
+                entries=[(entry.data, first + at, entry.term) for at, entry in enumerate(message.entries)],
+            )  # fmt: skip
+        elif isinstance(message, m.AppendAck):
+            self._engine.deliver(
+                peer, type="next_node_idx", next_node_idx=message.match_index + 1, reset=message.reset,
+                success=not message.reset,
+            )  # fmt: skip
+        elif isinstance(message, m.VoteRequest):
+            self._engine.deliver(
+                peer, type="request_vote", term=message.term, last_log_index=message.last_log_index,
+                last_log_term=message.last_log_term,
+            )  # fmt: skip
+        elif isinstance(message, m.VoteGrant):
+            self._engine.deliver(peer, type="response_vote", term=message.term)
+        elif isinstance(message, m.TimeoutNow):
+            self._engine.deliver(peer, type="timeout_now", term=message.term)
+
+    def durable(self) -> None:
+        """Do nothing, as nothing waits for the disk."""

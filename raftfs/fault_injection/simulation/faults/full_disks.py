@@ -1,0 +1,183 @@
+"""The disks fill up with small files, and the operator follows the manual: deletes files, and then their history.
+
+The capacity stays as it is, so all space has to come from the deletions. Reads must work throughout, and afterwards
+deletions and writes, too. The live bytes of a pack are several times the reserve.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, TypeVar
+
+from raftfs.errors import RaftfsError, StorageFull
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.environment.event_loop import VirtualLoop
+from raftfs.fault_injection.simulation.environment.network import Network
+from raftfs.fault_injection.simulation.environment.node import Node
+from raftfs.server.service import ReadOptions, WriteOptions
+from raftfs.server.service.files.body import Body
+from raftfs.server.service.service import Service
+from raftfs.server.state import CommitFile, SetSettings, StateMachine
+from raftfs.server.state.storage.pack_writer import PackSizes
+
+T = TypeVar("T")
+
+_RULE: Final = "freeing space needs no space"
+_FILE_BYTES: Final = (16_000, 32_000)
+_FREE_BYTES: Final = 2 * 1024 * 1024
+_SMALLEST_FREE_BYTES: Final = 1536 * 1024
+_RESERVE_BYTES: Final = 256 * 1024
+_PACKS: Final = PackSizes(least=1, most=2 * _FREE_BYTES)
+_NEARLY_FULL_BYTES: Final = 256 * 1024
+_PAUSE_S: Final = 0.6  # between writes from then on, as the leader learns of full disks only once a second
+_ATTEMPT_S: Final = 2.0
+_LIVE_S_MAX: Final = 60.0
+
+
+class FullDisks:
+    """Runs this schedule on a cluster that has no other faults. Raises Violation."""
+
+    def __init__(
+        self, loop: VirtualLoop, nodes: dict[str, Node], network: Network, rng: random.Random,
+        trace: Callable[..., None],
+    ) -> None:  # fmt: skip
+        self._loop, self._nodes, self._network = loop, [*nodes.values()], network
+        self._rng, self._trace = rng, trace
+        self._files: dict[str, bytes] = {}
+
+    async def run(self) -> None:
+        if any(node.service.cluster.time_ahead_ms or not node.consensus.clocks.is_proved for node in self._nodes):
+            return  # after wrong clocks, history is deliberately kept for a while
+        self._network.settle()
+        self._network.in_flight_bytes_max = 2**30
+        spared = self._rng.choice([None, *self._nodes]) if len(self._nodes) > 2 else None  # it will lead
+        small = [node for node in self._nodes if node is not spared]
+        # A member with an even smaller disk exhausts its reserve while the others continue.
+        smallest = self._rng.choice(small) if spared is None and len(small) > 2 and self._rng.random() < 0.5 else None
+        for node in small:
+            node.limit_disk(_SMALLEST_FREE_BYTES if node is smallest else _FREE_BYTES, _RESERVE_BYTES, _PACKS)
+        await self._fill([node for node in small if node is not smallest])
+        self._loop.seen["disks fill up"] += 1
+        self._trace("disks are full", len(self._files))
+        await self._read_everywhere(next(iter(self._files)))
+        for number, path in enumerate([*self._files]):
+            if number % 3:
+                await self._remove(path)
+        settings = SetSettings({"history_age_s": 0})
+        await self._on_leader("changing the settings", lambda s: s.proposer.write(settings, self._options("settings")))
+        if self._rng.random() < 0.5:
+            await self._cut_power(self._rng.choice(small))
+        await self._wait_for_space(small)
+        await self._write("/after", accepts_full=False)
+        await self._remove(next(iter(self._files)))
+        for path in self._files:
+            await self._read_everywhere(path)
+
+    async def _fill(self, small: list[Node]) -> None:
+        while await self._write(f"/small{len(self._files)}", accepts_full=True):
+            if min(node.machine.disk.free_bytes() for node in small) < _NEARLY_FULL_BYTES:
+                await asyncio.sleep(_PAUSE_S)
+
+    async def _cut_power(self, node: Node) -> None:
+        await asyncio.sleep(self._rng.uniform(0.0, 2.0))
+        self._loop.seen["disks fill up: power lost meanwhile"] += 1
+        node.machine.disk.ends_in = self._rng.randrange(40)
+        await asyncio.sleep(2.0)
+        node.machine.disk.ends_in = None
+        node.start_again()
+
+    async def _wait_for_space(self, small: list[Node]) -> None:
+        ends_s = self._loop.now_s + _LIVE_S_MAX
+        while full := [node.name for node in small if not node.up or node.service.context.space.full]:
+            if self._loop.now_s > ends_s:
+                raise Violation(_RULE, f"the disks of {full} are still full after two thirds of the files were deleted")
+            await self._on_leader("a read", lambda service: _read(service, next(iter(self._files))))
+            await asyncio.sleep(0.5)
+
+    # --- requests ------------------------------------------------------------------------------------------------
+
+    def _options(self, key: str) -> WriteOptions:
+        return WriteOptions(key=f"operator {key}", timeout_s=_ATTEMPT_S)
+
+    async def _write(self, path: str, *, accepts_full: bool) -> bool:
+        """Write a file. Return False if ``accepts_full`` and it is rejected for lack of space."""
+        data = self._rng.randbytes(self._rng.randint(*_FILE_BYTES) // 2).hex().encode()
+
+        async def put(service: Service) -> bool:
+            try:
+                await service.uploads.put(CommitFile(path, 0), Body(data, len(data)), self._options(f"put {path}"))
+            except StorageFull:
+                if not accepts_full:
+                    raise
+                return False
+            return True
+
+        if is_written := await self._on_leader("a write", put):
+            self._files[path] = data
+        return is_written
+
+    async def _remove(self, path: str) -> None:
+        write = self._options(f"remove {path}")
+        await self._on_leader(
+            "a deletion", lambda s: s.files.remove(path, kind="file", recursive=False, if_match=None, write=write)
+        )
+        del self._files[path]
+
+    async def _read_everywhere(self, path: str) -> None:
+        """Read a file on every member that can be current: one that needs a snapshot has to wait for a leader with free
+        space."""
+        for node in self._nodes:
+            if node.up and not node.service.context.space.full:
+                found = await self._repeat(f"a read on {node.name}", lambda node=node: node, lambda s: _read(s, path))  # type: ignore[misc]
+            else:
+                found = await self._on_leader("a read", lambda service: _read(service, path))
+            if found != self._files[path]:
+                raise Violation("durability", f"{path} has other bytes after the disks were full")
+
+    async def _on_leader(self, what: str, work: Callable[[Service], Awaitable[T]]) -> T:
+        return await self._repeat(
+            what, lambda: next((node for node in self._nodes if node.up and node.consensus.is_leader), None), work
+        )
+
+    async def _repeat(self, what: str, choose: Callable[[], Node | None], work: Callable[[Service], Awaitable[T]]) -> T:
+        async def attempt(service: Service) -> T:
+            return await work(service)
+
+        ends_s, reason = self._loop.now_s + _LIVE_S_MAX, "there is no leader"
+        while self._loop.now_s < ends_s:
+            if (node := choose()) is not None:
+                try:
+                    result: T = await node.call(attempt)
+                    return result
+                except (RaftfsError, ConnectionError) as error:
+                    reason = f"{node.name}: {error}"
+            await asyncio.sleep(0.2)
+        raise Violation(_RULE, f"{what} failed for {_LIVE_S_MAX:g} s: {reason}")
+
+
+async def _read(service: Service, path: str) -> bytes:
+    file = await service.files.open(path, ReadOptions(timeout_s=_ATTEMPT_S))
+    return b"".join([piece async for piece in file.read(0, file.stat.size)])
+
+
+# --- planted faults --------------------------------------------------------------------------------------------------
+
+
+def copy_before_freeing(machine: StateMachine) -> None:
+    """Repacking frees nothing until all live bytes of a pack are copied."""
+    packs: Any = machine._packs
+    packs.truncate = lambda _number, _size: None
+
+
+def reclaim_only_as_leader(service: Service) -> None:
+    """A member does not reclaim space by its own need."""
+    reclaimer: Any = service.reclaimer
+    reclaim = reclaimer.round
+
+    async def as_leader() -> None:
+        if service.cluster.is_leader:
+            await reclaim()
+
+    reclaimer.round = as_leader

@@ -1,0 +1,89 @@
+"""Faults in what raftfs does with chunks, for ``planted``: each leaves out a rule of docs/design/storage.md."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable, Mapping, Set
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from raftfs.fault_injection.simulation.environment.chunk_files import SimulatedChunks
+from raftfs.server.chunks import CollectReport
+from raftfs.server.chunks.store import Data, Written
+from raftfs.server.service.cluster.status import NodeStatus
+from raftfs.server.service.service import Service
+
+
+def is_chunk(path: Path) -> bool:
+    """Return True for the name of a chunk, as a planted fault of the disk."""
+    return path.parts[0] == "chunks"
+
+
+class ForgetsPuts(SimulatedChunks):
+    """A chunk that was known to be unneeded counts as such although it was put again."""
+
+    def write(self, chunks: Mapping[bytes, Data], *, verified: bool = False) -> list[Written]:
+        noted = {digest: self._unreferenced[digest[0]].get(digest) for digest in chunks}
+        written = super().write(chunks, verified=verified)
+        for digest, since_s in noted.items():
+            if since_s is not None:
+                self._unreferenced[digest[0]][digest] = since_s
+        return written
+
+
+class DeletesAtOnce(SimulatedChunks):
+    """Unneeded chunks have no grace period."""
+
+    def collect(
+        self, held: Callable[[int], Set[bytes]], is_referenced: Callable[[bytes], bool], due_s: float
+    ) -> CollectReport:
+        return super().collect(held, is_referenced, math.inf)
+
+
+class With:
+    """Another object, with some of its attributes replaced."""
+
+    def __init__(self, whole: Any, **replaced: Any) -> None:
+        self._whole = whole
+        self.__dict__ |= replaced
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._whole, name)
+
+
+def collect_by_an_old_state(service: Service) -> None:
+    """A collection does not make the state current first."""
+
+    async def barrier(*, timeout_s: float) -> int:
+        return 0
+
+    collector: Any = service.collector
+    collector._consensus = With(collector._consensus, barrier=barrier)
+
+
+def rely_on_old_copies(service: Service) -> None:
+    """The leader refers to chunks that were put long ago without putting them again."""
+
+    async def send_again_if_old(moment: float, again: Callable[[], Awaitable[float]]) -> None:
+        pass
+
+    sender: Any = service.chunk_sender
+    sender.send_again_if_old = send_again_if_old
+
+
+def believe_members_complete(service: Service) -> None:
+    """The leader believes that each member has every chunk when it changes the members."""
+    members: Any = service.members
+    cluster = members._cluster
+
+    async def ask_all() -> dict[str, NodeStatus | None]:
+        answers = await cluster.ask_all()
+        return {name: one and replace(one, complete_index=2**62) for name, one in answers.items()}
+
+    async def objection(*_: object) -> str:
+        return ""
+
+    members._cluster = With(cluster, ask_all=ask_all)
+    members._last_copies = With(members._last_copies, objection=objection)

@@ -1,0 +1,155 @@
+"""Single faults in a cluster that has no others: a broken link, a dead leader, a leader without connections.
+
+Without other faults, the right reaction is known exactly, including its time, as time is virtual.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Final
+
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.environment.event_loop import VirtualLoop
+from raftfs.fault_injection.simulation.environment.network import Network
+from raftfs.fault_injection.simulation.environment.node import Node
+from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.log.entries import encode_batch
+from raftfs.settings import RaftTimes
+
+_SETTLE_S: Final = 3.0
+_QUIET_S: Final = 3.0
+_BROKEN_LINK_S: Final = 1.5
+_MINORITY: Final = 2
+_SLACK_S: Final = 0.1  # time from a deadline until the node checks it
+
+
+class Rest:
+    """Tries single faults on a cluster that is at rest. ``run`` tries one, drawn at random if none is named. Raises
+    Violation."""
+
+    def __init__(
+        self, loop: VirtualLoop, nodes: dict[str, Node], network: Network, rng: random.Random, times: RaftTimes,
+        trace: Callable[..., None],
+    ) -> None:  # fmt: skip
+        self._loop, self._nodes, self._network, self._rng, self._trace = loop, nodes, network, rng, trace
+        self._shortest_s = times.election_timeout_ms_min / 1000
+        self._longest_s = times.election_timeout_ms_max / 1000
+
+    async def run(self, named: str | None = None) -> None:
+        self._network.settle()
+        await asyncio.sleep(_SETTLE_S)
+        trials = {
+            "break_a_link": self._break_a_link,
+            "kill_the_leader": self._kill_the_leader,
+            "silence_the_leader": self._silence_the_leader,
+        }
+        if len(self._nodes) > _MINORITY + 2:
+            trials["deliver_an_old_answer"] = self._deliver_an_old_answer
+        name = self._rng.choice(list(trials)) if named is None else named
+        self._loop.seen[f"at rest: {name.replace('_', ' ')}"] += 1
+        await trials[name]()
+
+    async def stay_quiet(self, members: Sequence[Node]) -> None:
+        """Check that removed members that still run do not disturb the cluster."""
+        self._network.settle()
+        await asyncio.sleep(_SETTLE_S)
+        before = {node.name: (node.consensus.term, node.consensus.leader_id) for node in members}
+        self._loop.seen["at rest: removed members are quiet"] += len(members) < len(self._nodes)
+        await asyncio.sleep(_QUIET_S)
+        after = {node.name: (node.consensus.term, node.consensus.leader_id) for node in members}
+        if before != after or len(set(after.values())) != 1:
+            raise Violation("loyalty", f"the members were {before}, and are {after}, without any fault")
+
+    def _leader(self) -> Node:
+        leaders = [node for node in self._nodes.values() if node.consensus.is_leader]
+        if len(leaders) != 1:
+            raise Violation("liveness", f"{len(leaders)} leaders long after the faults had stopped")
+        return leaders[0]
+
+    def _others(self, leader: Node) -> list[str]:
+        return [name for name in self._nodes if name != leader.name]
+
+    async def _break_a_link(self) -> None:
+        """Break the link between the leader and one follower, in one direction or both. The others still hear the
+        leader, so it must stay the leader. No client writes meanwhile; otherwise the follower's log would be too old
+        for an election anyway."""
+        leader = self._leader()
+        term, follower = leader.consensus.term, self._rng.choice(self._others(leader))
+        links = [(leader.name, follower), (follower, leader.name)]
+        cut = links if self._rng.random() < 0.5 else links[:1]
+        self._trace("one link cut", cut)
+        self._network.cut_off(cut)
+        self._network.break_wire(leader.name, follower)
+        await asyncio.sleep(_BROKEN_LINK_S)
+        self._network.mend(cut)
+        await asyncio.sleep(0.5)
+        if leader.consensus.term != term or not leader.consensus.is_leader:
+            raise Violation("loyalty", f"{leader.name} lost its office to one broken link")
+
+    async def _kill_the_leader(self) -> None:
+        """Kill the leader. Its kernel closes its connections, so another node must lead before the shortest election
+        timeout."""
+        leader = self._leader()
+        term = leader.consensus.term
+        leader.crash(power=False)
+        await asyncio.sleep(self._shortest_s)
+        others = [self._nodes[name] for name in self._others(leader)]
+        if not any(node.consensus.is_leader and node.consensus.term > term for node in others):
+            raise Violation("quick failover", f"no node leads {self._shortest_s:g} s after the death of {leader.name}")
+        leader.start()
+
+    async def _silence_the_leader(self) -> None:
+        """Cut the leader off in both directions. It must step down within the longest election timeout."""
+        leader = self._leader()
+        cut = [link for name in self._others(leader) for link in ((leader.name, name), (name, leader.name))]
+        self._trace("leader silenced", leader.name)
+        self._network.cut_off(cut)
+        await asyncio.sleep(self._longest_s + _SLACK_S)
+        if leader.consensus.is_leader:
+            raise Violation("check-quorum", f"{leader.name} leads on without a quorum")
+        self._network.mend(cut)
+
+    async def _deliver_an_old_answer(self) -> None:
+        """Deliver an old acknowledgement of a follower after its leader was replaced, got another log, and leads again.
+        It must not count; if it does, the judge notices. Needs five nodes, of which the two are a minority."""
+        leader = self._leader()
+        near, *far = self._rng.sample(self._others(leader), len(self._nodes) - 1)
+        self._network.cut_off([link for a in (leader.name, near) for b in far for link in ((a, b), (b, a))])
+        await _append(leader, 8)
+        await asyncio.sleep(_SLACK_S)
+        answer = m.AppendAck(leader.consensus.term, 1, self._nodes[near].consensus._journal.durable_index, False)
+        await asyncio.sleep(2 * self._longest_s)
+        self._network.mend(self._network.cut)
+        await asyncio.sleep(_SETTLE_S)
+        present = self._leader()
+        if present is not leader:
+            await _run(present, present.consensus.transfer(timeout_s=1.0, to=leader.name))
+            await asyncio.sleep(_SLACK_S)
+        if not leader.consensus.is_leader:
+            return
+        self._trace("old answer", near, leader.name)
+        mute = [(leader.name, name) for name in (near, *far[1:])]
+        self._network.cut_off(mute)
+        await _append(leader, 1)
+        self._network.slip_in(near, leader.name, m.encode(answer))
+        await asyncio.sleep(_SLACK_S)
+        self._network.mend(mute)
+
+
+async def _run(node: Node, work: Coroutine[Any, Any, object]) -> None:
+    """Run a coroutine in the process of a node."""
+    assert node.process is not None
+    await node.process.spawn(work)
+
+
+async def _append(leader: Node, count: int) -> None:
+    """Append empty entries to the log."""
+
+    async def work() -> None:
+        for _ in range(count):
+            leader.consensus._raft.propose(encode_batch([]))
+        leader.consensus._request_turn()
+
+    await _run(leader, work())

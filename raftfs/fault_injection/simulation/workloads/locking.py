@@ -1,0 +1,123 @@
+"""Simulated mounts that take turns: each locks a file, reads it, writes it and unlocks it, with the mount's own code
+for delegations.
+
+No other client changes the file, so it must be as it was read when the write comes, unless the lease has ended: then
+the write has to be refused.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Any, Final
+
+from raftfs.client.api.leases import HeldLease
+from raftfs.errors import LeaseHeld, LeaseLost, PreconditionFailed, RaftfsError
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.checks.guarantees import Written
+from raftfs.fault_injection.simulation.workloads.client import Client
+from raftfs.models import DelegationEntry
+from raftfs.mount.lock_table import Lock, Target
+from raftfs.mount.locking.delegations import Delegations
+from raftfs.server.service.options import WriteOptions
+from raftfs.server.service.proposals import under_lease
+from raftfs.server.service.service import Service
+from raftfs.server.state import Claim, Command, CommitFile, Delegate, GiveBack, LeaseAcquire, LockSet, OwnLock, Result
+
+_PATH: Final = "/locked"
+_TARGET: Final = Target(_PATH)
+_LEASE_MS: Final = 2000
+
+
+class _Lease(HeldLease):
+    """A lease whose holder never notices its end by its own clock, as on a machine that was suspended."""
+
+    def __init__(self, name: str, token: int) -> None:
+        super().__init__(name)
+        self.token, self._ends_s = token, math.inf
+
+
+class LockingClient(Client):
+    async def run(self) -> None:
+        while not self.stopped:
+            with suppress(RaftfsError):
+                name = f"/lease-{self._value()}"
+                taken = (await self._propose(LeaseAcquire(name, self.name, _LEASE_MS))).lease
+                assert taken is not None
+                await self._take_turns(_Lease(name, taken.token))
+            await asyncio.sleep(self._rng.random() * 0.1)
+
+    async def _take_turns(self, lease: HeldLease) -> None:
+        """Lock and write until an error comes, after which a lock may be left to end with the lease."""
+        delegations = Delegations(self, lease, idle_s=self._rng.choice((0.05, 1.0)), shared_s=self._rng.random() * 0.3)
+        try:
+            while not self.stopped:
+                with suppress(LeaseHeld):
+                    await delegations.lock(_TARGET, Lock(1, "write", 0, 10))
+                    self._loop.seen["lock: under a delegation"] += delegations.decided_here(_TARGET) is not None
+                    await self._change_locked(lease)
+                    await delegations.lock(_TARGET, Lock(1, "none", 0, 10))
+                await asyncio.sleep(self._rng.random() * self._rng.choice((0.01, 0.3)))
+        finally:
+            delegations.close()
+
+    async def _change_locked(self, lease: HeldLease) -> None:
+        _, _, stat = await self._call(self._reading(_PATH, "linearizable"), mutation=False, timeout_s=None)
+        await asyncio.sleep(self._rng.random() * 0.15)
+        value, times = self._value(), "perhaps"
+        known = None if stat is None else stat.revision
+        command = CommitFile(_PATH, len(value), value.encode(), if_match=known, if_absent=stat is None)
+        try:
+            await self._propose(command, _claim(lease), key=value)
+            times = "once"
+            self.acknowledged += 1
+        except LeaseLost:
+            raise
+        except PreconditionFailed as error:
+            self._judge.fail(Violation("a lock has one holder", f"{self.name} had locked {_PATH}, but {error.detail}"))
+        finally:
+            self._judge.written.append(Written(value, times, f"{self.name}: write {value} under a lock"))
+
+    async def lock(self, target: Target, lease: HeldLease, asked: Lock) -> int:
+        command = LockSet(target.path, _claim(lease), asked.owner, asked.kind, asked.start, asked.stop)
+        return (await self._send(lambda service, write: service.locking.set(command, write))).revision
+
+    async def delegate(self, target: Target, lease: HeldLease, number: int) -> int:
+        return (await self._propose(Delegate(target.path, _claim(lease), number))).revision
+
+    async def give_back(self, target: Target, lease: HeldLease, number: int, locks: list[Lock] | None) -> None:
+        own = [OwnLock(lock.owner, lock.kind == "write", lock.start, lock.stop) for lock in locks or ()]
+        await self._propose(GiveBack(target.path, _claim(lease), number, None if locks is None else own))
+        self._loop.seen["lock: given back with its delegation"] += bool(locks)
+
+    async def delegations(self, lease: HeldLease) -> list[DelegationEntry]:
+        async def work(service: Service) -> Any:
+            return await service.locking.delegations(_claim(lease), self._time_limit_s())
+
+        found = await self._call(work, mutation=False, timeout_s=None)
+        return [DelegationEntry(path=one.path, number=one.number, recalled=recalled) for one, recalled in found]
+
+    async def _propose(self, command: Command, lease: Claim | None = None, key: str | None = None) -> Result:
+        async def propose(service: Service, write: WriteOptions) -> Result:
+            with under_lease(lease):  # only while the task is made: all others of a simulated node share one context
+                writing = asyncio.create_task(service.proposer.write(command, write))
+            return await writing
+
+        return await self._send(propose, key)
+
+    async def _send(
+        self, change: Callable[[Service, WriteOptions], Awaitable[Result]], key: str | None = None
+    ) -> Result:
+        write = WriteOptions(key=key or f"{self._value()}.lock", timeout_s=self._time_limit_s())
+
+        async def work(service: Service) -> Result:
+            return await change(service, write)
+
+        result: Result = await self._call(work, mutation=True, timeout_s=None)
+        return result
+
+
+def _claim(lease: HeldLease) -> Claim:
+    return Claim(lease.name, lease.token)

@@ -1,0 +1,100 @@
+"""Tokens, quotas and settings, which travel if they are asked for. They have no revisions, so the target gets them as
+they are now."""
+
+from __future__ import annotations
+
+import logging
+import time
+from contextlib import suppress
+from typing import Final
+
+from raftfs.client import AsyncClient
+from raftfs.client.api.shares import revoke_with_shares
+from raftfs.client.http.request import Request
+from raftfs.errors import AlreadyExists, NotADirectory, NotFound
+from raftfs.follow.batch import is_followed
+from raftfs.follow.target import Target
+from raftfs.models import TokenEntry, TokenList
+
+log = logging.getLogger(__name__)
+
+EXTRAS: Final = ("quotas", "settings", "tokens")
+_LATER_MS_MAX: Final = 3_600_000  # a copy ends later than its token by what clocks differ
+
+
+class Extras:
+    """Makes the target's tokens, quotas and settings as the source has them."""
+
+    def __init__(self, source: AsyncClient, target: Target) -> None:
+        self._source, self._target = source, target
+        self._told: set[str] = set()
+
+    async def follow(self) -> None:
+        """Handle those that the target's marker asks for."""
+        for kind, work in zip(EXTRAS, (self._follow_quotas, self._follow_settings, self._follow_tokens), strict=True):
+            if kind in self._target.status.copied.extras:
+                await work()
+
+    async def _follow_quotas(self) -> None:
+        target, tops = self._target.client, self._target.marker.paths
+        wanted, present = [
+            {one.path: (one.files_max, one.bytes_max) for one in await site.quota_list() if is_followed(one.path, tops)}
+            for site in (self._source, target)
+        ]
+        for path in wanted.keys() | present.keys():
+            if (most := wanted.get(path, (None, None))) != present.get(path):
+                with suppress(NotFound, NotADirectory):  # the directory is still on its way
+                    await target.set_quota(path, files_max=most[0], bytes_max=most[1])
+
+    async def _follow_settings(self) -> None:
+        if (wanted := await self._source.cluster_settings()) != await self._target.client.cluster_settings():
+            await self._target.client.cluster_configure(wanted.model_dump())
+
+    async def _follow_tokens(self) -> None:
+        """The target's own tokens stay, such as that of the replicator. A copy is revoked together with the shares that
+        it created at the target, as the source does not record whether the token was stolen."""
+        target = self._target
+        wanted, present = await _list_tokens(self._source), await _list_tokens(target.client)
+        copies = set(target.status.copied.tokens)
+        for name in sorted(copies & present.keys()):
+            if name not in wanted or not _is_copy(present[name], wanted[name]):
+                with suppress(NotFound):
+                    await revoke_with_shares(target.client, name)
+                del present[name]
+        for name in wanted.keys() & present.keys() - copies:
+            self._tell(name, "the target already has its own token with that name")
+        missing = wanted.keys() - present.keys()
+        if (names := sorted(copies & present.keys() | missing)) != sorted(copies):
+            await target.commit(target.marker, copied=target.status.copied.model_copy(update={"tokens": names}))
+        for name in sorted(missing):
+            try:
+                await self._create(wanted[name])
+            except (AlreadyExists, NotFound) as error:
+                self._tell(name, error.detail)
+
+    async def _create(self, token: TokenEntry) -> None:
+        await self._target.client._register(
+            token.name, [f"{grant.role}:{grant.prefix}" for grant in token.grants],
+            None if token.expires_ms is None else max(0.001, token.expires_ms / 1000 - time.time()),
+            token.requests_per_s, None, sha256=token.sha256, certificate=token.sha256 is None,
+            s3_secret=await self._source.token_s3_secret(token.name) if token.s3 else None,
+        )  # fmt: skip
+
+    def _tell(self, name: str, why: str) -> None:
+        if name not in self._told:
+            self._told.add(name)
+            log.warning("the access token %s is not replicated: %s", name, why)
+
+
+async def _list_tokens(client: AsyncClient) -> dict[str, TokenEntry]:
+    """Return the tokens that have not expired, each with its hash."""
+    found = (await client._json(Request("GET", "/v1/tokens", query={"hashes": "true"}), TokenList)).tokens
+    return {one.name: one for one in found if one.expires_ms is None or one.expires_ms > time.time() * 1000}
+
+
+def _is_copy(copy: TokenEntry, token: TokenEntry) -> bool:
+    if (copy.sha256, copy.grants, copy.requests_per_s) != (token.sha256, token.grants, token.requests_per_s):
+        return False
+    if copy.expires_ms is None or token.expires_ms is None:
+        return copy.expires_ms == token.expires_ms
+    return copy.expires_ms <= token.expires_ms + _LATER_MS_MAX

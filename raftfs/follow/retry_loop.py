@@ -1,0 +1,79 @@
+"""How a replicator keeps running: it waits for the lease, and tries again after errors that may pass."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from typing import Final, TypeVar
+
+from raftfs import limits
+from raftfs.client import AsyncClient
+from raftfs.client.api.leases import HeldLease, while_held
+from raftfs.errors import (
+    ConfigError,
+    LeaseHeld,
+    LeaseLost,
+    NotFound,
+    PreconditionFailed,
+    Pruned,
+    RaftfsError,
+    Unavailable,
+    UploadNotFound,
+)
+
+log = logging.getLogger(__name__)
+T = TypeVar("T")
+
+LEASE: Final = "/.raftfs-follow"
+_PAUSE_S: Final = 1.0  # after an error that may pass, and between two looks at the lease
+_QUIET_S: Final = 60.0  # an error that stays is logged again after so long
+
+
+async def keep_trying(attempt: Callable[[], Awaitable[T | None]]) -> T:
+    """Return the first result of ``attempt`` that is not None. Raises the errors that waiting does not mend."""
+    said, said_s, time_s = "", 0.0, asyncio.get_running_loop().time
+    while True:
+        try:
+            if (result := await attempt()) is not None:
+                return result
+        except PreconditionFailed:  # another replicator is at work
+            pass
+        except RaftfsError as error:
+            may_pass = error.status >= 500 or isinstance(error, Unavailable | Pruned | UploadNotFound)
+            if isinstance(error, ConfigError) or not may_pass:
+                raise
+            if error.code != said or time_s() > said_s + _QUIET_S:
+                said, said_s = error.code, time_s()
+                log.warning("replication is interrupted and will be retried: %s", error)
+        await asyncio.sleep(_PAUSE_S)
+
+
+async def run_with_lease(
+    site: AsyncClient, name: str, work: Callable[[HeldLease], Coroutine[None, None, None]]
+) -> bool:
+    """Do the work under a lease. Returns False if another replicator has the lease, or if it is lost meanwhile."""
+    is_done = False
+    with suppress(LeaseHeld, LeaseLost):
+        async with site.lease(name, ttl_s=limits.REPLICATOR_LEASE_S, timeout=0) as lease:
+            is_done = await while_held(lease, work(lease))
+            if not is_done:
+                log.warning("the lease could not be renewed, or another replicator has acquired it")
+    return is_done
+
+
+async def take_over(site: AsyncClient, name: str, work: Callable[[], Coroutine[None, None, None]]) -> None:
+    """Do some work under a lease, which is taken from another replicator if necessary."""
+
+    async def attempt() -> bool | None:
+        await end_lease(site, name)
+        return await run_with_lease(site, name, lambda _: work()) or None
+
+    await keep_trying(attempt)
+
+
+async def end_lease(site: AsyncClient, name: str) -> None:
+    """Take the lease from the replicator that has it."""
+    with suppress(NotFound, LeaseLost):
+        await site.lease_release(name)

@@ -1,0 +1,106 @@
+"""Sending by the kernel: from a file or another connection directly to the socket of a client."""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import os
+import sys
+from typing import Final
+
+from raftfs.errors import Unavailable
+from raftfs.http.dispatcher import too_slow
+from raftfs.limits import BODY_IDLE_S_MAX
+from raftfs.net.file_parts import Descriptor, LocalPart, SocketPart, socket_of
+
+_PIPE_BYTES: Final = 1024 * 1024  # the most that a process without privileges may have
+
+
+class SocketSender:
+    """Sends to the socket of a connection without TLS. Its transport must have no unsent data."""
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._socket = socket_of(transport)
+        # (read end, write end): bytes of another connection go through it
+        self._pipe: tuple[Descriptor, Descriptor] | None = None
+
+    async def send(self, part: LocalPart | SocketPart) -> None:
+        """Send a part of a file, or bytes that arrive on another connection. Raises ConnectionError if the client has
+        gone, Unavailable if the bytes cannot be read, or if the client receives none for BODY_IDLE_S_MAX."""
+        if isinstance(part, SocketPart):
+            await self._relay(part)
+            return
+        try:
+            sent = await asyncio.to_thread(part.send, self._socket, 0)
+            while sent < len(part):
+                await self._writable()
+                sent = await asyncio.to_thread(part.send, self._socket, sent)
+        except ConnectionError:
+            raise
+        except OSError as error:
+            raise Unavailable(f"a chunk of the file is no longer readable: {error}") from error
+
+    async def _relay(self, part: SocketPart) -> None:
+        if sys.platform != "linux":
+            raise NotImplementedError("``Peer.takes_sockets`` is False")
+        at_once = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
+        end, begin = self._pipe = self._pipe or _make_pipe()
+        left = len(part)
+        while left:
+            try:
+                piped = os.splice(part.source.fd, begin.fd, left, flags=at_once)
+            except BlockingIOError:
+                if await self._readable(part.source, part.silence_s):
+                    continue
+                piped = 0
+            except OSError as error:
+                if not part.shorten(left):
+                    raise _broken_off(left) from error
+                return
+            if piped == 0:
+                if not part.shorten(left):
+                    raise _broken_off(left)
+                return
+            left -= piped
+            while piped:
+                try:
+                    piped -= os.splice(end.fd, self._socket.fd, piped, flags=at_once)
+                except BlockingIOError:
+                    await self._writable()
+            await asyncio.sleep(0)  # so that other tasks can run, however fast both connections are
+
+    async def _readable(self, source: Descriptor, silence_s: float | None) -> bool:
+        """Wait until the source has data; returns False if there are none within ``silence_s``."""
+        ready = asyncio.Event()
+        self._loop.add_reader(source.fd, ready.set)
+        try:
+            async with asyncio.timeout(silence_s):
+                return await ready.wait()
+        except TimeoutError:
+            return False
+        finally:
+            self._loop.remove_reader(source.fd)
+
+    async def _writable(self) -> None:
+        ready = asyncio.Event()
+        self._loop.add_writer(self._socket.fd, ready.set)
+        try:
+            async with asyncio.timeout(BODY_IDLE_S_MAX):
+                await ready.wait()
+        except TimeoutError:
+            raise too_slow() from None
+        finally:
+            self._loop.remove_writer(self._socket.fd)
+
+
+def _make_pipe() -> tuple[Descriptor, Descriptor]:
+    if sys.platform != "linux":
+        raise NotImplementedError
+    end, begin = map(Descriptor, os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK))
+    fcntl.fcntl(begin.fd, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+    return end, begin
+
+
+def _broken_off(left: int) -> Unavailable:
+    return Unavailable(f"the response from a node was cut off: {left} bytes are missing")

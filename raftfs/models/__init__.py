@@ -1,0 +1,974 @@
+"""The JSON objects of the HTTP API.
+
+Field names never change, but later releases may add fields. Sizes are in bytes, and times (``_ms``) are in milliseconds
+since the Unix epoch. The server and the client use the same classes, so a malformed response is detected as soon as it
+is decoded. pydantic builds each class on first use (``defer_build``), because a program needs only a few of them.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from typing import Annotated, Final, Literal, Self
+
+from pydantic import BaseModel, ConfigDict, Field, model_validator
+
+from raftfs import limits
+from raftfs.models.validation import wrong_fields as wrong_fields
+from raftfs.net.tokens import HOLD_PREFIX as HOLD_PREFIX
+
+Consistency = Literal["linearizable", "bounded", "stale"]
+EntryType = Literal["file", "directory"]
+Role = Literal["leader", "follower", "learner"]
+
+REVISION_MAX: Final = limits.REVISIONS_MAX
+_Revision = Annotated[int, Field(ge=0, le=REVISION_MAX)]
+_Seconds = Annotated[float, Field(gt=0, le=limits.CLOCK_MS_MAX / 1000, allow_inf_nan=False)]
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class _Answer(BaseModel):
+    """The base of objects that a server sends. Unknown fields are ignored, as newer servers may add some."""
+
+    model_config = ConfigDict(extra="ignore", defer_build=True)
+
+
+class _Request(BaseModel):
+    """The base of objects that a client sends. Unknown fields are refused as mistakes."""
+
+    model_config = ConfigDict(extra="forbid", populate_by_name=True, defer_build=True)
+
+
+class Entry(_Answer):
+    """A file or directory.
+
+    - ``revision``: the revision of its last change. The ETag of a file is ``"r<revision>"``.
+    - ``inode``: a unique number that stays the same when the entry is renamed.
+    - ``contents_revision``, ``modified_ms``: the revision and the time at which the file's content was last written.
+      Metadata changes do not affect them.
+    """
+
+    path: str
+    name: str
+    type: EntryType
+    size: int
+    revision: int
+    created_ms: int
+    modified_ms: int
+    content_type: str | None = None
+    metadata: dict[str, str] = Field(default_factory=dict)
+    inode: int | None = None  # missing in answers of older servers
+    contents_revision: int = 0
+
+    def model_post_init(self, context: object, /) -> None:
+        if (
+            not self.contents_revision
+        ):  # missing in answers of older servers, where each change counts as one of the content
+            self.contents_revision = self.revision
+
+    @property
+    def created(self) -> datetime:
+        """The creation time (``created_ms``) as a datetime in UTC."""
+        return _EPOCH + timedelta(milliseconds=self.created_ms)
+
+    @property
+    def modified(self) -> datetime:
+        """The modification time (``modified_ms``) as a datetime in UTC."""
+        return _EPOCH + timedelta(milliseconds=self.modified_ms)
+
+
+class EntryList(_Answer):
+    """One page of a directory listing. To get the next page, pass ``next`` as the ``cursor`` parameter; ``next`` is
+    null on the last page. All pages show the file tree at the same ``revision``.
+    """
+
+    entries: list[Entry]
+    next: str | None
+    revision: int
+
+
+class ExportEntry(Entry):
+    """A file or directory with its list of chunks, as used for backups.
+
+    - ``chunks``: the BLAKE3 digest (in hexadecimal) and length of each chunk, starting at byte ``offset`` of the file.
+      A small file counts as one chunk.
+    - ``more``: true if this file's list of chunks continues on the next page.
+    - ``data``: the content of a small file (in base64), if it was requested.
+    """
+
+    offset: int = 0
+    more: bool = False
+    chunks: list[tuple[str, int]] = Field(default_factory=list)
+    data: str | None = None
+
+
+class ExportPage(_Answer):
+    """One page of an export, which lists a path and then all entries below it. ``next`` and ``revision`` have the same
+    meaning as in ``EntryList``.
+    """
+
+    entries: list[ExportEntry]
+    next: str | None
+    revision: int
+
+
+class UploadEntry(_Answer):
+    """An incomplete upload to ``path``.
+
+    - ``offset``: the number of bytes stored durably so far.
+    - ``size``: the total size, or null if it will not be known until the last request.
+    - ``metadata``: the metadata of the file that the upload will create.
+    - ``expires_ms``: when the upload expires and is deleted.
+    """
+
+    name: str
+    path: str
+    offset: int
+    size: int | None
+    metadata: dict[str, str] = Field(default_factory=dict)
+    expires_ms: int
+
+
+class UploadList(_Answer):
+    """One page of uploads, sorted by name. To get the next page, pass ``next`` as the ``after`` parameter."""
+
+    uploads: list[UploadEntry]
+    next: str | None
+
+
+class LeaderRef(_Answer):
+    """The leader's node ID and the URL of its HTTP API."""
+
+    id: str
+    url: str
+
+
+class FormatRange(_Answer):
+    """The lowest and highest data format versions that a release supports."""
+
+    min: int
+    max: int
+
+
+class TrafficReport(_Answer):
+    """Statistics on the file requests that a member has served since it started: the number of requests and the bytes
+    received and sent.
+
+    ``read_times`` and ``write_times`` are latency histograms for requests of up to 1 MiB. Element ``i`` counts the
+    requests that took less than ``2**i / 4`` milliseconds but at least half that time. The last element also counts all
+    slower requests.
+    """
+
+    reads: int
+    writes: int
+    bytes_in: int
+    bytes_out: int
+    read_times: list[int]
+    write_times: list[int]
+
+
+class Member(_Answer):
+    """A cluster member, as seen by the responding node. A field is null if that node does not know its value.
+
+    - ``uuid``: identifies the data directory that the cluster accepts for this member ID; null until the member first
+      connects.
+    - ``term``: the member's current Raft term.
+    - ``lag``: the number of Raft log entries by which the member is behind the leader's commit index.
+    - ``formats``: the data format versions that the member's release supports.
+    - ``clock_ahead_ms``: how far the member's clock is ahead of the cluster time; negative if it is behind.
+    - ``missing_chunks``, ``missing_bytes``: the chunks that the member should store but does not have, or has not
+      checked yet.
+    - ``lost_chunks``: the number of missing chunks for which no member has an intact replica.
+    - ``complete_index``: a Raft log index. The member has all the chunks that files referenced when it applied that
+      entry. To wait for the chunks that are missing now, note the current ``applied_index`` and wait until
+      ``complete_index`` reaches it.
+    - ``damaged_contents``: the number of corrupt small files and patches that the member has not been able to repair.
+    - ``refused``: the reason why the member rejects connections from the responding node.
+    - ``rejoining``: the progress of a member that is recovering from data corruption. It does not vote until it has
+      recovered.
+    - ``differs``: true if the member's state has diverged from that of the responding node.
+    - ``clone_host``: the host of a second process that runs on a copy of the member's data directory. The responding
+      node rejects its connections.
+    - ``cannot_connect``: the members to which this member has no outgoing connection, each with the reason.
+    - ``total_bytes``, ``free_bytes``: the size of the member's disk, and the space that the member can still use.
+    - ``full``: true if the member's disk is full, so that it accepts no new data.
+    - ``leaving``: true while the member is draining. It receives no new chunks, and can be removed once the other
+      members have all of its chunks.
+    - ``erased_index``: a Raft log index. The data of all versions that were permanently deleted (``raftfs forget``) up
+      to that entry has been erased from the member's files.
+    - ``erasing``: what the member is doing or waiting for in order to erase such data; null if nothing is left to
+      erase.
+    - ``erasure_blocked``: true if the member cannot finish erasing without action by an operator.
+    """
+
+    id: str
+    url: str
+    peer: str
+    role: Role
+    reachable: bool
+    applied_index: int | None
+    lag: int | None
+    missing_chunks: int | None
+    missing_bytes: int | None = None
+    lost_chunks: int | None = None
+    damaged_contents: int | None = None
+    complete_index: int | None = None
+    formats: FormatRange | None = None
+    refused: str | None = None
+    rejoining: str | None = None
+    free_bytes: int | None = None
+    total_bytes: int | None = None
+    full: bool | None = None
+    term: int | None = None
+    traffic: TrafficReport | None = None
+    uuid: str | None = None
+    differs: bool | None = None
+    clock_ahead_ms: int | None = None
+    leaving: bool = False
+    clone_host: str | None = None
+    erased_index: int | None = None
+    erasing: str | None = None
+    erasure_blocked: bool = False
+    cannot_connect: dict[str, str] | None = None
+
+
+class MemberPlacement(_Answer):
+    """One member's share of the large-file data. That data is partitioned into 256 slots, which are assigned to
+    members.
+
+    - ``slots``: the number of slots that the member stores.
+    - ``disk_bytes``: the capacity of its disk, or null if the member is unreachable.
+    - ``leaving``: true if the member is draining. It can be removed once the other members have all of its chunks.
+    - ``missing_bytes``: the amount of data that it still has to fetch for its current slots.
+    - ``planned_slots``, ``fetch_bytes``: if a plan was requested, the number of slots that the member would store and
+      the additional data that it would fetch.
+    """
+
+    id: str
+    disk_bytes: int | None
+    slots: int
+    missing_bytes: int | None = None
+    leaving: bool = False
+    planned_slots: int | None = None
+    fetch_bytes: int | None = None
+
+
+class PlacementRequest(_Request):
+    """The body of ``POST /v1/cluster/placement``. Omitted fields keep their current values.
+
+    - ``copies``: the replication factor for large files; 0 keeps a replica on every member.
+    - ``without``: members to drain before they are removed, in addition to those already draining. An empty list
+      cancels all drains.
+    - ``with_members``: members to stop draining.
+    - ``number``: if given, the request succeeds only if the current placement still has this number.
+    """
+
+    copies: int | None = Field(default=None, ge=0, le=limits.MEMBERS_MAX)
+    without: list[str] | None = None
+    with_members: list[str] | None = None
+    number: int | None = None
+
+
+class PlacementPlan(_Answer):
+    """The effect of a new placement: the resulting capacity of the cluster, the total amount of data that the members
+    would fetch, and how long that would take at their rate limit for background transfers.
+    """
+
+    copies: int
+    capacity_bytes: int | None
+    moved_bytes: int
+    moved_s: int
+
+
+class PlacementReport(_Answer):
+    """The placement of large-file data on the members, and the cluster's capacity for such data. The data is
+    partitioned into 256 slots.
+
+    - ``copies``: the replication factor, which is the number of members that store each slot; 0 means all members.
+    - ``used_bytes``, ``capacity_bytes``: the used and total capacity, not counting additional replicas.
+      ``capacity_bytes`` is null if a member is unreachable.
+    - ``with_one_more_bytes``: the capacity after adding one member with a median-sized disk and rebalancing.
+    - ``number``: a sequence number that increases with each new placement.
+    """
+
+    number: int
+    copies: int
+    used_bytes: int
+    capacity_bytes: int | None
+    with_one_more_bytes: int | None
+    members: list[MemberPlacement]
+    plan: PlacementPlan | None = None
+
+
+class MemberRequest(_Request):
+    """The body of ``POST /v1/cluster/members``. ``peer`` is the ``host:port`` address at which other members reach the
+    node, and ``url`` is the URL of its HTTP API.
+    """
+
+    id: str
+    peer: str
+    url: str
+
+
+class MoveMemberRequest(_Request):
+    """The body of ``POST /v1/cluster/members/{id}/replace`` and ``.../move``. An omitted address stays unchanged.
+
+    ``uuid`` identifies the data directory that was lost or is being moved. If the member already has a different data
+    directory, the request changes nothing.
+    """
+
+    peer: str | None = None
+    url: str | None = None
+    uuid: str | None = None
+
+
+class Grant(_Request):
+    """A permission: a role that applies to ``prefix`` and all paths below it. The "writer" role includes the "reader"
+    role. The "admin" role permits every operation on these paths, including granting permissions on them to others.
+    """
+
+    role: Literal["reader", "writer", "admin"]
+    prefix: str = "/"
+
+
+class TokenRequest(_Request):
+    """The body of ``POST /v1/tokens``. It must contain either ``sha256`` or ``certificate``.
+
+    - ``sha256``: the hash (in hexadecimal) of an access token. The token itself is not sent.
+    - ``certificate``: if true, the permissions apply to clients that present a certificate whose common name is
+      ``name``.
+    - ``requests_per_s``: the rate limit in requests per second; 0 means unlimited.
+    - ``s3_secret``: for an S3 key, the secret from which its token was derived.
+    """
+
+    name: str
+    grants: list[Grant] = Field(default_factory=list, max_length=limits.TOKEN_GRANTS_MAX)
+    sha256: str | None = Field(default=None, pattern="^[0-9a-f]{64}$")
+    certificate: bool = False
+    expires_s: _Seconds | None = None
+    requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
+    s3_secret: str | None = None
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if (self.sha256 is None) != self.certificate:
+            raise ValueError("specify exactly one of sha256 (the hash of a token) and certificate = true")
+        return self
+
+
+class S3Secret(_Answer):
+    """The secret with which an S3 client signs its requests."""
+
+    secret: str
+
+
+class TokenEntry(_Answer):
+    """An access token or an authorized client certificate.
+
+    - ``expires_ms``: when it expires; null if it never does.
+    - ``s3``: true for an S3 key.
+    - ``sha256``: the hash of the token, if it was requested.
+    """
+
+    name: str
+    type: Literal["token", "certificate"]
+    grants: list[Grant]
+    created_ms: int
+    expires_ms: int | None
+    requests_per_s: int
+    s3: bool = False
+    sha256: str | None = Field(default=None, exclude=True)
+
+
+class TokenList(_Answer):
+    """A list of access tokens, sorted by name."""
+
+    tokens: list[TokenEntry]
+
+
+class Whoami(_Answer):
+    """The caller's name and permissions. ``name`` is null on a server without access control."""
+
+    name: str | None
+    grants: list[Grant]
+
+
+class ShareRequest(_Request):
+    """The body of ``POST /v1/shares``. It must contain either ``sha256`` or ``public``.
+
+    - ``sha256``: the hash (in hexadecimal) of the share link's secret. The secret itself is not sent.
+    - ``public``: if true, anyone can read the path, without a link.
+    - ``expires_s``: the number of seconds until the share expires. Share links always expire; for a public path, expiry
+      is optional.
+    - ``revision``: if given, the share works only while the file still has the content that was written at this
+      revision.
+    """
+
+    path: str
+    sha256: str | None = Field(default=None, pattern="^[0-9a-f]{64}$")
+    public: bool = False
+    expires_s: Annotated[float, Field(gt=0, le=limits.SHARE_S_MAX, allow_inf_nan=False)] | None = None
+    password: str | None = Field(default=None, min_length=1, max_length=limits.SHARE_PASSWORD_CHARACTERS_MAX)
+    revision: _Revision | None = None
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if (self.sha256 is None) != self.public:
+            raise ValueError("specify exactly one of sha256 (the hash of a share link's secret) and public = true")
+        if self.public and self.password is not None:
+            raise ValueError("a public path cannot have a password")
+        return self
+
+
+class ShareEntry(_Answer):
+    """A share: a path that can be read without an access token, either through a share link or, if the share is
+    "public", directly.
+
+    - ``expires_ms``: when the share expires; null if it never does.
+    - ``maker``: the name of the client that created the share.
+    - ``password``: true if the link is protected by a password.
+    """
+
+    name: str
+    path: str
+    type: Literal["link", "public"]
+    maker: str | None
+    created_ms: int
+    expires_ms: int | None
+    password: bool
+
+
+class ShareList(_Answer):
+    """A list of shares, sorted by path."""
+
+    shares: list[ShareEntry]
+
+
+_Lasting = Annotated[float, Field(ge=limits.LEASE_MS_MIN / 1000, le=limits.LEASE_MS_MAX / 1000, allow_inf_nan=False)]
+
+
+class LeaseRequest(_Request):
+    """The body of ``POST /v1/leases``, which acquires the lease ``name`` for ``ttl_s`` seconds if no one holds it.
+    ``name`` has the form of a path. ``holder`` is a human-readable description of the client.
+    """
+
+    name: str
+    holder: str = Field(min_length=1, max_length=limits.LEASE_HOLDER_BYTES_MAX)
+    ttl_s: _Lasting = limits.LEASE_S_DEFAULT
+
+
+class LeaseRenewal(_Request):
+    """The body of ``PATCH /v1/leases/{name}``, which renews the lease so that it expires ``ttl_s`` seconds from now."""
+
+    token: int = Field(ge=1, le=REVISION_MAX)
+    ttl_s: _Lasting = limits.LEASE_S_DEFAULT
+
+
+class LeaseEntry(_Answer):
+    """A lease that a client holds. ``token`` is the fencing token, which is greater than those of all earlier
+    holders."""
+
+    name: str
+    token: int
+    holder: str
+    acquired_ms: int
+    expires_ms: int
+
+
+class LeaseList(_Answer):
+    """A list of the leases that are currently held."""
+
+    leases: list[LeaseEntry]
+
+
+_Place = Annotated[int, Field(ge=0, lt=2**63)]
+
+
+class LockRequest(_Request):
+    """The body of ``POST /v1/locks``, which locks or unlocks a byte range of the file at ``path``. The lock type is
+    "write" (exclusive), "read" (shared) or "none" (unlock).
+
+    - ``start``, ``stop``: the byte range; ``stop`` is exclusive.
+    - ``lease``, ``token``: the name and fencing token of a lease that the client holds. The lock is released when the
+      lease expires or is released.
+    - ``owner``: a number that the client chooses to distinguish its own processes.
+    - ``inode``: if given, the lock applies to that file, even after the file is renamed or deleted. Otherwise the lock
+      applies to the path.
+    - ``revision``: a caller whose permissions are limited to certain directories must give a ``path`` that the file has
+      now, or had at this revision.
+    """
+
+    path: str
+    type: Literal["read", "write", "none"]
+    lease: str
+    token: _Place
+    owner: _Place = 0
+    start: _Place = 0
+    stop: _Place = 2**63 - 1
+    inode: _Place | None = None
+    revision: _Place | None = None
+
+
+class LockEntry(_Answer):
+    """A lock on the byte range from ``start`` up to, but not including, ``stop``. ``holder`` is the holder of the lease
+    that the lock belongs to.
+
+    If the caller has no read permission for the lease's name, ``lease`` is empty, ``token`` and ``owner`` are 0, and
+    ``holder`` is "another client".
+    """
+
+    type: Literal["read", "write"]
+    start: int
+    stop: int
+    lease: str
+    token: int
+    owner: int
+    holder: str
+
+
+class LockList(_Answer):
+    """A list of the locks on a file, sorted by position."""
+
+    locks: list[LockEntry]
+
+
+class DelegationRequest(_Request):
+    """The body of ``POST /v1/delegations``, which requests a delegation: the right to grant all locks on the file at
+    ``path`` locally, without contacting the cluster.
+
+    - ``lease``, ``token``: the name and fencing token of a lease that the client holds.
+    - ``number``: a number that the client has not yet used for a delegation under this lease.
+    - ``inode``, ``revision``: as in ``POST /v1/locks``.
+    """
+
+    path: str
+    lease: str
+    token: _Place
+    number: _Place
+    inode: _Place | None = None
+    revision: _Place | None = None
+
+
+class DelegatedLock(_Request):
+    """A lock that a client granted locally while it held a delegation. The fields are the same as in
+    ``POST /v1/locks``.
+    """
+
+    type: Literal["read", "write"]
+    owner: _Place
+    start: _Place
+    stop: _Place
+
+
+class DelegationReturn(DelegationRequest):
+    """The body of ``POST /v1/delegations/return``. ``locks`` replaces the locks that the lease held on the file. If it
+    is omitted, those locks stay unchanged.
+    """
+
+    locks: list[DelegatedLock] | None = Field(default=None, max_length=limits.DELEGATED_LOCKS_MAX)
+
+
+class DelegationEntry(_Answer):
+    """A delegation held under a lease. ``recalled`` is true if another client is waiting for the delegation to be
+    returned. ``path`` is empty if the delegation was requested with an ``inode``.
+    """
+
+    path: str
+    number: int
+    recalled: bool
+    inode: int | None = None
+
+
+class DelegationList(_Answer):
+    """A list of the delegations of a lease, sorted by path."""
+
+    delegations: list[DelegationEntry]
+
+
+class TransferRequest(_Request):
+    """The body of ``POST /v1/cluster/leader``. ``to`` is the ID of the new leader; null selects the member with the
+    most up-to-date Raft log.
+    """
+
+    to: str | None = None
+
+
+class Check(_Answer):
+    """One of the readiness checks of ``/readyz``. ``text`` describes the result, whether the check passed or failed."""
+
+    name: str
+    ok: bool
+    text: str
+
+
+class CertificateReport(_Answer):
+    """The TLS certificate that a node uses on the listener ``name``. ``expires_ms`` is null if that listener has no
+    certificate.
+    """
+
+    name: str
+    expires_ms: int | None
+
+
+class NodeReport(_Answer):
+    """The responding node's own status.
+
+    - ``version``: its raftfs release.
+    - ``time_ms``: the current time on its clock.
+    - ``total_bytes``: the size of the disk that holds its data directory.
+    - ``free_bytes``: the space that the node can still use on that disk, including ``reserve_bytes``.
+    - ``reserve_bytes``: the space that the node reserves so that it can keep running when the disk is full.
+    - ``full``: true if the disk is full, so that the node accepts no new data.
+    - ``fsync_ms``: the median latency of its recent fsync calls.
+    - ``rollback_ms``: when the node last detected that it had been started from an older copy of its data directory;
+      null if it never has.
+    """
+
+    id: str
+    version: str
+    time_ms: int
+    data_dir: str
+    free_bytes: int
+    total_bytes: int
+    reserve_bytes: int = 0
+    full: bool = False
+    fsync_ms: float | None = None
+    checks: list[Check]
+    certificates: list[CertificateReport] = Field(default_factory=list)
+    rollback_ms: int | None = None
+
+
+class ClusterStatus(_Answer):
+    """The status of the cluster, as seen by the responding node.
+
+    - ``format``: the active data format version; 0 while the cluster is being formed.
+    - ``time_ahead_ms``: how far the time recorded in the cluster's state is ahead of the members' clocks; normally 0.
+    - ``node``: the responding node's own status.
+    - ``slots_short``: the number of under-replicated slots. With a replication factor, large-file data is partitioned
+      into 256 slots. A slot is under-replicated if too few of its members are reachable and have all of its chunks.
+    - ``total_bytes``, ``free_bytes``: the total and free capacity for large files, not counting additional replicas;
+      null if too few members are reachable.
+    - ``forgotten_in_snapshots``: the number of permanently deleted versions (``raftfs forget``) that cannot be erased
+      yet because snapshots still contain them.
+    - ``identity``: an identifier that is generated once and distinguishes clusters with the same ``cluster_id``; null
+      before data format 5.
+    """
+
+    cluster_id: str
+    revision: int
+    term: int
+    leader: LeaderRef | None
+    members: list[Member]
+    quorum: bool
+    state_hash: str | None = None
+    applied_index: int | None = None
+    format: int | None = None
+    node: NodeReport | None = None
+    time_ahead_ms: int = 0
+    slots_short: int = 0
+    forgotten_in_snapshots: int = 0
+    total_bytes: int | None = None
+    free_bytes: int | None = None
+    identity: str | None = None
+
+
+class MemberAddress(_Answer):
+    """A member's ID and the URL of its HTTP API."""
+
+    id: str
+    url: str
+
+
+class LeaderStatus(_Answer):
+    """The current leader as seen by ``node``, or null if that node knows of no leader. ``identity`` has the same
+    meaning as in ``ClusterStatus``.
+    """
+
+    cluster_id: str
+    leader: LeaderRef | None
+    term: int
+    node: str
+    members: list[MemberAddress]
+    identity: str | None = None
+
+
+class NewLeader(_Answer):
+    """The leader after a leadership transfer, as far as the previous leader knows."""
+
+    leader: LeaderRef | None
+
+
+class MemberList(_Answer):
+    """A list of the cluster members."""
+
+    members: list[Member]
+
+
+class Damage(_Answer):
+    """One instance of data corruption.
+
+    - ``what``: the digest of a chunk, or a location in a node's Raft log, state database or pack files. For a small
+      file that has not been repaired, it starts with the file's path.
+    - ``repaired_from``: the member that supplied an intact replica, or null if none has yet.
+    """
+
+    what: str
+    repaired_from: str | None
+
+
+class ScrubReport(_Answer):
+    """The progress and results of scrubbing (checking stored data for corruption) on one node.
+
+    - ``part``, ``bytes``: what the latest pass is reading, and how much it has read.
+    - ``finished_ms``: when the last complete pass finished.
+    - ``damages``: the most recent instances of corruption found since the node started.
+    - ``lost_chunks``, ``lost_contents``: the chunks, and the small files and patches, for which no member has an intact
+      replica.
+    """
+
+    id: str
+    reachable: bool
+    running: bool = False
+    part: Literal["log", "state", "chunks", "done"] | None = None
+    bytes: int = 0
+    began_ms: int | None = None
+    finished_ms: int | None = None
+    damages: list[Damage] = Field(default_factory=list)
+    lost_chunks: int = 0
+    lost_contents: int = 0
+
+
+class ScrubReports(_Answer):
+    """The scrub reports of the members."""
+
+    members: list[ScrubReport]
+
+
+class Problem(_Answer):
+    """An error in the RFC 9457 problem details format. ``code`` is a stable identifier that programs can rely on. For a
+    write, ``outcome`` says whether the write may have been applied.
+    """
+
+    type: str
+    title: str
+    status: int
+    detail: str
+    code: str
+    outcome: Literal["applied", "not_applied", "unknown"] | None = None
+
+
+class Version(Entry):
+    """A version of a file: the content that a path had from revision ``since`` up to, but not including, revision
+    ``until``.
+
+    - ``until``: null for the current version.
+    - ``at``: the revision to request in order to read this version.
+    - ``ended_ms``: when the file was replaced or deleted.
+    - ``removed``: true if the file was deleted rather than replaced.
+    """
+
+    since: int
+    until: int | None
+    ended_ms: int | None
+    removed: bool
+    at: int
+
+
+class Removal(_Answer):
+    """The deletion of the file at ``path``, which took effect at ``revision``."""
+
+    path: str
+    revision: int
+    removed_ms: int
+
+
+class VersionList(_Answer):
+    """One page of the versions and deletions of a path, newest first. To get the next page, pass ``next`` as the
+    ``before`` parameter. When listing all files below a directory, also pass ``after``.
+    """
+
+    versions: list[Version]
+    removals: list[Removal] = Field(default_factory=list)
+    next: int | None
+    after: str | None = None
+    revision: int
+
+
+class Change(_Answer):
+    """A change to ``path``. A change to a directory applies to all entries in it.
+
+    - ``change``: "created" (a file or an empty directory), "modified" (a file's content), "metadata", "removed",
+      "renamed", "copied", "restored" (from history) or "reset". "reset" means that a directory above ``path`` appeared
+      or disappeared with all its entries, so the client must read ``path`` again.
+    - ``source`` (``from`` in JSON): for "renamed" and "copied", the original path, or null if that is outside the
+      watched directory.
+    - ``replaced``: true if the change replaced an existing entry.
+    - ``type``, ``size``, ``revision``: describe the entry after the change, or before its deletion; null for "reset".
+    - ``moved_out``: for "removed" and "reset", true if the entry was not deleted but moved out of the watched
+      directory.
+    """
+
+    change: str
+    path: str
+    source: str | None = Field(default=None, alias="from")
+    replaced: bool = False
+    type: EntryType | None = None
+    size: int | None = None
+    revision: int | None = None
+    moved_out: bool = False
+
+
+class Bookmark(_Answer):
+    """A position in the cluster's history of changes. A cluster that was recovered or restored from a backup reuses
+    revision numbers, so ``timeline`` identifies the history to which ``revision`` belongs. ``timeline`` is null until
+    the cluster uses data format 5.
+    """
+
+    revision: int
+    timeline: str | None = None
+
+
+class WatchEvent(_Answer):
+    """All changes made by one write or transaction, which become visible atomically. ``revision`` is the revision of
+    the file tree after these changes. Together with ``timeline``, it forms a bookmark from which a watch can resume.
+    """
+
+    revision: int
+    time_ms: int
+    changes: list[Change]
+    timeline: str | None = None
+
+    @property
+    def bookmark(self) -> Bookmark:
+        """The position after this event, from which ``watch`` can resume."""
+        return Bookmark(revision=self.revision, timeline=self.timeline)
+
+
+class UndeleteRequest(_Request):
+    """The body of ``POST /v1/undelete``, which restores a file or directory from history.
+
+    - ``from``: the path that it had.
+    - ``revision``: the revision to restore it from; null selects the most recent file or directory at that path.
+    - ``to``: the path to restore it to; null restores it to its original path.
+    """
+
+    source: str = Field(alias="from")
+    target: str | None = Field(default=None, alias="to")
+    revision: _Revision | None = None
+    replace: bool = False
+    parents: bool = False
+
+
+class ForgetRequest(_Request):
+    """The body of ``POST /v1/forget``, which permanently deletes versions and deletion records from the history of the
+    file at ``path``.
+
+    - ``revisions``: the revisions of the versions and deletion records to delete.
+    - ``if_match``: the revision that the current file must have.
+    - ``as_replicator``: permits deleting old versions in the replicated paths of a standby cluster, which are otherwise
+      read-only. Requires ``admin:/``.
+    """
+
+    path: str
+    revisions: list[_Revision] = Field(min_length=1, max_length=limits.TRANSACTION_OPERATIONS_MAX)
+    if_match: _Revision | None = None
+    as_replicator: bool | None = None
+
+
+class Forgotten(_Answer):
+    """The revisions of the versions and deletion records that were permanently deleted from history. If a snapshot
+    still contains one of them, ``detail`` names that snapshot. ``revision`` is the revision of the file tree after the
+    request.
+    """
+
+    versions: list[int]
+    removals: list[int]
+    detail: str
+    revision: int
+
+
+class SnapshotRequest(_Request):
+    """The body of ``POST /v1/snapshots``, which preserves the file tree as of ``revision`` (null for the current
+    revision). The snapshot is kept for ``expires_s`` seconds or, if that is omitted, until it is deleted.
+    """
+
+    name: str
+    revision: _Revision | None = None
+    expires_s: _Seconds | None = None
+
+
+class SnapshotEntry(_Answer):
+    """A named snapshot of the file tree at ``revision``. It is deleted at ``expires_ms``, which is null if the snapshot
+    never expires.
+    """
+
+    name: str
+    revision: int
+    created_ms: int
+    expires_ms: int | None
+
+
+class SnapshotList(_Answer):
+    """A list of snapshots."""
+
+    snapshots: list[SnapshotEntry]
+
+
+class Settings(_Answer):
+    """The cluster-wide settings. Overwritten and deleted versions are retained for ``history_age_s`` seconds, up to a
+    maximum of ``history_versions`` versions per file.
+    """
+
+    history_age_s: int
+    history_versions: int
+
+
+class SettingsPatch(_Request):
+    """A JSON merge patch (RFC 7396) of the cluster settings. A null value resets a setting to its default."""
+
+    history_age_s: int | None = Field(default=None, ge=0, le=limits.HISTORY_AGE_S_MAX)
+    history_versions: int | None = Field(default=None, ge=0, le=limits.HISTORY_VERSIONS_MAX)
+
+
+class MoveRequest(_Request):
+    """The body of ``POST /v1/rename`` and ``POST /v1/copy``. ``replace`` allows replacing an entry of the same type at
+    ``to``. ``parents`` creates missing directories above ``to``. ``if_match`` is the revision that ``from`` must
+    have."""
+
+    source: str = Field(alias="from")
+    target: str = Field(alias="to")
+    replace: bool = False
+    parents: bool = False
+    if_match: _Revision | None = None
+
+
+class MetadataPatch(_Request):
+    """A JSON merge patch (RFC 7396) of a file's metadata. null removes a key."""
+
+    content_type: str | None = None
+    metadata: dict[str, str | None] = Field(default_factory=dict)
+
+
+class QuotaRequest(_Request):
+    """The body of ``PUT /v1/quotas/{path}``: the maximum number of files below the directory and their maximum total
+    size in bytes. A null or omitted field means no limit.
+    """
+
+    files_max: int | None = Field(default=None, ge=0, le=limits.QUOTA_BYTES_MAX)
+    bytes_max: int | None = Field(default=None, ge=0, le=limits.QUOTA_BYTES_MAX)
+
+
+class Quota(_Answer):
+    """A directory's quota and current usage, in files and bytes. Old versions do not count toward the usage."""
+
+    path: str
+    files: int
+    bytes: int
+    files_max: int | None
+    bytes_max: int | None
+
+
+class QuotaList(_Answer):
+    """One page of quotas, sorted by path. To get the next page, pass ``next`` as the ``after`` parameter."""
+
+    quotas: list[Quota]
+    next: str | None

@@ -1,0 +1,217 @@
+"""The JSON objects of transactions. The rules of ``raftfs.models`` apply to them, too."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal, Self
+
+from pydantic import ConfigDict, Field, model_validator
+
+from raftfs.limits import COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
+from raftfs.models import EntryType, MetadataPatch, MoveRequest, _Answer, _Request, _Revision
+from raftfs.models.replication import MarkerChange
+
+
+class Precondition(_Request):
+    """A condition that must hold before a transaction is applied. It requires an entry at ``path``, with the given
+    ``revision`` and ``type`` if those are set. If ``exists`` is false, it requires that the path does not exist.
+    """
+
+    path: str
+    exists: bool = True
+    revision: _Revision | None = None
+    type: EntryType | None = None
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if not self.exists and (self.revision is not None or self.type is not None):
+            raise ValueError("revision and type cannot be combined with exists = false")
+        return self
+
+
+class _Bytes(_Request):
+    """Content for a file: either ``data`` (base64), or ``text``, or the ``size`` bytes of the ``upload`` with this
+    name."""
+
+    model_config = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
+
+    data: bytes | None = None
+    text: str | None = None
+    upload: str | None = None
+    size: int | None = Field(default=None, ge=0, le=FILE_BYTES_MAX)
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if [self.data, self.text, self.upload].count(None) != 2 or (self.upload is None) != (self.size is None):
+            raise ValueError("specify exactly one of data, text and upload (with its size)")
+        return self
+
+
+class WriteOperation(_Bytes):
+    """Create or replace a file. ``if_match`` is the revision that the existing file must have."""
+
+    op: Literal["write"] = "write"
+    path: str
+    content_type: str | None = None
+    metadata: dict[str, str] = Field(default_factory=dict)
+    if_match: _Revision | None = None
+    if_absent: bool = False
+    parents: bool = False
+
+
+class FilePart(_Request):
+    """One part of a composed file. Exactly one of these fields supplies its content:
+
+    - ``path``: ``length`` bytes of that file, starting at ``offset``, as of ``revision``. Without ``length``, the part
+      extends to the end of the file.
+    - ``upload``: all data of the upload with this name.
+    - ``data``: bytes, encoded in base64.
+    - ``text``: a string.
+    """
+
+    model_config = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
+
+    path: str | None = None
+    offset: int = Field(default=0, ge=0, le=FILE_BYTES_MAX)
+    length: int | None = Field(default=None, ge=0, le=FILE_BYTES_MAX)
+    revision: _Revision | None = None
+    upload: str | None = None
+    data: bytes | None = None
+    text: str | None = None
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if [self.path, self.upload, self.data, self.text].count(None) != 3:
+            raise ValueError("specify exactly one of path, upload, data and text")
+        if self.path is None and (self.offset, self.length, self.revision) != (0, None, None):
+            raise ValueError(
+                "in a part of a composed file, the fields offset, length and revision can be used only with path, "
+                "because they select data from the existing file that path names"
+            )
+        return self
+
+
+class ComposeRequest(_Request):
+    """Create or replace the file at ``path`` with the concatenation of ``parts``."""
+
+    path: str
+    parts: list[FilePart] = Field(max_length=COMPOSE_PARTS_MAX)
+    content_type: str | None = None
+    metadata: dict[str, str] = Field(default_factory=dict)
+    if_match: _Revision | None = None
+    if_absent: bool = False
+    parents: bool = False
+
+
+class ComposeOperation(ComposeRequest):
+    """Compose a file, like ``POST /v1/compose``. The source files are read as they were before the transaction."""
+
+    op: Literal["compose"] = "compose"
+
+
+class AppendOperation(_Bytes):
+    """Append data to a file. ``offset`` is the size that the file must have before the append. With ``create``, a
+    missing file is created, using ``content_type`` and ``parents``.
+    """
+
+    op: Literal["append"] = "append"
+    path: str
+    offset: int | None = Field(default=None, ge=0, le=FILE_BYTES_MAX)
+    if_match: _Revision | None = None
+    create: bool = True
+    content_type: str | None = None
+    parents: bool = False
+
+
+class MkdirOperation(_Request):
+    """Create a directory."""
+
+    op: Literal["mkdir"] = "mkdir"
+    path: str
+    parents: bool = False
+    exist_ok: bool = False
+
+
+class RemoveOperation(_Request):
+    """Delete a file or directory. If ``type`` is given, the entry must have that type. With ``recursive``, a directory
+    is deleted with everything in it.
+    """
+
+    op: Literal["remove"] = "remove"
+    path: str
+    type: EntryType | None = None
+    recursive: bool = False
+    if_match: _Revision | None = None
+
+
+class RenameOperation(MoveRequest):
+    """Rename or move a file or directory, like ``POST /v1/rename``."""
+
+    op: Literal["rename"] = "rename"
+
+
+class CopyOperation(MoveRequest):
+    """Copy a file or directory, like ``POST /v1/copy``."""
+
+    op: Literal["copy"] = "copy"
+
+
+class MetadataOperation(MetadataPatch):
+    """Change the metadata and the content type, like ``PATCH /v1/files/{path}``."""
+
+    op: Literal["metadata"] = "metadata"
+    path: str
+    if_match: _Revision | None = None
+
+
+class RevertOperation(_Request):
+    """Restore the file at ``path`` to its state at ``revision``. Only replicators can use this operation, in a
+    transaction with a ``marker``. It copies no data, so it succeeds even if the cluster is full.
+    """
+
+    op: Literal["revert"] = "revert"
+    path: str
+    revision: _Revision
+
+
+Operation = Annotated[
+    WriteOperation
+    | AppendOperation
+    | ComposeOperation
+    | MkdirOperation
+    | RemoveOperation
+    | RenameOperation
+    | CopyOperation
+    | MetadataOperation
+    | RevertOperation,
+    Field(discriminator="op"),
+]
+
+
+class TransactionRequest(_Request):
+    """The body of ``POST /v1/transactions``. If all conditions in ``if`` hold, the operations in ``do`` are applied
+    atomically and in order, and each sees the results of the preceding ones. ``marker`` records the replication state
+    of a standby cluster; it is used by replicators and requires ``admin:/``.
+    """
+
+    conditions: list[Precondition] = Field(alias="if", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
+    operations: list[Operation] = Field(alias="do", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
+    marker: MarkerChange | None = None
+
+
+class OperationResult(_Answer):
+    """The result of one operation: the entry at its path immediately afterward. For a rename or copy, this is the entry
+    at ``to``; for a deletion, it is the deleted entry.
+    """
+
+    type: EntryType
+    size: int
+    revision: int
+
+
+class TransactionResult(_Answer):
+    """The results of a transaction, one per operation. ``revision`` is the revision of the file tree after the
+    transaction.
+    """
+
+    revision: int
+    results: list[OperationResult]

@@ -1,0 +1,120 @@
+"""Finds out why OpenSSL does not accept certificate files: which file is wrong, and what it contains instead."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.x509.oid import NameOID
+
+from raftfs.disk import text_files
+
+_BEGINNING: Final = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----")
+_CERTIFICATE: Final = "a certificate"
+_KEY: Final = "a private key"
+_PASSWORD: Final = (b"-----BEGIN ENCRYPTED PRIVATE KEY-----", b"Proc-Type: 4,ENCRYPTED")
+_OTHERS: Final = {
+    "CERTIFICATE REQUEST": "a certificate signing request",
+    "NEW CERTIFICATE REQUEST": "a certificate signing request",
+    "PUBLIC KEY": "a public key",
+    "X509 CRL": "a certificate revocation list",
+    "OPENSSH PRIVATE KEY": "an SSH key",
+}
+_DER: Final = 0x30  # the first byte of a sequence in ASN.1
+_PKCS12: Final = re.compile(rb"\x30(?:[\x00-\x7f]|[\x81-\x84].{1,4}?)\x02\x01\x03", re.DOTALL)
+
+
+def find_fault(cert: Path | None, key: Path | None = None, ca: Path | None = None) -> str | None:
+    """Return what is wrong with the files of a certificate, its key and a CA, in words for users; None if no mistake is
+    found. Without ``key``, the key is in the same file as the certificate. Raises OSError."""
+    held = {path: _contents(path.read_bytes()) for path in (cert, key, ca) if path is not None}
+    if cert is not None and key is not None and (held[cert], held[key]) == ([_KEY], [_CERTIFICATE]):
+        return f"certificate and key are swapped: {cert} contains {_KEY}, and {key} contains {_CERTIFICATE}"
+    for path, needed in ((cert, _CERTIFICATE), (key or cert, _KEY), (ca, _CERTIFICATE)):
+        if path is not None and needed not in held[path]:
+            return f"{path} should contain {needed}, but contains {' and '.join(held[path]) or 'no PEM data'}"
+    return None if cert is None else _find_mismatch(cert, key or cert, ca)
+
+
+def _contents(data: bytes) -> Sequence[str]:
+    """Return what a file contains, in words."""
+    if text_files.encoding_of(data) != "utf-8":
+        return ["text with a byte order mark or in UTF-16 (save it as UTF-8 without a byte order mark)"]
+    found = [label.decode() for label in _BEGINNING.findall(data)]
+    if found:
+        return list(dict.fromkeys(map(_label_text, found)))
+    if _PKCS12.match(data):
+        return ["PKCS #12 data (convert it to PEM with `openssl pkcs12 -nodes -in FILE`)"]
+    if data[:1] == bytes([_DER]):
+        kind, program = (_CERTIFICATE, "x509") if _is_certificate(data) else (_KEY, "pkey")
+        return [f"{kind} in DER format (convert it to PEM with `openssl {program} -inform der -in FILE`)"]
+    return [] if data.strip() else ["nothing at all"]
+
+
+def _label_text(label: str) -> str:
+    """Return the name that users know for the label of a PEM block."""
+    if label in _OTHERS:
+        return _OTHERS[label]
+    return _KEY if label.endswith("PRIVATE KEY") else _CERTIFICATE if label.endswith("CERTIFICATE") else label.lower()
+
+
+def _is_certificate(data: bytes) -> bool:
+    try:
+        x509.load_der_x509_certificate(data)
+    except ValueError:
+        return False
+    return True
+
+
+def _find_mismatch(cert: Path, key: Path, ca: Path | None) -> str | None:
+    """Return why files of the right kinds do not belong together, in words; None if they do."""
+    data = key.read_bytes()
+    if any(mark in data for mark in _PASSWORD):
+        return (
+            f"the key in {key} is protected by a password, which raftfs does not support: decrypt it with `openssl "
+            f"pkey -in {key}`"
+        )
+    try:
+        public = serialization.load_pem_private_key(data, password=None).public_key()
+    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
+        return f"the key in {key} cannot be read: {error}"
+    try:
+        first, *others = x509.load_pem_x509_certificates(cert.read_bytes())
+        of_ca = [] if ca is None else x509.load_pem_x509_certificates(ca.read_bytes())
+    except ValueError as error:
+        return f"a certificate in {cert}{'' if ca is None else f' or {ca}'} cannot be read: {error}"
+    if first.public_key() == public:
+        return None
+    if any(one.public_key() == public for one in others):
+        return f"the certificate that matches the key in {key} must be the first one in {cert}"
+    if any(one.public_key() == public for one in of_ca):
+        return f"certificate and CA are swapped: the key in {key} matches {ca} instead of {cert}"
+    return f"the key in {key} does not match {_describe(first)} in {cert}"
+
+
+def _describe(certificate: x509.Certificate) -> str:
+    names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    name = names[0].value if names else certificate.subject.rfc4514_string()
+    return f"the certificate of the CA {name!r}" if _is_ca(certificate) else f"the certificate of {name!r}"
+
+
+def _is_ca(certificate: x509.Certificate) -> bool:
+    try:
+        return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    except (x509.ExtensionNotFound, ValueError):
+        return False
+
+
+def is_only_for_signing(certificate: x509.Certificate) -> bool:
+    """Return True for the certificate of a CA that TLS clients refuse as a server's certificate, as it may only sign
+    others."""
+    try:
+        usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
+    except (x509.ExtensionNotFound, ValueError):
+        return False
+    return _is_ca(certificate) and not (usage.digital_signature or usage.key_encipherment or usage.key_agreement)

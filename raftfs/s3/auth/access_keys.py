@@ -1,0 +1,113 @@
+"""Access keys: their secrets, and for each key a client of the store with the token that belongs to it.
+
+A cached secret is read again when a signature does not match. Without access control, every request waits for a
+linearizable read of the secret that was sent after the request arrived; concurrent requests share that read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import time
+from functools import partial
+from typing import Final
+
+from raftfs.client.gateway_client import DoorClient, OpenClient
+from raftfs.client.options import Options, exactly
+from raftfs.errors import NotFound
+from raftfs.net.tokens import s3_token
+
+_KNOWN_S: Final = 10.0
+_KEYS_MAX: Final = 10_000
+
+
+class Keys:
+    """The access keys that this gateway has seen. ``options``: endpoints and credentials of the gateway itself. Without
+    credentials, the cluster has no access control, and all keys use the gateway's own client. ``everybody``: the client
+    for requests without a signature.
+
+    A revocation holds from the next request on. With access control the nodes reject the token of a revoked key, so
+    secrets can be cached. Without it the gateway is the only guard, and reads the secret again for each request.
+    """
+
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self.own = DoorClient.from_options(options)
+        # Made without the environment, which may have the gateway's token.
+        self.everybody = exactly(OpenClient, dataclasses.replace(options, token=None, direct=False))
+        self._secrets: dict[str, tuple[float, str]] = {}  # access key → when it was read, its secret
+        self._running: dict[str, asyncio.Task[str | None]] = {}  # access key → the read that has been sent
+        self._queued: dict[str, asyncio.Task[str | None]] = {}  # access key → the read that follows it
+        self._has_credentials = options.token is not None or options.cert is not None
+        self._asked_nodes_s: float | None = None
+        self.nodes_check_tokens = False
+        self._stores: dict[str, DoorClient] = {}  # secret → client with its token
+
+    @property
+    def endpoints(self) -> tuple[str, ...]:
+        return self._options.endpoints
+
+    async def secret_of(self, access_key: str) -> str | None:
+        """Return the secret for verifying a request, None if there is no such key. Raises the errors of the store."""
+        known = self.known_secret(access_key) if self.nodes_check_tokens else None
+        return known or await self.current_secret(access_key)
+
+    async def current_secret(self, access_key: str) -> str | None:
+        """Return the same without using the cache."""
+        return await asyncio.shield(self.begin_read(access_key))
+
+    def begin_read(self, access_key: str) -> asyncio.Task[str | None]:
+        """Return a linearizable read of a secret that is sent after this call. Concurrent requests share it, so callers
+        must not cancel it."""
+        if (task := self._queued.get(access_key)) is None:
+            task = self._queued[access_key] = asyncio.create_task(self._read(access_key))
+            task.add_done_callback(partial(self._finish, access_key))
+        return task
+
+    async def _read(self, access_key: str) -> str | None:
+        if (previous := self._running.get(access_key)) is not None:
+            await asyncio.wait([previous])
+        self._running[access_key] = self._queued.pop(access_key)
+        now_s = time.monotonic()
+        try:
+            secret = await self.own.token_s3_secret(access_key)
+        except NotFound:  # a missing key is not cached, as it may be created at any moment
+            self._secrets.pop(access_key, None)
+            return None
+        if self._has_credentials and (self._asked_nodes_s is None or now_s - self._asked_nodes_s >= _KNOWN_S):
+            self.nodes_check_tokens = (await self.own.whoami()).name is not None
+            self._asked_nodes_s = now_s
+        if len(self._secrets) >= _KEYS_MAX:
+            self._secrets.clear()
+        self._secrets[access_key] = now_s, secret
+        return secret
+
+    def _finish(self, access_key: str, task: asyncio.Task[str | None]) -> None:
+        if self._running.get(access_key) is task:
+            del self._running[access_key]
+        if not task.cancelled():
+            task.exception()  # marks it as retrieved: all requests that waited for it may be gone
+
+    def known_secret(self, access_key: str) -> str | None:
+        """Return the cached secret of an access key. The key may have been revoked since."""
+        known = self._secrets.get(access_key)
+        if known is not None and (time.monotonic() - known[0] < _KNOWN_S or access_key in self._running):
+            return known[1]  # while one request reads it again, the others use the old one
+        return None
+
+    def store_of(self, secret: str) -> DoorClient:
+        """Return the client with the token that belongs to a secret."""
+        if not self._has_credentials:
+            return self.own
+        if secret not in self._stores:
+            options = dataclasses.replace(self._options, token=s3_token(secret))
+            self._stores[secret] = DoorClient.from_options(options)
+        return self._stores[secret]
+
+    async def close(self) -> None:
+        reads = [*self._queued.values(), *self._running.values()]
+        for task in reads:
+            task.cancel()
+        await asyncio.gather(*reads, return_exceptions=True)
+        for store in (self.own, self.everybody, *self._stores.values()):
+            await store.close()

@@ -1,0 +1,260 @@
+"""The body of a request: decodes it, and verifies it against the size, checksums and signatures that the client sent.
+
+Pieces are returned before the last one can be verified. So callers must not make them visible before ``pieces`` has
+ended without an error.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import hashlib
+import hmac
+from collections.abc import AsyncIterator
+from typing import Final
+
+from raftfs.errors import IncompleteBody
+from raftfs.http import Body
+from raftfs.s3.auth.signature_v4 import EMPTY, UNSIGNED, Signer
+from raftfs.s3.protocol import checksums
+from raftfs.s3.protocol.errors import S3Error
+from raftfs.s3.protocol.request import Request
+
+_STREAMS: Final = {
+    "STREAMING-UNSIGNED-PAYLOAD-TRAILER": (False, True),
+    "STREAMING-AWS4-HMAC-SHA256-PAYLOAD": (True, False),
+    "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER": (True, True),
+}
+"""Values of ``x-amz-content-sha256`` for a body that is encoded as ``aws-chunked`` → (whether its chunks are signed,
+whether it has a trailer)."""
+_LINE_BYTES_MAX: Final = 16 * 1024
+_TRAILER_LINES_MAX: Final = 64
+_SIGNATURE: Final = "x-amz-trailer-signature"
+
+
+class Content:
+    """The decoded body. ``payload``: the value of ``x-amz-content-sha256``; ``algorithm``: that of a checksum to
+    compute even if the client has sent none; ``source``: yields the bytes if they are only a part of the body.
+
+    ``size`` is the announced size in bytes, None if there is none. After all pieces were read, ``length``, ``md5`` and
+    ``checksum`` are those of the content; ``checksum`` is (algorithm, digest), or None without an algorithm.
+    """
+
+    def __init__(
+        self, request: Request, signer: Signer, payload: str, algorithm: str | None = None,
+        source: AsyncIterator[bytes] | None = None,
+    ) -> None:  # fmt: skip
+        self._body, self._source, self._signer, self._payload = request.body, source, signer, payload
+        self._stream = _STREAMS.get(payload)
+        if self._stream is None and payload != UNSIGNED and not _is_digest(payload):
+            raise S3Error("InvalidArgument", "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, or a valid sha256 value.")
+        self.size = None if source is not None else self._announced(request)
+        self._md5 = hashlib.md5(usedforsecurity=False)
+        self._wanted_md5 = _content_md5(request.headers.get("Content-MD5"))
+        self._sha256 = None if self._stream or payload == UNSIGNED else hashlib.sha256()
+        self.algorithm, self._wanted = _announced_checksum(request, self._stream is not None and self._stream[1])
+        self.algorithm = self.algorithm or algorithm
+        self._sum = None if self.algorithm is None else checksums.start(self.algorithm)
+        self.length, self.md5 = 0, b""
+        self.checksum: tuple[str, bytes] | None = None
+
+    def _announced(self, request: Request) -> int | None:
+        """Return the size of the decoded body by the headers, None if it is not known."""
+        if self._stream is None:
+            return self._body.size
+        text = request.header("x-amz-decoded-content-length")
+        if not (text.isascii() and text.isdigit() and len(text) < 20):
+            raise S3Error("MissingContentLength")
+        return int(text)
+
+    async def read(self) -> bytes:
+        """Read the whole content. Raises S3Error, as ``pieces``."""
+        return b"".join([piece async for piece in self.pieces()])
+
+    async def pieces(self) -> AsyncIterator[bytes]:
+        """Yield the content. Raises S3Error if it differs from anything that the client has sent about it."""
+        try:
+            async for piece in self._source or (self._decoded() if self._stream else self._body):
+                self.length += len(piece)
+                if self.size is not None and self.length > self.size:
+                    break
+                self._md5.update(piece)
+                if self._sha256 is not None:
+                    self._sha256.update(piece)
+                if self._sum is not None:
+                    self._sum.update(piece)
+                yield piece
+        except IncompleteBody as error:
+            raise S3Error("IncompleteBody", error.detail) from None
+        if self.size not in (None, self.length):
+            raise S3Error(
+                "IncompleteBody", f"The size of the request body does not match the declared {self.size} bytes"
+            )
+        self._check()
+
+    def _check(self) -> None:
+        """Compare all digests, after the last piece."""
+        self.md5 = self._md5.digest()
+        if self._sha256 is not None and (found := self._sha256.hexdigest()) != self._payload:
+            raise S3Error(
+                "XAmzContentSHA256Mismatch", ClientComputedContentSHA256=self._payload, S3ComputedContentSHA256=found
+            )
+        if self._wanted_md5 not in (None, self.md5):
+            raise S3Error("BadDigest")
+        if self._sum is not None and self.algorithm is not None:
+            self.checksum = self.algorithm, self._sum.digest()
+            if self._wanted not in (None, self.checksum[1]):
+                raise S3Error(
+                    "BadDigest", f"The {self.algorithm.upper()} you specified did not match the calculated checksum."
+                )
+
+    async def _decoded(self) -> AsyncIterator[bytes]:
+        """Yield the bytes in a body that is encoded as ``aws-chunked``: each chunk is a line
+        ``SIZE[;chunk-signature=...]``, and then so many bytes."""
+        assert self._stream is not None
+        signed, has_trailer = self._stream
+        source, before = _Source(self._body), self._signer.seed
+        while True:
+            size, signature = _chunk_head(await source.read_line())
+            digest = hashlib.sha256() if signed else None
+            left = size
+            while left:
+                piece = await source.read_some(left)
+                left -= len(piece)
+                if digest is not None:
+                    digest.update(piece)
+                yield piece
+            if digest is not None:
+                before = self._verify(signature, "PAYLOAD", before, EMPTY, digest.hexdigest())
+            if not size:
+                break
+            if await source.read_line():
+                raise S3Error("IncompleteBody", "A chunk of the request body is longer than its declared size")
+        await self._read_trailer(source, before if signed and has_trailer else None)
+
+    def _verify(self, signature: str, kind: str, *lines: str) -> str:
+        """Return the signature if it is right. Raises S3Error."""
+        if not hmac.compare_digest(signature.encode(), self._signer.sign(kind, *lines).encode()):
+            raise S3Error("SignatureDoesNotMatch", AWSAccessKeyId=self._signer.access_key)
+        return signature
+
+    async def _read_trailer(self, source: _Source, before: str | None) -> None:
+        """Read the rest of the body, and note the checksum in it. ``before``: the signature of the last chunk, on which
+        that of the trailer depends; None if the trailer is not signed. Some clients send an empty line before the
+        signature."""
+        signed, signature = "", None
+        for _ in range(_TRAILER_LINES_MAX):
+            if (line := await source.read_line_or_end()) is None:
+                break
+            name, _, value = line.decode("ascii", "replace").partition(":")
+            name, value = name.strip().lower(), value.strip()
+            if name == _SIGNATURE:
+                signature = value
+            elif self.algorithm is not None and name == checksums.HEADER + self.algorithm:
+                signed += f"{name}:{value}\n"
+                self._wanted = checksums.decode(self.algorithm, value)
+            elif line:
+                raise S3Error("InvalidRequest", f"The trailer contains {name}, which is not declared in x-amz-trailer")
+        else:
+            raise S3Error("InvalidRequest", "the trailer has too many lines")
+        if before is not None:
+            self._verify(signature or "", "TRAILER", before, hashlib.sha256(signed.encode()).hexdigest())
+        if self._stream is not None and self._stream[1] and self.algorithm is not None and self._wanted is None:
+            raise S3Error("InvalidRequest", "The trailer does not contain the headers declared in x-amz-trailer")
+
+
+class _Source:
+    """Reads a body by lines and by sizes."""
+
+    def __init__(self, body: Body) -> None:
+        self._pieces, self._held = aiter(body), b""
+
+    async def _read_more(self) -> bool:
+        """Wait for more bytes. Returns False at the end of the body."""
+        piece = await anext(self._pieces, b"")
+        self._held += piece
+        return bool(piece)
+
+    async def read_line(self) -> bytes:
+        """Return the next line without its line break. Raises S3Error at the end of the body."""
+        if (line := await self.read_line_or_end()) is None:
+            raise S3Error("IncompleteBody")
+        return line
+
+    async def read_line_or_end(self) -> bytes | None:
+        """Return the next line without its line break, None at the end of the body."""
+        while (end := self._held.find(b"\n")) < 0:
+            if len(self._held) > _LINE_BYTES_MAX:
+                raise S3Error("InvalidRequest", "the body is not encoded as aws-chunked")
+            if not await self._read_more():
+                if not self._held:
+                    return None
+                raise S3Error("IncompleteBody")
+        line, self._held = self._held[:end], self._held[end + 1 :]
+        return line.removesuffix(b"\r")
+
+    async def read_some(self, most: int) -> bytes:
+        """Return at least one byte and at most ``most``."""
+        if not self._held and not await self._read_more():
+            raise S3Error("IncompleteBody")
+        piece, self._held = self._held[:most], self._held[most:]
+        return piece
+
+
+def _chunk_head(line: bytes) -> tuple[int, str]:
+    """Return the size of a chunk and its signature (empty if it has none). Raises S3Error."""
+    size, _, extension = line.decode("ascii", "replace").partition(";")
+    try:
+        if not 0 < len(size) <= 16 or not size.isalnum():
+            raise ValueError(size)
+        return int(size, 16), extension.strip().removeprefix("chunk-signature=")
+    except ValueError:
+        raise S3Error("InvalidRequest", "the body is not encoded as aws-chunked") from None
+
+
+def _is_digest(text: str) -> bool:
+    return len(text) == 64 and all(character in "0123456789abcdef" for character in text)
+
+
+def _content_md5(text: str | None) -> bytes | None:
+    if text is None:
+        return None
+    try:
+        found = base64.b64decode(text, validate=True)
+    except (binascii.Error, ValueError):
+        found = b""
+    if len(found) != 16:
+        raise S3Error("InvalidDigest", "The Content-MD5 you specified was invalid.")
+    return found
+
+
+def _announced_checksum(request: Request, has_trailer: bool) -> tuple[str | None, bytes | None]:
+    """Return the algorithm of the checksum that the client sends, and its digest, if that is in the headers and not in
+    a trailer. Raises S3Error."""
+    found = {
+        algorithm: checksums.decode(algorithm, value)
+        for name, value in request.headers.items()
+        if (algorithm := checksums.algorithm_of(name)) is not None
+    }
+    later = list[str]()
+    for name in filter(None, map(str.strip, request.header("x-amz-trailer").split(","))):
+        if not has_trailer or (algorithm := checksums.algorithm_of(name)) is None:
+            raise S3Error(
+                "InvalidRequest", f"x-amz-trailer declares {name}, which is not supported with this request body"
+            )
+        later.append(algorithm)
+    if len(found) + len(later) > 1:
+        raise S3Error(
+            "InvalidRequest", "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed."
+        )
+    if found:
+        return next(iter(found.items()))
+    if later:
+        return later[0], None
+    if request.header("x-amz-sdk-checksum-algorithm") and "Content-MD5" not in request.headers:
+        raise S3Error(
+            "InvalidRequest",
+            "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or x-amz-trailer headers "
+            "were found.",
+        )
+    return None, None

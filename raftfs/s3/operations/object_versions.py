@@ -1,0 +1,205 @@
+"""Versions of objects, which are taken from the history of the store.
+
+The id of a version is the revision at which its bytes were written. The id of a delete marker is the revision of the
+removal. The history also has an entry for each change of metadata; S3 clients see only the newest of those with the
+same bytes. Objects that were written while the bucket did not keep versions have the id "null". A key has only one
+version with this id: the newest replaces those before it, so these are left out. How long versions are kept is a
+setting of the cluster.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator, Iterable, Iterator
+from email.utils import formatdate
+from typing import Final, NamedTuple
+
+from raftfs import errors
+from raftfs.client.http.download import Download
+from raftfs.errors import RaftfsError
+from raftfs.limits import PAGE_ENTRIES_MAX, REVISIONS_MAX
+from raftfs.models import Entry, Removal, Version, VersionList
+from raftfs.s3.bucket_settings import NULL, BucketSettings
+from raftfs.s3.call import Call
+from raftfs.s3.protocol.errors import S3Error, from_store, range_error
+
+_FOREIGN: Final = re.compile(r"[A-Za-z0-9._-]{32}")
+"""Matches a version id in the form of AWS. Some clients request one to test how an unknown version is answered."""
+
+
+class HistoryEntry(NamedTuple):
+    """An entry in the history of a key: a version, or a delete marker if ``entry`` is None."""
+
+    id: str
+    """the id for S3 clients; empty if they must not see the entry: a newer "null" version has replaced it, there is an
+    entry with the same bytes and newer metadata, or it was removed and brought back"""
+    revision: int
+    """the revision by which the store identifies it"""
+    came_with: int
+    """the revision of its bytes, or of the removal"""
+    since: int
+    """the revision at which the key got it"""
+    is_null: bool
+    """whether it was made while the bucket did not keep versions"""
+    entry: Entry | None = None
+    removed_ms: int = 0
+    """the time of a removal"""
+
+    @property
+    def is_there(self) -> bool:
+        """True if it is the present version."""
+        return isinstance(self.entry, Version) and self.entry.until is None
+
+
+def revision_of(version: str) -> int:
+    """Return the revision in a version id; 0, which no version has, for an id in the form of AWS. Raises S3Error."""
+    if version.isascii() and version.isdigit() and len(version) < 20 and int(version) <= REVISIONS_MAX:
+        return int(version)
+    if _FOREIGN.fullmatch(version):
+        return 0
+    said = "Invalid version id specified" if version else "Version id cannot be the empty string"
+    raise S3Error("InvalidArgument", said, ArgumentName="versionId", ArgumentValue=version)
+
+
+def in_order(page: VersionList) -> list[Version | Removal]:
+    """Return versions and removals together, sorted by key, and for each key the newest first."""
+    return sorted([*page.versions, *page.removals], key=lambda one: (_key(one), -_since(one)))
+
+
+def _key(one: Version | Removal) -> bytes:
+    return (f"{one.path}/" if isinstance(one, Version) and one.type == "directory" else one.path).encode()
+
+
+def _since(one: Version | Removal) -> int:
+    return one.since if isinstance(one, Version) else one.revision
+
+
+def with_ids(
+    settings: BucketSettings, found: Iterable[Version | Removal], seen: set[int], *, had_null: bool = False
+) -> Iterator[HistoryEntry]:
+    """Yield the history of a key, the newest entry first, with the ids for S3 clients. ``seen``: revisions of the bytes
+    of newer versions, to which those of ``found`` are added; ``had_null``: one of them had the id "null"."""
+    for one in found:
+        is_folder = isinstance(one, Version) and one.type == "directory"  # directories have no versions
+        came_with = one.revision if isinstance(one, Removal) else one.contents_revision
+        version = NULL if is_folder else settings.id_of(came_with)
+        is_null, since = version == NULL, _since(one)
+        if is_null:
+            # A removal from before versioning is no delete marker.
+            is_nothing = isinstance(one, Removal) and settings.is_before(one.revision)
+            version, had_null = "" if had_null or is_nothing else NULL, True
+        if isinstance(one, Removal):
+            yield HistoryEntry(version, one.revision, came_with, since, is_null, removed_ms=one.removed_ms)
+        else:
+            yield HistoryEntry("" if came_with in seen else version, one.revision, came_with, since, is_null, one)
+            seen.add(came_with)
+
+
+async def versions_of(call: Call, path: str) -> AsyncIterator[HistoryEntry]:
+    """Yield the whole history of the file at ``path``, the newest entry first, with those that clients must not see.
+    Raises S3Error."""
+    settings, before, had_null, seen = await call.settings_of(path), None, False, set[int]()
+    while True:
+        try:
+            page = await call.store.history(path, limit=PAGE_ENTRIES_MAX, before=before)
+        except RaftfsError as error:
+            raise from_store(error) from None
+        files = VersionList(
+            versions=[one for one in page.versions if one.type == "file"], removals=page.removals, next=None, revision=0
+        )
+        for one in with_ids(settings, in_order(files), seen, had_null=had_null):
+            had_null = had_null or one.is_null
+            yield one
+        if page.next is None:
+            return
+        before = page.next
+
+
+async def _find(call: Call, path: str, version: str) -> HistoryEntry | None:
+    """Return the version or delete marker with this id, None if there is none. Raises S3Error."""
+    revision = 0 if version == NULL else revision_of(version)
+    if version != NULL and not revision:
+        return None
+    if revision and (found := await _at(call, path, revision)) is not None and found.revision == revision:
+        # The usual case, without reading the whole history: its metadata have never changed.
+        if found.contents_revision != revision:
+            return None
+        following = None if found.until is None else await _at(call, path, found.until)
+        if following is None or following.revision == revision or following.contents_revision != revision:
+            return HistoryEntry(version, revision, revision, found.since, False, found)
+    async for one in versions_of(call, path):
+        if one.id == version or (revision and one.came_with == revision):
+            return one
+    return None
+
+
+async def _at(call: Call, path: str, revision: int) -> Version | None:
+    """Return the newest version that the path got up to ``revision``, if it was a file. Raises S3Error."""
+    try:
+        newest = (await call.store.history(path, limit=1, before=revision + 1)).versions
+    except RaftfsError as error:
+        raise from_store(error) from None
+    return newest[0] if newest and newest[0].type == "file" else None
+
+
+async def stat_version(call: Call, path: str | None = None, version: str | None = None) -> Entry:
+    """Return a file in one of its versions (None: the present one); without ``path``, the object and version of the
+    request. Raises S3Error."""
+    if path is None:
+        path, version = call.path, call.request.query.get("versionId")
+    bucket = path.split("/")[1]
+    if version is None or (version == NULL and not (await call.settings_of(path)).versioning):
+        try:
+            entry = await call.store.stat(path)
+        except (errors.NotFound, errors.NotADirectory):
+            raise await _missing(call, path, bucket) from None
+        except RaftfsError as error:
+            raise from_store(error) from None
+        if entry.type == "directory":
+            raise await call.missing(bucket=bucket)
+        return entry
+    found = await _find(call, path, version)
+    if found is None:
+        unknown = await call.missing("NoSuchVersion", bucket)
+        unknown.fields["VersionId"] = version
+        raise unknown
+    if found.entry is None:
+        refusal = S3Error("MethodNotAllowed", Method=call.request.method, ResourceType="DeleteMarker")
+        moment = formatdate(found.removed_ms // 1000, usegmt=True)
+        refusal.headers = {**marker_headers(found.id), "Allow": "DELETE", "Last-Modified": moment}
+        raise refusal
+    return found.entry
+
+
+async def _missing(call: Call, path: str, bucket: str) -> S3Error:
+    """Return the error for an object that does not exist, with the headers of a delete marker if that is the reason."""
+    error = await call.missing(bucket=bucket)
+    if error.code == "NoSuchKey" and call.store is not call.everybody and (await call.settings_of(path)).versioning:
+        async for one in versions_of(call, path):
+            if one.entry is None and one.id:
+                error.headers = marker_headers(one.id)
+            break
+    return error
+
+
+def marker_headers(version: str) -> dict[str, str]:
+    return {"x-amz-delete-marker": "true", "x-amz-version-id": version}
+
+
+async def open_version(call: Call, part: str | None) -> tuple[Entry, Download]:
+    """Return the object, in the version that the request names, and the download of its bytes. ``part``: the value of a
+    Range header, None for all bytes. Raises S3Error."""
+    revision = None
+    if call.request.query.get("versionId") is not None:
+        entry = await stat_version(call)
+        revision = entry.at if isinstance(entry, Version) else None
+    try:
+        return await call.store.open_version(call.path, part=part, revision=revision, begun=call.request.begun)
+    except (errors.NotFound, errors.NotADirectory, errors.IsADirectory):
+        raise await _missing(call, call.path, call.bucket) from None
+    except errors.RangeNotSatisfiable as error:
+        raise range_error(error.size or 0, part or "") from None
+    except (errors.Pruned, errors.InvalidRequest):
+        raise S3Error("NoSuchVersion", Key=call.key) from None
+    except RaftfsError as error:
+        raise from_store(error) from None

@@ -1,0 +1,305 @@
+"""The operations on objects that write, read and describe them, and those on their tags."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from multidict import CIMultiDict
+
+from raftfs import errors
+from raftfs.errors import RaftfsError
+from raftfs.http import Response
+from raftfs.http.request import is_digits
+from raftfs.http.response import http_date
+from raftfs.models import Entry, Version
+from raftfs.s3.body import Content
+from raftfs.s3.bucket_settings import NULL
+from raftfs.s3.call import Call, answer, object_path
+from raftfs.s3.conditions import check_read, condition_of_write, matches
+from raftfs.s3.operations import public_access, writing
+from raftfs.s3.operations.object_versions import open_version, stat_version
+from raftfs.s3.protocol import attributes, checksums
+from raftfs.s3.protocol.attributes import Sums
+from raftfs.s3.protocol.errors import S3Error, from_store, not_implemented, range_error
+from raftfs.s3.protocol.request import Request
+from raftfs.s3.protocol.xml import Element, Value
+
+_RANGE: Final = re.compile(r"bytes=([0-9]{1,18})?-([0-9]{1,18})?")
+_OVERRIDES: Final = {
+    "response-cache-control": "Cache-Control", "response-content-disposition": "Content-Disposition",
+    "response-content-encoding": "Content-Encoding", "response-content-language": "Content-Language",
+    "response-content-type": "Content-Type", "response-expires": "Expires",
+}  # fmt: skip
+
+
+# Writing
+
+
+async def put_object(call: Call) -> Response:
+    if call.request.header("x-amz-checksum-type").upper() not in ("", "FULL_OBJECT"):
+        raise S3Error("InvalidRequest", "An object uploaded in a single part must use the checksum type FULL_OBJECT")
+    return await put_content(call, call.content())
+
+
+async def put_content(call: Call, content: Content) -> Response:
+    """Store ``content`` as the object, with the attributes in the request's headers."""
+    metadata, content_type = attributes.requested_metadata(call.request), attributes.content_type(call.request)
+    is_public = await public_access.prepare(call)
+    if not call.is_folder:
+        written = await writing.put(call, content, content_type, metadata, await condition_of_write(call))
+        if is_public:
+            await public_access.publish(call, call.path, written.revision)
+        headers = {"ETag": f'"{written.sums.etag}"', **written.sums.headers}
+        return Response(headers=headers | await call.written_header(written.revision))
+    if content.size or await content.read():
+        raise writing.no_content(call)
+    await writing.make_folder(call, content_type, metadata, await condition_of_write(call))
+    sums = attributes.sums_of(content.md5, content.checksum)
+    return Response(headers={"ETag": f'"{sums.etag}"', **sums.headers})
+
+
+# Reading
+
+
+def wants_sums(request: Request) -> bool:
+    """Return True if the answer is to have the checksum of the object."""
+    return request.header("x-amz-checksum-mode").upper() == "ENABLED"
+
+
+def describe(entry: Entry, *, with_sums: bool) -> CIMultiDict[str]:
+    """Return the headers that describe an object, without its version id. ``with_sums``: with its checksum."""
+    headers = attributes.headers(entry)
+    sums = attributes.sums(entry)
+    headers["ETag"] = f'"{sums.etag}"'
+    headers["Last-Modified"] = http_date(entry.modified_ms // 1000)
+    headers["Accept-Ranges"] = "bytes"
+    if with_sums:
+        headers.update(sums.headers)
+    return headers
+
+
+class _RequestedPart(NamedTuple):
+    """The part of an object that a client requests. ``range``: as in the header Range, None for the whole object. If
+    the client requests a part by its number, ``parts`` is the number of all parts, and ``sums`` has the part's
+    checksum."""
+
+    range: str | None = None
+    parts: int = 0
+    sums: Sums | None = None
+
+
+async def get_object(call: Call) -> Response:
+    if call.is_folder:
+        return await head_object(call)  # a directory has no bytes
+    asked = await _find_requested_part(call)
+    entry, download = await open_version(call, asked.range)
+    try:
+        headers = await _describe_version(call, entry)
+        if check_read(call.request.headers, entry):
+            await download.aclose()
+            return _not_modified(headers)
+        if asked.range is not None and not entry.size:
+            raise range_error(0, asked.range)
+    except BaseException:
+        await download.aclose()
+        raise
+    status = _describe_part(call, headers, asked, download.start, download.stop, entry)
+    return Response(download.body(takes_sockets=call.request.takes_sockets), status=status, headers=headers)
+
+
+def _describe_part(
+    call: Call, headers: CIMultiDict[str], asked: _RequestedPart, start: int, stop: int, entry: Entry
+) -> int:
+    """Adapt the headers to the bytes [start, stop) that are sent. Return the status."""
+    headers["Content-Length"] = str(stop - start)
+    if stop - start != entry.size or asked.parts:
+        attributes.drop_sums(headers)
+    if asked.sums and wants_sums(call.request):
+        headers.update(asked.sums.headers)
+    if asked.parts:
+        headers["x-amz-mp-parts-count"] = str(asked.parts)
+    if asked.range is None:
+        return 200
+    headers["Content-Range"] = f"bytes {start}-{stop - 1}/{entry.size}"
+    return 206
+
+
+async def _describe_version(call: Call, entry: Entry) -> CIMultiDict[str]:
+    """Return the headers that describe an object, with its version id."""
+    headers = describe(entry, with_sums=wants_sums(call.request))
+    if not _OVERRIDES.keys().isdisjoint(call.request.query):
+        for parameter, name in _OVERRIDES.items():
+            if value := call.request.query.get(parameter):
+                headers[name] = attributes.encode_header(value)
+    headers.update(await call.version_header(entry))
+    return headers
+
+
+def _not_modified(headers: CIMultiDict[str]) -> Response:
+    headers.popall("Content-Type", None)
+    attributes.drop_sums(headers)
+    return Response(status=304, headers=headers)
+
+
+async def stat_object(
+    call: Call, bucket: str | None = None, key: str | None = None, version: str | None = None
+) -> Entry:
+    """Return an object in one of its versions; without ``bucket`` and ``key``, those that the request names. A key that
+    ends with a slash exists if there is a directory that is empty or has metadata. Raises S3Error."""
+    if bucket is None or key is None:
+        bucket, key, version = call.bucket, call.key, call.request.query.get("versionId")
+    path = object_path(bucket, key)
+    if not key.endswith("/"):
+        return await stat_version(call, path, version)
+    if version not in (None, NULL):
+        raise S3Error("NoSuchVersion", Key=key)
+    try:
+        found = (await call.store.keys_page(path, limit=1)).entries
+    except (errors.NotFound, errors.NotADirectory):
+        found = []
+    except RaftfsError as error:
+        raise from_store(error) from None
+    if not found or found[0].path != path or found[0].type != "directory":
+        raise await call.missing(bucket=bucket)
+    return found[0]
+
+
+async def _find_requested_part(call: Call) -> _RequestedPart:
+    """Return the part of the object that the request asks for. Raises S3Error."""
+    text = call.request.headers.get("Range")
+    if call.request.query.get("partNumber") is None:
+        match = None if text is None else _RANGE.fullmatch(text.strip())
+        if match is None or (match[1] is None and match[2] is None):
+            return _RequestedPart()
+        if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
+            return _RequestedPart()
+        wanted = call.request.headers.get("If-Range")  # a date never matches, as it is not exact enough
+        if wanted is not None and not matches(wanted, attributes.sums(await stat_object(call)).etag):
+            return _RequestedPart()
+        return _RequestedPart(match[0])
+    if text is not None:
+        raise S3Error("InvalidRequest", "Cannot specify both Range header and partNumber query parameter")
+    number = call.part_number
+    entry = await stat_object(call)
+    sizes = attributes.parts(entry)
+    if number > max(1, len(sizes)):
+        raise S3Error("InvalidPartNumber", ActualPartCount=str(max(1, len(sizes))), PartNumberRequested=str(number))
+    if not sizes or not entry.size:
+        return _RequestedPart(None if not entry.size else f"bytes=0-{entry.size - 1}", len(sizes))
+    start = sum(sizes[: number - 1])
+    part = f"bytes={start}-{start + sizes[number - 1] - 1}"
+    return _RequestedPart(part, len(sizes), attributes.part_sums(entry, number))
+
+
+async def head_object(call: Call) -> Response:
+    asked, entry = await _find_requested_part(call), await stat_object(call)
+    headers = await _describe_version(call, entry)
+    if check_read(call.request.headers, entry):
+        return _not_modified(headers)
+    start, stop = (0, entry.size) if asked.range is None else _slice(asked.range, entry)
+    return Response(status=_describe_part(call, headers, asked, start, stop, entry), headers=headers)
+
+
+def _slice(part: str, entry: Entry) -> tuple[int, int]:
+    """Return the first byte, and the one after the last, of a range in an object. Raises S3Error."""
+    match = _RANGE.fullmatch(part)
+    assert match is not None
+    first, last, size = match[1], match[2], entry.size
+    start = max(0, size - int(last)) if first is None else int(first)
+    stop = size if first is None or last is None else min(size, int(last) + 1)
+    if start >= stop:
+        raise range_error(size, part)
+    return start, stop
+
+
+async def get_attributes(call: Call) -> Response:
+    wanted = {name.strip() for name in call.request.header("x-amz-object-attributes").split(",")} - {""}
+    known = {"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"}
+    if not wanted or wanted - known:
+        raise S3Error("InvalidArgument", "Invalid attribute name specified.")
+    entry = await stat_object(call)
+    sums, sizes = attributes.sums(entry), attributes.parts(entry)
+    content: dict[str, Value] = {}
+    if "ETag" in wanted:
+        content["ETag"] = sums.etag
+    if "Checksum" in wanted and sums.algorithm:
+        content["Checksum"] = {**sums.elements, checksums.element(sums.algorithm): sums.checksum.partition("-")[0]}
+    if "ObjectParts" in wanted and sizes:
+        most = call.request.header("x-amz-max-parts") or "1000"
+        marker = call.request.header("x-amz-part-number-marker") or "0"
+        if not (is_digits(most) and is_digits(marker)):
+            raise S3Error(
+                "InvalidArgument", "x-amz-max-parts and x-amz-part-number-marker must be non-negative integers"
+            )
+        shown = sizes[int(marker) :][: int(most)]
+        following = int(marker) + len(shown)
+        content["ObjectParts"] = {
+            "PartsCount": len(sizes), "PartNumberMarker": int(marker), "NextPartNumberMarker": following,
+            "MaxParts": int(most), "IsTruncated": following < len(sizes),
+            "Part": [
+                {"PartNumber": number, "Size": size, **(attributes.part_sums(entry, number) or Sums("")).part_elements}
+                for number, size in enumerate(shown, int(marker) + 1)
+            ],
+        }  # fmt: skip
+    if "StorageClass" in wanted:
+        content["StorageClass"] = "STANDARD"
+    if "ObjectSize" in wanted:
+        content["ObjectSize"] = entry.size
+    headers = {"Last-Modified": http_date(entry.modified_ms // 1000)}
+    return answer("GetObjectAttributesResponse", content, headers=headers | await call.version_header(entry))
+
+
+# Tags
+
+
+async def get_tagging(call: Call) -> Response:
+    entry = await stat_object(call)
+    return answer("Tagging", tag_set(attributes.tags(entry)), headers=await call.version_header(entry))
+
+
+def tag_set(tags: dict[str, str]) -> Value:
+    return {"TagSet": {"Tag": [{"Key": key, "Value": value} for key, value in tags.items()]}}
+
+
+def read_tags(document: Element, most: int = 10) -> dict[str, str]:
+    """Return the tags in a document, at most ``most``. Raises S3Error."""
+    found = document.first("TagSet")
+    if found is None:
+        raise S3Error("MalformedXML", f"{document.name} requires a TagSet element")
+    return tags_in(found, most)
+
+
+def tags_in(found: Element, most: int) -> dict[str, str]:
+    """Return the tags in an element, at most ``most``. Raises S3Error."""
+    pairs = [(tag.required_text("Key"), tag.required_text("Value")) for tag in found.all("Tag")]
+    if len(dict(pairs)) != len(pairs):
+        raise S3Error("InvalidTag", "Cannot provide multiple Tags with the same key")
+    return attributes.check_tags(dict(pairs), most)
+
+
+async def put_tagging(call: Call) -> Response:
+    return await _set_tags(call, read_tags(await call.document("Tagging")), 200)
+
+
+async def delete_tagging(call: Call) -> Response:
+    return await _set_tags(call, {}, 204)
+
+
+async def _set_tags(call: Call, tags: dict[str, str], status: int) -> Response:
+    changes = {**attributes.no_tags(), **attributes.with_tags(tags)}
+    while True:
+        entry = await stat_object(call)
+        if isinstance(entry, Version) and entry.until is not None:
+            raise not_implemented("changing tags of an old version")
+        try:
+            await call.store.set_metadata(
+                call.path, attributes.make_room(entry.metadata, changes), if_match=entry.revision
+            )
+        except errors.PreconditionFailed:  # the object has changed, and this may be an old version now: check again
+            continue
+        except errors.NotFound:
+            raise await call.missing() from None
+        except RaftfsError as error:
+            raise from_store(error) from None
+        return Response(status=status, headers=await call.version_header(entry))

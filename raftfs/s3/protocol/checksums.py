@@ -1,0 +1,136 @@
+"""The checksums that S3 clients send and request, in base64."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import hashlib
+import zlib
+from collections.abc import Callable, Sequence
+from typing import Final, Protocol
+
+import google_crc32c
+
+from raftfs.s3.protocol import crc
+from raftfs.s3.protocol.errors import S3Error, not_implemented
+
+HEADER: Final = "x-amz-checksum-"
+_OTHERS: Final = ("type", "mode", "algorithm")
+"""The rest of header names that begin with ``HEADER`` but contain no checksum."""
+
+
+class Sum(Protocol):
+    """A running checksum with the interface of ``hashlib``."""
+
+    def update(self, data: bytes, /) -> None: ...
+    def digest(self) -> bytes: ...
+
+
+class _Crc:
+    """A running CRC of ``size`` bytes. ``extend(crc, data)`` returns the CRC after more bytes."""
+
+    def __init__(self, extend: Callable[[int, bytes], int], size: int) -> None:
+        self._extend, self._size, self._value = extend, size, 0
+
+    def update(self, data: bytes) -> None:
+        self._value = self._extend(self._value, data)
+
+    def digest(self) -> bytes:
+        return self._value.to_bytes(self._size, "big")
+
+
+def _hash(name: str) -> Callable[[], Sum]:
+    return lambda: hashlib.new(name, usedforsecurity=False)
+
+
+_KINDS: Final[dict[str, Callable[[], Sum]]] = {
+    "crc32": lambda: _Crc(lambda value, data: zlib.crc32(data, value), 4),
+    "crc32c": lambda: _Crc(lambda value, data: google_crc32c.extend(value, data), 4),
+    "crc64nvme": lambda: _Crc(lambda value, data: crc.crc64nvme(data, value), 8),
+    "sha1": _hash("sha1"),
+    "sha256": _hash("sha256"),
+    "sha512": _hash("sha512"),
+    "md5": _hash("md5"),
+}
+ALGORITHMS: Final = tuple(_KINDS)
+_POLYNOMIALS: Final = {"crc32": crc.CRC32, "crc32c": crc.CRC32C, "crc64nvme": crc.CRC64NVME}
+
+
+def element(algorithm: str) -> str:
+    """Return the name of an algorithm's element in XML."""
+    return "Checksum" + algorithm.upper()
+
+
+def known(name: str) -> str:
+    """Return the algorithm that a client has named, in upper or lower case. Raises S3Error."""
+    if (algorithm := name.strip().lower()) not in _KINDS:
+        raise S3Error("InvalidRequest", f"the checksum algorithm {name} is not one of {', '.join(_KINDS).upper()}")
+    return algorithm
+
+
+def start(algorithm: str) -> Sum:
+    return _KINDS[algorithm]()
+
+
+def is_checksum(header: str) -> bool:
+    """Return True if a header, in lower case, contains a checksum of any algorithm."""
+    return header.startswith(HEADER) and header[len(HEADER) :] not in _OTHERS
+
+
+def algorithm_of(header: str) -> str | None:
+    """Return the algorithm of a header that contains a checksum, None for other headers. Raises S3Error for an
+    algorithm that is not supported."""
+    name = header.lower()
+    if not is_checksum(name):
+        return None
+    if name[len(HEADER) :] not in _KINDS:
+        raise not_implemented(f"the header {name}")
+    return name[len(HEADER) :]
+
+
+def is_of_empty_body(header: str, text: str) -> bool:
+    """Return True if a header contains the checksum of an empty body."""
+    before, _, algorithm = header.lower().partition(HEADER)
+    return not before and algorithm in _KINDS and text == encode(start(algorithm).digest())
+
+
+def encode(digest: bytes) -> str:
+    return base64.b64encode(digest).decode()
+
+
+def decode(algorithm: str, text: str) -> bytes:
+    """Return the digest in a header. Raises S3Error if the text is not a checksum of this algorithm."""
+    try:
+        found = base64.b64decode(text, validate=True)
+    except (binascii.Error, ValueError):
+        found = b""
+    if len(found) != len(start(algorithm).digest()):
+        raise S3Error("InvalidRequest", f"Value for {HEADER}{algorithm} header is invalid.")
+    return found
+
+
+def check_type(algorithm: str, kind: str) -> None:
+    """Raises S3Error if an object that is uploaded in parts cannot have such a checksum. FULL_OBJECT needs an algorithm
+    by which the checksum of the whole can be computed from those of the parts."""
+    fits = {"FULL_OBJECT": algorithm in _POLYNOMIALS, "COMPOSITE": algorithm != "crc64nvme"}
+    if not fits.get(kind, False):
+        raise S3Error("InvalidRequest", f"The {kind} checksum type cannot be used with the {algorithm} algorithm.")
+
+
+def default_type(algorithm: str) -> str:
+    """Return the type of checksum of an object in parts for which the client chose none."""
+    return "FULL_OBJECT" if algorithm == "crc64nvme" else "COMPOSITE"
+
+
+def joined(algorithm: str, kind: str, parts: Sequence[tuple[bytes, int]]) -> str:
+    """Return the checksum of an object, computed from the (digest, length in bytes) of each part. Raises S3Error."""
+    check_type(algorithm, kind)
+    if kind == "FULL_OBJECT":
+        polynomial, value = _POLYNOMIALS[algorithm], 0
+        for digest, length in parts:
+            value = polynomial.combine(value, int.from_bytes(digest, "big"), length)
+        return encode(value.to_bytes(polynomial.bits // 8, "big"))
+    whole = start(algorithm)
+    for digest, _ in parts:
+        whole.update(digest)
+    return f"{encode(whole.digest())}-{len(parts)}"

@@ -1,0 +1,94 @@
+"""``/v1/shares``: what people without a token may read."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from raftfs import limits
+from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed
+from raftfs.http import Request, Response, json_response
+from raftfs.models import ShareEntry, ShareList, ShareRequest
+from raftfs.net.tokens import open_share_name, share_name
+from raftfs.paths import normalize
+from raftfs.server.api.access.passwords import hash_password
+from raftfs.server.api.protocol.json_writes import change
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.authorization import current_caller, require
+from raftfs.server.state import Code, Share, ShareCreate, ShareRevoke
+
+
+class ShareRoutes(Routes):
+    """The routes for shares. Clients make the secret of a link themselves, and send only its SHA-256, as for tokens."""
+
+    @operation(
+        "GET /v1/shares",
+        "List the shares that you are permitted to revoke.",
+        answers={200: Answer("The shares, sorted by path.", ShareList)},
+        query=(
+            Parameter(
+                "token",
+                "List only the shares that `DELETE /v1/tokens/{name}?shares` would revoke for the token with this "
+                "name.",
+            ),
+        ),
+    )
+    async def list(self, request: Request) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+        return json_response({"shares": list(map(_entry, self.service.access.shares(request.query.get("token"))))})
+
+    @change(
+        "POST /v1/shares",
+        "Create a share link for a file or directory, or make it publicly readable.",
+        text="Requires the `writer` role on the path. The link is `/s/SECRET`, where the secret is 32 random bytes "
+        "that the client generates and encodes in base64url. The share expires no later than your access token.",
+        body=ShareRequest,
+        refuses=(AlreadyExists, NotFound, PreconditionFailed),
+        answers={
+            201: Answer("The share was created.", ShareEntry),
+            200: Answer("The share already exists.", ShareEntry),
+        },
+    )
+    async def create(self, request: Request, write: WriteOptions, asked: ShareRequest) -> Response:
+        path, caller, expires_s = normalize(asked.path), current_caller(), asked.expires_s
+        digest = None if asked.sha256 is None else bytes.fromhex(asked.sha256)
+        if digest is not None and expires_s is None:
+            expires_s = limits.SHARE_S_DEFAULT
+        name = open_share_name(path) if digest is None else share_name(digest)
+        request.subject = name
+        require("writer", path)  # before the password is hashed, which is slow
+        password = None
+        if asked.password is not None and digest is not None:
+            password = await asyncio.to_thread(hash_password, asked.password, digest)
+        command = ShareCreate(
+            name, path, digest, password,
+            expires_ms=None if expires_s is None else max(1, round(expires_s * 1000)),
+            maker="" if caller is None else caller.name,
+            revision=asked.revision,
+        )  # fmt: skip
+        result = await self.service.proposer.write(command, write)
+        found = self.service.reader.share(name=name)
+        if found is None:
+            raise NotFound(f"the share of {path} was revoked while the request was in progress", outcome="applied")
+        return json_response(_entry(found), status=201 if result.code is Code.CREATED else 200)
+
+    @change(
+        "DELETE /v1/shares/{name}",
+        "Revoke a share.",
+        answers={204: Answer("The share was revoked.")},
+        refuses=(NotFound,),
+        text="The share stops working immediately.",
+    )
+    async def revoke(self, request: Request, write: WriteOptions) -> Response:
+        await self.service.proposer.write(ShareRevoke(request.path), write)
+        return Response(status=204)
+
+
+def _entry(share: Share) -> dict[str, Any]:
+    """Return the JSON fields of ``raftfs.models.ShareEntry``."""
+    return {
+        "name": share.name, "path": share.path, "type": "public" if share.digest is None else "link",
+        "maker": share.maker or None, "created_ms": share.created_ms, "expires_ms": share.expires_at_ms,
+        "password": share.password is not None,
+    }  # fmt: skip

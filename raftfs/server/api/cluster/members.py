@@ -1,0 +1,79 @@
+"""Routes that change the members and the leader. They are writes, carried out by the leader."""
+
+from __future__ import annotations
+
+from raftfs.errors import Conflict, InvalidRequest, NotFound
+from raftfs.http import Request, Response, json_response
+from raftfs.models import Member, MemberRequest, MoveMemberRequest, NewLeader, TransferRequest
+from raftfs.server.api.protocol.json_writes import change
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes
+from raftfs.server.api.protocol.parameters import FORCE
+from raftfs.server.service import WriteOptions
+
+
+class MemberRoutes(Routes):
+    @change(
+        "POST /v1/cluster/members", "Add a member, which becomes a voter once it has caught up.", headers=(),
+        body=MemberRequest, refuses=(Conflict,),
+        answers={201: Answer("The member was added.", Member), 200: Answer("The member already exists.", Member)},
+    )  # fmt: skip
+    async def add(self, request: Request, write: WriteOptions, asked: MemberRequest) -> Response:
+        request.subject = asked.id
+        new = await self.service.members.add(asked.id, asked.peer, asked.url, timeout_s=request.remaining_s())
+        return await self._answer(asked.id, status=201 if new else 200)
+
+    @change(
+        "DELETE /v1/cluster/members/{id}", "Remove a member.", headers=(),
+        query=(FORCE, Parameter("uuid", "Remove the member only if its data directory has this UUID.")),
+        answers={204: Answer("The member was removed.")}, refuses=(NotFound, Conflict),
+    )  # fmt: skip
+    async def remove(self, request: Request, write: WriteOptions) -> Response:
+        force, uuid = request.query.get("force"), request.query.get("uuid")
+        await self.service.members.remove(request.path, uuid=uuid, force=force, timeout_s=request.remaining_s())
+        return Response(status=204)
+
+    @change(
+        "POST /v1/cluster/members/{id}/replace",
+        "Replace a failed member with a node that has an empty data directory.",
+        headers=(),
+        query=(FORCE,),
+        body=MoveMemberRequest,
+        answers={200: Answer("The new member.", Member)},
+        refuses=(NotFound, Conflict),
+    )
+    async def replace(self, request: Request, write: WriteOptions, asked: MoveMemberRequest) -> Response:
+        await self.service.members.replace(
+            request.path, asked.peer, asked.url, uuid=asked.uuid, force=request.query.get("force"),
+            timeout_s=request.remaining_s(),
+        )  # fmt: skip
+        return await self._answer(request.path, status=200)
+
+    @change(
+        "POST /v1/cluster/members/{id}/move",
+        "Change a member's addresses, keeping its data.",
+        headers=(),
+        body=MoveMemberRequest,
+        answers={200: Answer("The updated member.", Member)},
+        refuses=(NotFound, Conflict),
+    )
+    async def move(self, request: Request, write: WriteOptions, asked: MoveMemberRequest) -> Response:
+        await self.service.members.move(
+            request.path, asked.peer, asked.url, uuid=asked.uuid, timeout_s=request.remaining_s()
+        )
+        return await self._answer(request.path, status=200)
+
+    @change(
+        "POST /v1/cluster/leader", "Transfer leadership to another member.", headers=(), body=TransferRequest,
+        answers={200: Answer("The new leader.", NewLeader)}, refuses=(NotFound, Conflict),
+    )  # fmt: skip
+    async def transfer(self, request: Request, write: WriteOptions, asked: TransferRequest) -> Response:
+        request.subject = asked.to or ""
+        await self.service.members.transfer(asked.to, timeout_s=request.remaining_s())
+        return json_response({"leader": self.service.cluster.leader})
+
+    async def _answer(self, name: str, *, status: int) -> Response:
+        members = (await self.service.cluster.status()).members
+        found = next((member for member in members if member.id == name), None)
+        if found is None:
+            raise InvalidRequest(f"{name} was removed while the request was in progress", outcome="applied")
+        return json_response(found, status=status)

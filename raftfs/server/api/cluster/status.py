@@ -1,0 +1,116 @@
+"""The routes for the cluster's state, health checks, metrics and the dashboard."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftfs.dashboard.routes import page_response
+from raftfs.http import HttpMetrics, Request, Response, header_names, json_response
+from raftfs.http.response import health_response
+from raftfs.outgoing.liveness import Liveness
+from raftfs.paths import ROOT
+from raftfs.server.api.cluster.metrics import NodeMetrics
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.parameters import FLAG, FORWARD, REVISION
+from raftfs.server.service.authorization import current_caller
+from raftfs.server.service.service import Service
+
+_VERBOSE: Final = Parameter("verbose", "Show the result of each check on its own line.", FLAG)
+_HEALTH: Final = {
+    200: Answer("All checks passed.", "text/plain"),
+    503: Answer("A check failed; the response body gives the reason.", "text/plain"),
+}
+
+
+class ClusterRoutes(Routes):
+    """Views of the cluster as this node sees it. They work without a quorum, too."""
+
+    def __init__(self, service: Service, metrics: HttpMetrics, liveness: Liveness) -> None:
+        super().__init__(service)
+        self._liveness = liveness  # probes the leader for the writes that this node forwards
+        self._metrics, self._of_node = metrics, NodeMetrics(service)
+        metrics.registry.register(self._of_node)
+
+    @operation(
+        "GET /v1/cluster", "Get the cluster status: members, leader, quorum and each member's replication progress.",
+        answers={200: Answer("The cluster status, as seen by the responding node.", "ClusterStatus", (REVISION,))},
+    )  # fmt: skip
+    async def status(self, request: Request) -> Response:
+        status = await self.service.cluster.status()
+        return json_response(status, headers={header_names.REVISION: str(status.revision)})
+
+    @operation(
+        "GET /v1/cluster/leader", "Get the leader known to this node, without contacting other members.",
+        answers={200: Answer("The leader and the members known to this node.", "LeaderStatus")},
+    )  # fmt: skip
+    async def leader(self, request: Request) -> Response:
+        cluster = self.service.cluster
+        answer = {
+            "cluster_id": cluster.cluster_id,
+            "identity": cluster.identity,
+            "leader": cluster.leader,
+            "term": self.service.context.consensus.term,
+            "node": cluster.node_id,
+            "members": cluster.members,
+        }
+        return json_response(answer)
+
+    @operation(
+        "GET /v1/cluster/members", "List the cluster members.",
+        answers={200: Answer("The list of members.", "MemberList", (REVISION,))},
+    )  # fmt: skip
+    async def members(self, request: Request) -> Response:
+        status = await self.service.cluster.status()
+        return json_response({"members": status.members}, headers={header_names.REVISION: str(status.revision)})
+
+    @operation(
+        "GET /v1/cluster/scrub",
+        "Get the results of scrubbing (checking stored data for corruption) on each member.",
+        query=(FORWARD,),
+        answers={200: Answer("The scrub report of each member.", "ScrubReports")},
+    )
+    @operation(
+        "POST /v1/cluster/scrub",
+        "Start a full scrub on every member now.",
+        query=(FORWARD,),
+        answers={
+            200: Answer("Scrubbing has started. The body contains the scrub report of each member.", "ScrubReports")
+        },
+    )
+    async def scrub(self, request: Request) -> Response:
+        found = await self.service.scrub.report_all(start=request.write)
+        return json_response({"members": found})
+
+    @operation(
+        "GET /livez", "Check whether the process is responding (liveness probe).", query=(_VERBOSE,), answers=_HEALTH
+    )
+    async def livez(self, request: Request) -> Response:
+        return health_response([("process", True, "the process is responding")], verbose=request.query.get("verbose"))
+
+    @operation(
+        "GET /readyz",
+        "Check whether the node can serve requests (readiness probe).",
+        query=(_VERBOSE,),
+        answers=_HEALTH,
+    )
+    async def readyz(self, request: Request) -> Response:
+        transferring = self.service.replicas.putter.fitness.links.is_transferring or self._liveness.is_transferring
+        return health_response(
+            self.service.cluster.ready(), verbose=request.query.get("verbose"), transferring=transferring
+        )
+
+    @operation(
+        "GET /metrics",
+        "Get metrics in the Prometheus text format.",
+        answers={200: Answer("All metrics.", "text/plain")},
+    )
+    async def metrics(self, request: Request) -> Response:
+        self._of_node.status = await self.service.cluster.status()
+        # A token without grants is for monitoring, and only an administrator of the whole tree can create one.
+        caller = current_caller()
+        self._of_node.shows_sites = caller is None or not caller.grants or caller.may("reader", ROOT)
+        return self._metrics.response(request.headers.get("Accept", ""))
+
+    @operation("GET /", "Open the web dashboard.", answers={200: Answer("HTML.", "text/html")})
+    async def page(self, request: Request) -> Response:
+        return page_response(request)

@@ -1,0 +1,171 @@
+"""``/v1/archive``: files and directories as one ZIP file, which is made while it is sent.
+
+Nothing is compressed, as most large files are compressed already, and it would take much of a node's time. The ZIP file
+shows the tree at one revision, whatever is written meanwhile.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from contextlib import aclosing
+from functools import partial
+from typing import Final
+
+from raftfs import errors, paths
+from raftfs.disk.file_attributes import modification_ms
+from raftfs.http import Request, Response
+from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVES_MAX, PAGE_ENTRIES_DEFAULT, WRITE_SLICE_BYTES
+from raftfs.server.api.files.reading import add_info
+from raftfs.server.api.files.zip_writer import Entry, ZipWriter
+from raftfs.server.api.protocol.entry_fields import disposition
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.options import read_options
+from raftfs.server.api.protocol.parameters import READ, SHOWN
+from raftfs.server.service.authorization import Caller, current_caller
+from raftfs.server.service.files.operations import Files
+from raftfs.server.service.options import ReadOptions
+from raftfs.server.state import Page, Reader, Stat
+
+_TYPE: Final = "application/zip"
+_SEPARATOR: Final = "//"  # not part of any path
+_SEND_BYTES_MIN: Final = 8 * 1024  # smaller pieces are joined; other requests run after each send
+
+
+class ArchiveRoute(Routes):
+    @operation(
+        "GET /v1/archive/{path}",
+        "Download files and directories as one ZIP file.",
+        text=f"An archive can contain at most {ARCHIVE_ENTRIES_MAX:,} files. A node serves up to {ARCHIVES_MAX} "
+        "archives at a time and rejects further requests with 503.",
+        query=(
+            *READ,
+            Parameter(
+                "names", "Include only these paths, which are relative to the request path and separated by `//`."
+            ),
+        ),
+        answers={200: Answer("The ZIP file, streamed without a `Content-Length` header.", _TYPE, SHOWN)},
+        refuses=(errors.NotFound, errors.NotADirectory, errors.Pruned, errors.TooLarge, errors.ChunkUnavailable),
+    )
+    async def get(self, request: Request) -> Response:
+        path, names, read = paths.normalize(request.path), request.query.get("names"), read_options(request)
+        return await archive_response(self.service.files, path, names, read, is_head=request.is_head)
+
+
+async def archive_response(files: Files, path: str, names: str | None, read: ReadOptions, *, is_head: bool) -> Response:
+    """Return a ZIP file of what is at the normal path; ``names``: only of these paths below it. Raises NotFound,
+    InvalidPath, TooLarge, and the errors of reads; its body raises Overloaded before the first piece."""
+    chosen = [path] if names is None else [_below(path, name) for name in names.split(_SEPARATOR)]
+    number, info = await files.query(path, read, partial(_count, chosen, read.revision))
+    if number > ARCHIVE_ENTRIES_MAX:
+        raise errors.TooLarge(
+            f"a ZIP download is limited to {ARCHIVE_ENTRIES_MAX:,} files, but this one would have {number:,}: download "
+            "fewer files at a time, or use raftfs get"
+        )
+    base = paths.split(path)[0] if names is None else path
+    title = f"{paths.split(path)[1] or 'files'}.zip"
+    response = Response(content_type=_TYPE, headers={
+        "Content-Disposition": disposition(title),
+        "X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
+    })  # fmt: skip
+    add_info(response.headers, info)
+    if not is_head:
+        revision, caller = info.revision if read.revision is None else read.revision, current_caller()
+        pieces = _zip(files, _outermost(chosen), base, ReadOptions("stale", revision=revision))
+        response.body = _download(files, pieces, revision, caller)
+    return response
+
+
+def _below(path: str, name: str) -> str:
+    """Return the path of ``name`` below ``path``. Raises InvalidPath."""
+    if not name:
+        raise errors.InvalidPath("cannot create the ZIP download: one of the names is empty")
+    return paths.normalize(f"{'' if path == paths.ROOT else path}/{name}")
+
+
+def _count(chosen: Sequence[str], revision: int | None, reader: Reader) -> int:
+    """Return the number of files at and below these paths. Raises NotFound if one of the paths does not exist."""
+    number = 0
+    for path in chosen:
+        stat = reader.stat(path, revision)
+        if stat is None:
+            raise errors.NotFound(f"{path} does not exist")
+        quota = reader.quota(path) if stat.is_directory else None
+        number += 1 if quota is None else quota.files
+    return number
+
+
+def _outermost(chosen: Sequence[str]) -> list[str]:
+    """Return each of the paths once, without those that are below another one."""
+    found: list[str] = []
+    for path in sorted(chosen, key=paths.components):
+        if not (found and paths.is_inside(path, found[-1])):
+            found.append(path)
+    return found
+
+
+async def _download(
+    files: Files, pieces: AsyncGenerator[bytes, None], revision: int, caller: Caller | None
+) -> AsyncGenerator[bytes, None]:
+    """Yield the pieces of a ZIP file while holding a slot and the revision. Raises Overloaded."""
+    clock, ready = asyncio.get_running_loop().time, b""
+    with files.archive_slots.take(caller) as slot, files.holds.download(revision, "archive"):
+        async with aclosing(pieces):
+            async for piece in pieces:
+                ready += piece
+                if len(ready) >= _SEND_BYTES_MIN:
+                    slot.waiting_since_s = clock()
+                    yield ready
+                    slot.waiting_since_s, ready = None, b""
+                    await asyncio.sleep(0)  # neither small files nor a fast client ever make this task wait
+    if ready:
+        yield ready
+
+
+async def _zip(files: Files, chosen: Sequence[str], base: str, read: ReadOptions) -> AsyncGenerator[bytes, None]:
+    """Yield the ZIP file in pieces of at most about WRITE_SLICE_BYTES. The caller has checked the permissions for
+    ``chosen``."""
+    writer, number = ZipWriter(), 0
+    async for stat in _entries(files, chosen, read):
+        number += 1
+        if number > 2 * ARCHIVE_ENTRIES_MAX:
+            raise errors.TooLarge("there are too many directories for one ZIP download")
+        entry = _describe(stat, base)
+        if not entry.size:
+            yield writer.whole(entry, b"")
+            continue
+        opened = await files.open(stat.path, read)
+        async with aclosing(opened.read(0, entry.size)) as pieces:
+            if entry.size <= WRITE_SLICE_BYTES:
+                yield writer.whole(entry, b"".join([piece async for piece in pieces]))
+                continue
+            yield writer.begin(entry)
+            async for piece in pieces:
+                for at in range(0, len(piece), WRITE_SLICE_BYTES):
+                    yield writer.data(memoryview(piece)[at : at + WRITE_SLICE_BYTES])
+            yield writer.end()
+    for piece in writer.finish():
+        yield piece
+
+
+async def _entries(files: Files, chosen: Sequence[str], read: ReadOptions) -> AsyncIterator[Stat]:
+    """Yield the chosen files and directories, and everything below them."""
+    for path in chosen:
+        stat, _ = await files.stat(path, read)
+        if path != paths.ROOT:
+            yield stat
+        cursor, more = None, stat.is_directory
+        while more:
+            page, _ = await files.query(path, read, partial(_page, path, read.revision, cursor), cursor=cursor)
+            for entry in page.entries:
+                yield entry
+            cursor, more = page.next, page.next is not None
+
+
+def _page(path: str, revision: int | None, cursor: str | None, reader: Reader) -> Page:
+    return reader.list(path, limit=PAGE_ENTRIES_DEFAULT, cursor=cursor, recursive=True, revision=revision)
+
+
+def _describe(stat: Stat, base: str) -> Entry:
+    name, modified_s = stat.path[len(base.rstrip("/")) + 1 :], modification_ms(stat.metadata, stat.modified_ms) // 1000
+    return Entry(f"{name}/", 0, modified_s) if stat.is_directory else Entry(name, stat.size, modified_s)

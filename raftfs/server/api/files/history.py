@@ -1,0 +1,200 @@
+"""``/v1/history``, ``/v1/forget``, ``/v1/snapshots`` and ``/v1/cluster/settings``: old versions, and how long they are
+kept."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from raftfs import models
+from raftfs.errors import (
+    AlreadyExists,
+    InvalidRequest,
+    IsADirectory,
+    NotADirectory,
+    NotFound,
+    PreconditionFailed,
+    Pruned,
+    QuotaExceeded,
+    SnapshotNotFound,
+)
+from raftfs.http import Request, Response, json_response
+from raftfs.limits import PAGE_ENTRIES_DEFAULT
+from raftfs.paths import normalize
+from raftfs.server.api.files.reading import tree_response
+from raftfs.server.api.protocol.entry_fields import entry
+from raftfs.server.api.protocol.json_writes import change
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.options import read_options
+from raftfs.server.api.protocol.parameters import FLAG, FRESHNESS, LIMIT, RECURSIVE, SHOWN, whole
+from raftfs.server.service.authorization import visible_snapshots
+from raftfs.server.service.options import ReadOptions, WriteOptions
+from raftfs.server.state import (
+    Code,
+    Forget,
+    PastVersion,
+    Reader,
+    Removal,
+    SetSettings,
+    Snapshot,
+    SnapshotCreate,
+    SnapshotDelete,
+)
+from raftfs.server.state.files.snapshots import HELD
+
+
+class HistoryRoutes(Routes):
+    @operation(
+        "GET /v1/history/{path}",
+        "List the versions of a path, newest first.",
+        text="With `recursive`, the response lists the versions of all files below the path in S3 key order (like "
+        "`order=keys` in a directory listing), including directories that currently appear as S3 keys. With "
+        "`removed`, it lists the files and directories that were deleted from a directory (not renamed) and "
+        "whose names have not been reused.",
+        query=(
+            *FRESHNESS,
+            LIMIT,
+            Parameter("before", "The `next` value from the previous page.", whole()),
+            RECURSIVE,
+            Parameter(
+                "prefix", "With `recursive`, list only keys that start with this prefix. It must not contain a slash."
+            ),
+            Parameter(
+                "after",
+                "With `recursive` or `removed`, start after this key or name. For paging, pass the `after` value from "
+                "the previous page.",
+            ),
+            Parameter(
+                "removed",
+                "List deleted entries that can be restored, sorted by name or, with `recursive`, by time.",
+                FLAG,
+            ),
+        ),
+        answers={200: Answer("One page of versions.", models.VersionList, SHOWN)},
+        refuses=(NotFound, NotADirectory),
+    )
+    async def versions(self, request: Request) -> Response:
+        path, query, limit = normalize(request.path), request.query, request.query.get("limit")
+        before, prefix, after = query.get("before"), query.get("prefix") or "", query.get("after") or ""
+        recursive, removed = query.get("recursive"), query.get("removed")
+        if removed and (prefix or (after if recursive else before is not None)):
+            raise InvalidRequest(
+                "query parameter 'removed' can be combined only with 'limit' and 'after', or with 'recursive', "
+                "'limit' and 'before'"
+            )
+        if (prefix or after) and not (recursive or removed):
+            raise InvalidRequest("query parameters 'prefix' and 'after' require 'recursive'")
+
+        def get(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
+            if recursive and removed:
+                page = reader.removals(path, limit=limit, before=before)
+            elif not (recursive or removed):
+                page = reader.history(path, limit=limit, before=before)
+            else:
+                return keys(reader)
+            return page.entries, page.removals, page.next, None
+
+        def keys(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
+            page = (
+                reader.removed(path, limit=limit, after=after)
+                if removed
+                else reader.key_history(path, limit=limit, prefix=prefix, after=after, before=before)
+            )
+            return page.entries, page.removals, page.before, page.after
+
+        (found, ends, following, after_key), info = await self.service.files.query(path, read_options(request), get)
+
+        def show() -> Response:
+            removals = [{"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms} for one in ends]
+            rest = {"next": following, "revision": info.revision, "after": after_key}
+            return tree_response({"versions": list(map(_version, found)), **rest, "removals": removals}, info)
+
+        return await asyncio.to_thread(show) if len(found) > PAGE_ENTRIES_DEFAULT else show()
+
+    @change(
+        "POST /v1/forget",
+        "Permanently delete specific versions of a file, regardless of the retention settings.",
+        text="If you delete the current version, the newest remaining version becomes current. If you delete the "
+        "record of a file's latest deletion, the file reappears.",
+        body=models.ForgetRequest,
+        refuses=(IsADirectory, PreconditionFailed, QuotaExceeded),
+        answers={200: Answer("The versions and deletion records that were deleted.", models.Forgotten)},
+    )
+    async def forget(self, request: Request, write: WriteOptions, asked: models.ForgetRequest) -> Response:
+        command = Forget(normalize(asked.path), asked.revisions, asked.if_match, bool(asked.as_replicator))
+        result = await self.service.proposer.write(command, write)
+        versions = [done.revision for done in result.done if done.inode]
+        removals = [done.revision for done in result.done if not done.inode]
+        return json_response(
+            {"versions": versions, "removals": removals, "detail": result.detail, "revision": result.revision}
+        )
+
+    @operation(
+        "GET /v1/snapshots", "List the snapshots.",
+        answers={200: Answer("The snapshots that contain paths that you are permitted to read.", models.SnapshotList)},
+    )  # fmt: skip
+    async def snapshots(self, request: Request) -> Response:
+        found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)
+        return json_response({"snapshots": [_snapshot(one) for one in found]})
+
+    @change(
+        "POST /v1/snapshots", "Create a snapshot of the whole file tree, at the current or an earlier revision.",
+        body=models.SnapshotRequest, refuses=(AlreadyExists, Pruned),
+        answers={
+            201: Answer("The snapshot was created.", models.SnapshotEntry),
+            200: Answer("The snapshot already existed, and its expiry time was updated.", models.SnapshotEntry),
+        },
+    )  # fmt: skip
+    async def take_snapshot(self, request: Request, write: WriteOptions, asked: models.SnapshotRequest) -> Response:
+        expires_ms = None if asked.expires_s is None else max(1, round(asked.expires_s * 1000))
+        command = SnapshotCreate(_unreserved(asked.name), asked.revision, expires_ms)
+        result = await self.service.proposer.write(command, write)
+        assert result.snapshot is not None, "the state machine answers this command with the snapshot"
+        return json_response(_snapshot(result.snapshot), status=201 if result.code is Code.CREATED else 200)
+
+    @change(
+        "DELETE /v1/snapshots/{name}", "Delete a snapshot.",
+        answers={204: Answer("The snapshot was deleted.")}, refuses=(SnapshotNotFound,),
+    )  # fmt: skip
+    async def delete_snapshot(self, request: Request, write: WriteOptions) -> Response:
+        await self.service.proposer.write(SnapshotDelete(_unreserved(request.path)), write)
+        return Response(status=204)
+
+    @operation(
+        "GET /v1/cluster/settings", "Get the cluster settings, which control history retention.",
+        answers={200: Answer("The current settings.", models.Settings)},
+    )  # fmt: skip
+    async def settings(self, request: Request) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+        return json_response(self.service.reader.settings())
+
+    @change(
+        "PATCH /v1/cluster/settings",
+        "Update the cluster settings with a JSON merge patch; `null` resets a setting to its default.",
+        body=models.SettingsPatch,
+        answers={200: Answer("The updated settings.", models.Settings)},
+    )
+    async def change_settings(self, request: Request, write: WriteOptions, asked: models.SettingsPatch) -> Response:
+        command = SetSettings(asked.model_dump(exclude_unset=True))
+        await self.service.proposer.write(command, write)
+        return json_response(self.service.reader.settings())
+
+
+def _unreserved(name: str) -> str:
+    """Return the name of a client's snapshot. Raises InvalidRequest if only the leader may use it."""
+    if name.startswith(HELD):
+        raise InvalidRequest(f"a snapshot name must not contain a slash: {name!r}", outcome="not_applied")
+    return name
+
+
+def _version(one: PastVersion) -> dict[str, Any]:
+    """Return the JSON fields of ``raftfs.models.Version``."""
+    span = {"since": one.since, "until": one.until, "ended_ms": one.ended_ms, "removed": one.removed, "at": one.at}
+    return {**entry(one.stat), **span}
+
+
+def _snapshot(one: Snapshot) -> dict[str, Any]:
+    """Return the JSON fields of ``raftfs.models.SnapshotEntry``."""
+    return {
+        "name": one.name, "revision": one.revision, "created_ms": one.created_ms, "expires_ms": one.expires_at_ms
+    }  # fmt: skip

@@ -1,0 +1,361 @@
+"""GET and HEAD of files and directories."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, MutableMapping, Sequence
+from contextlib import aclosing
+from functools import partial
+from typing import Any, Final
+
+from raftfs import errors
+from raftfs.http import Request, Response, header_names, json_response, problem_response
+from raftfs.http.request import Query
+from raftfs.limits import PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
+from raftfs.net.file_parts import LocalPart
+from raftfs.paths import ROOT, normalize
+from raftfs.server import state
+from raftfs.server.api.protocol.conditions import check_read, range_applies
+from raftfs.server.api.protocol.entry_fields import entry, stat_headers
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.options import read_options
+from raftfs.server.api.protocol.parameters import (
+    CONDITIONS,
+    CURSOR,
+    FILE,
+    FORWARD,
+    FRESHNESS,
+    LIMIT,
+    PUBLIC,
+    READ,
+    RECURSIVE,
+    SHOWN,
+    choice,
+    whole,
+)
+from raftfs.server.api.protocol.ranges import parse_range
+from raftfs.server.service.authorization import reads_by_share, refuse_past, require, tops_below
+from raftfs.server.service.files.reads import OpenFile
+from raftfs.server.service.options import ReadInfo
+from raftfs.server.state import Page, Reader, Stat, UploadState
+from raftfs.server.state.queries.listing import Query as ListQuery
+from raftfs.server.state.queries.listing import decode_cursor, encode_cursor
+
+_RANGES: Final = (
+    Parameter(
+        "Range",
+        "The byte range to read, for example `bytes=0-99`. A request for several ranges returns the whole file.",
+    ),
+    Parameter(
+        "If-Range", "An ETag. If the file no longer has this ETag, `Range` is ignored and the whole file is returned."
+    ),
+)
+_NOT_THERE: Final = (errors.NotFound, errors.NotADirectory, errors.Pruned)
+_LIMIT: Final = Parameter("limit", LIMIT.text, whole(1, PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX))
+_ORDER: Final = Parameter(
+    "order",
+    "With `keys`, sort like S3: bytewise by full path, with a trailing slash on directories. A recursive listing then "
+    "omits non-empty directories that have no metadata. `next` is the last key; pass it as `after` to get the next "
+    "page.",
+    choice("paths", "keys"),
+)
+_RANGE: Final = Parameter(
+    "Content-Range", "The byte range in the response, for example `bytes 0-99/1234`.", required=True
+)
+
+
+class ReadRoutes(Routes):
+    @operation(
+        "GET /v1/files/{path}", "Read a file.", query=(*READ, PUBLIC, FORWARD), headers=(*CONDITIONS, *_RANGES),
+        answers={
+            200: Answer("The file's content.", "*/*", FILE),
+            206: Answer("The requested byte range.", "*/*", (*FILE, _RANGE)),
+            304: Answer("The file has not been modified.", headers=FILE),
+        },
+        refuses=(
+            *_NOT_THERE, errors.IsADirectory, errors.PreconditionFailed, errors.RangeNotSatisfiable,
+            errors.ChunkUnavailable,
+        ),
+    )  # fmt: skip
+    async def get_file(self, request: Request) -> Response:
+        return file_response(await self.service.files.open(request.path, read_options(request)), request)
+
+    @operation(
+        "HEAD /v1/files/{path}",
+        "Get the attributes and metadata of a file or directory.",
+        query=(*READ, PUBLIC, FORWARD),
+        headers=CONDITIONS,
+        answers={
+            200: Answer("The file or directory exists.", headers=FILE),
+            304: Answer("The entry has not been modified.", headers=FILE),
+        },
+        refuses=(*_NOT_THERE, errors.PreconditionFailed),
+    )
+    async def head_file(self, request: Request) -> Response:
+        stat, info = await self.service.files.stat(request.path, read_options(request))
+        headers = _headers(stat, info)
+        if stat.is_directory:
+            return Response(headers=headers)  # a client that does not know what is there needs one request only
+        if not check_read(request.headers, stat):
+            return _not_modified(headers)
+        headers["Content-Length"] = str(stat.size)
+        return Response(headers=headers)
+
+    @operation(
+        "HEAD /v1/dirs/{path}", "Check whether a directory exists.", query=(*READ, PUBLIC),
+        answers={200: Answer("The directory exists.", headers=FILE)}, refuses=_NOT_THERE,
+    )  # fmt: skip
+    async def head_directory(self, request: Request) -> Response:
+        stat, info = await self.service.files.stat(request.path, read_options(request))
+        if not stat.is_directory:
+            raise errors.NotADirectory(f"{stat.path} is a file, not a directory; use /v1/files to read it")
+        return Response(headers=_headers(stat, info))
+
+    @operation(
+        "GET /v1/dirs/{path}",
+        "List a directory; `/v1/dirs/` is the root.",
+        text="All pages of a listing show the file tree at the same revision, regardless of concurrent writes. The "
+        "exception is a public directory that your token has no read permission for: each of its pages shows the "
+        "current revision. Directories above the paths that your token can read list only the entries that lead "
+        "to those paths.",
+        query=(
+            *READ,
+            PUBLIC,
+            LIMIT,
+            CURSOR,
+            RECURSIVE,
+            Parameter("glob", "List only names that match this pattern, such as `*.csv` or `**/*.csv`."),
+            _ORDER,
+            Parameter(
+                "prefix", "With `order=keys`, list only keys that start with this prefix. It must not contain a slash."
+            ),
+            Parameter("after", "With `order=keys`, list only keys after this one. Use it instead of `cursor`."),
+            Parameter(
+                "time_ms",
+                "List the directory as it was at this time, in milliseconds since the Unix epoch. An alternative to "
+                "`revision`.",
+                whole(),
+            ),
+        ),
+        answers={200: Answer("One page of entries.", "EntryList", SHOWN)},
+        refuses=_NOT_THERE,
+    )
+    async def get_directory(self, request: Request) -> Response:
+        path, read, query = normalize(request.path), read_options(request), request.query
+        tops = tops_below(path)
+        page, info = await self.service.files.query(
+            None if tops else path, read, _listing(path, query, read.revision, tops),
+            cursor=None if reads_by_share() else query.get("cursor"),
+        )  # fmt: skip
+        if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # in a thread, so that other requests can go on
+            return await asyncio.to_thread(_show_page, page, info)
+        return _show_page(page, info)
+
+    @operation(
+        "GET /v1/uploads", "List incomplete uploads.", text="Requires the `writer` role on `path`.", query=(
+            *FRESHNESS, LIMIT,
+            Parameter("path", "List only uploads to this path or below it.", {"type": "string", "default": "/"}),
+            Parameter("beginning", "List only uploads whose names start with this prefix."),
+            Parameter("after", "The `next` value from the previous page."),
+        ),
+        answers={200: Answer("One page of uploads.", "UploadList")},
+    )  # fmt: skip
+    async def get_uploads(self, request: Request) -> Response:
+        query, path = request.query, normalize(request.query.get("path") or ROOT)
+        beginning, after, limit = query.get("beginning") or "", query.get("after") or "", query.get("limit")
+        require("writer", path)
+        found, _ = await self.service.files.query(
+            path, read_options(request), lambda reader: reader.uploads(path, beginning, after, limit)
+        )
+        following = found[-1].name if len(found) == limit else None
+        return json_response({"uploads": list(map(_upload, found)), "next": following})
+
+    @operation(
+        "GET /v1/export", "List a path and everything below it, with the digests of each file's chunks.",
+        query=(
+            *READ, _LIMIT, CURSOR, Parameter("path", "The path to export.", {"type": "string", "default": "/"}),
+            Parameter("data_since", "Include the content of small files that changed after this revision.", whole()),
+        ),
+        answers={200: Answer("One page of exported entries.", "ExportPage", SHOWN)}, refuses=_NOT_THERE,
+    )  # fmt: skip
+    async def get_export(self, request: Request) -> Response:
+        query = request.query
+        page, info = await self.service.files.export(
+            query.get("path") or ROOT, read_options(request), limit=query.get("limit"),
+            cursor=query.get("cursor"), since=query.get("data_since"),
+        )  # fmt: skip
+        return await asyncio.to_thread(_show_export, page, info)
+
+    @operation(
+        "GET /v1/export/written",
+        "List the versions of small files that were written in a range of revisions.",
+        text="Each version includes its content, if that is still retained. The page covers changes up to its "
+        "`revision`; pass that as `since` to get the next page.",
+        query=(
+            *FRESHNESS,
+            Parameter("path", "List only files at or below this path.", {"type": "string", "default": "/"}),
+            Parameter("since", "Start after this revision.", {**whole(), "default": 0}),
+            Parameter("until", "End at this revision. Defaults to the current revision.", whole()),
+        ),
+        answers={200: Answer("One page of versions.", "ExportPage", SHOWN)},
+        refuses=(errors.Pruned,),
+    )
+    async def get_written(self, request: Request) -> Response:
+        path, since, until = normalize(request.query.get("path") or ROOT), *map(request.query.get, ("since", "until"))
+        refuse_past()
+        page, info = await self.service.files.query(
+            path, read_options(request),
+            lambda reader: reader.written(path, since, reader.revision() if until is None else until),
+        )  # fmt: skip
+        return await asyncio.to_thread(_show_export, page, info)
+
+
+def file_response(opened: OpenFile, request: Request) -> Response:
+    """Return the bytes of a file, or the part of them for which the request's conditions and range ask. Raises
+    PreconditionFailed."""
+    stat = opened.stat
+    headers = _headers(stat, opened.info)
+    if not check_read(request.headers, stat):
+        return _not_modified(headers)
+    start, stop, status = 0, stat.size, 200
+    if range_applies(request.headers, stat):
+        try:
+            part = parse_range(request.headers.get("Range"), stat.size)
+        except errors.RangeNotSatisfiable as error:
+            return problem_response(error, write=False, headers={"Content-Range": f"bytes */{stat.size}"})
+        if part is not None:
+            start, stop = part
+            status = 206
+            headers["Content-Range"] = f"bytes {start}-{stop - 1}/{stat.size}"
+    return _content(opened, start, stop, status, headers, as_parts=request.peer.takes_sockets)
+
+
+def _listing(path: str, query: Query, revision: int | None, tops: Sequence[str]) -> Callable[[Reader], Page]:
+    """Return a function that reads the page for which a request asks. ``tops``: as in ``Reader.list``. Raises
+    InvalidRequest."""
+    limit, recursive = query.get("limit"), query.get("recursive")
+    cursor, glob = query.get("cursor"), query.get("glob")
+    prefix, after = query.get("prefix"), query.get("after")
+    time_ms = query.get("time_ms")
+    if time_ms is not None:
+        if cursor is not None or revision is not None or query.get("order") == "keys":
+            raise errors.InvalidRequest(
+                "query parameter 'time_ms' cannot be combined with cursor, revision or order=keys"
+            )
+        refuse_past()
+        return lambda reader: reader.list(
+            path, limit=limit, recursive=recursive, glob=glob, revision=reader.revision_at(time_ms), tops=tops
+        )
+    if query.get("order") == "paths":
+        if prefix is not None or after is not None:
+            raise errors.InvalidRequest("query parameters 'prefix' and 'after' require order=keys")
+        if cursor is not None and reads_by_share():
+            return partial(_current_page, ListQuery(path, recursive, glob), cursor, limit)
+        return lambda reader: reader.list(
+            path, limit=limit, cursor=cursor, recursive=recursive, glob=glob, revision=revision, tops=tops
+        )
+    if cursor is not None or glob is not None or "/" in (prefix or ""):
+        raise errors.InvalidRequest(
+            "order=keys cannot be combined with cursor or glob, and its prefix must not contain a slash"
+        )
+    return lambda reader: reader.keys(
+        path, limit=limit, recursive=recursive, prefix=prefix or "", after=after, revision=revision, tops=tops
+    )
+
+
+def _current_page(query: ListQuery, cursor: str, limit: int, reader: Reader) -> Page:
+    """Return the page after a cursor's position, at the current revision. A client can put any revision into a cursor,
+    and a share must not show files that have been removed."""
+    current = encode_cursor(query, reader.revision(), decode_cursor(query, cursor)[1])
+    return reader.list(query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob)
+
+
+def _upload(one: UploadState) -> dict[str, Any]:
+    """Return the JSON fields of ``raftfs.models.UploadEntry``."""
+    size, metadata = (None, {}) if one.plan is None else (one.plan.size, one.plan.metadata)
+    return {"name": one.name or "", "path": one.path, "offset": one.offset, "size": size, "metadata": metadata,
+            "expires_ms": one.expires_at_ms}  # fmt: skip
+
+
+def tree_response(value: object, info: ReadInfo) -> Response:
+    """Return a JSON response whose headers say which revision of the tree it shows, and how current that is."""
+    response = json_response(value)
+    add_info(response.headers, info)
+    return response
+
+
+def _show_page(page: Page, info: ReadInfo) -> Response:
+    return tree_response(
+        {"entries": list(map(entry, page.entries)), "next": page.next, "revision": page.revision}, info
+    )
+
+
+def _show_export(page: state.ExportPage, info: ReadInfo) -> Response:
+    return tree_response(
+        {"entries": list(map(_exported, page.entries)), "next": page.next, "revision": page.revision}, info
+    )
+
+
+def _exported(one: state.Exported) -> dict[str, Any]:
+    """Return the JSON fields of an exported entry: with chunks, whose digests are hexadecimal, and ``data`` in
+    base64."""
+    shown = entry(one.stat)
+    if not one.stat.is_directory:
+        shown |= {"offset": one.offset, "more": one.more, "data": one.data}  # bytes are encoded as base64
+        shown["chunks"] = [(chunk.digest.hex(), chunk.length) for chunk in one.chunks]
+    return shown
+
+
+def _headers(stat: Stat, info: ReadInfo) -> dict[str, str]:
+    headers = stat_headers(stat)
+    add_info(headers, info)
+    if stat.is_directory:
+        return headers
+    headers["Content-Type"] = stat.content_type or "application/octet-stream"
+    headers["Accept-Ranges"] = "bytes"
+    headers["Cache-Control"] = "no-cache"
+    # Stored files must not run as part of this origin, which they share with the API and the dashboard.
+    headers["X-Content-Type-Options"] = "nosniff"
+    headers["Content-Security-Policy"] = "sandbox"
+    return headers
+
+
+def add_info(headers: MutableMapping[str, str], info: ReadInfo) -> None:
+    """Add headers that say how current the response is."""
+    headers[header_names.REVISION] = str(info.revision)
+    if info.stale:
+        headers[header_names.STALE] = "true"
+        if info.age_ms is not None:
+            headers[header_names.AGE_MS] = str(info.age_ms)
+
+
+def _not_modified(headers: dict[str, str]) -> Response:
+    headers.pop("Content-Type", None)
+    return Response(status=304, headers=headers)
+
+
+def _content(
+    opened: OpenFile, start: int, stop: int, status: int, headers: dict[str, str], *, as_parts: bool
+) -> Response:
+    """Return a response with bytes [start, stop) of a file. ``as_parts``: as in ``_pieces``."""
+    small = b"" if start == stop else opened.small(start, stop)
+    if small is not None:
+        return Response(small, status=status, headers=headers)
+    headers["Content-Length"] = str(stop - start)
+    return Response(_pieces(opened, start, stop, as_parts), status=status, headers=headers)
+
+
+async def _pieces(opened: OpenFile, start: int, stop: int, as_parts: bool) -> AsyncGenerator[bytes | LocalPart, None]:
+    """Yield the pieces of [start, stop), and check that they have exactly that many bytes. ``as_parts``: some are sent
+    by threads, without TLS."""
+    left = stop - start
+    async with aclosing(opened.read_parts(start, stop) if as_parts else opened.read(start, stop)) as source:
+        async for piece in source:
+            left -= len(piece)
+            if left < 0:
+                break
+            yield piece
+    if left:
+        raise errors.Unavailable(
+            f"reading {opened.stat.path} returned {stop - start - left} bytes instead of {stop - start}"
+        )

@@ -1,0 +1,65 @@
+"""``/v1/thumbnails``: small pictures of stored pictures.
+
+Thumbnails have their own route, not a parameter of ``/v1/files``, because their content type, ETag and errors differ
+and they do not support ranges.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from raftfs import errors, limits
+from raftfs.http import Request, Response
+from raftfs.server.api.files.reading import add_info
+from raftfs.server.api.protocol.conditions import matches
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.options import read_options
+from raftfs.server.api.protocol.parameters import READ, SHOWN
+from raftfs.server.service.files.thumbnails import Thumbnails
+
+if TYPE_CHECKING:
+    from raftfs.server.service.service import Service
+
+_TYPE: Final = "image/webp"
+_ETAG: Final = Parameter("ETag", "Changes whenever the content of the image changes.", required=True)
+
+
+class ThumbnailRoute(Routes):
+    def __init__(self, service: Service) -> None:
+        super().__init__(service)
+        self._thumbnails = Thumbnails()
+
+    @operation(
+        "GET /v1/thumbnails/{path}",
+        "Get a thumbnail of an image.",
+        text=f"The thumbnail is generated on demand and is at most {limits.THUMBNAIL_SIDE_PIXELS} pixels wide and "
+        "high.",
+        query=READ,
+        headers=(Parameter("If-None-Match", "Return the thumbnail only if it has none of these ETags."),),
+        answers={
+            200: Answer("The thumbnail.", _TYPE, (_ETAG, *SHOWN)),
+            304: Answer("The thumbnail has not been modified.", headers=(_ETAG, *SHOWN)),
+        },
+        refuses=(
+            errors.NotFound,
+            errors.NotADirectory,
+            errors.IsADirectory,
+            errors.Pruned,
+            errors.NoThumbnail,
+            errors.ChunkUnavailable,
+        ),
+    )
+    async def get(self, request: Request) -> Response:
+        opened = await self.service.files.open(request.path, read_options(request))
+        tag = f'"t{opened.stat.inode}-{opened.stat.contents_revision}"'
+        response = Response(
+            headers={"ETag": tag, "Cache-Control": "private, no-cache", "X-Content-Type-Options": "nosniff"}
+        )
+        add_info(response.headers, opened.info)
+        known = request.headers.get("If-None-Match")
+        if known is not None and matches("If-None-Match", known, tag, weakly=True):
+            response.status = 304
+            return response
+        response.body = await self._thumbnails.get(opened, request.remaining_s())
+        response.headers["Content-Type"] = _TYPE
+        return response

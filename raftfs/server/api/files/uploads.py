@@ -1,0 +1,338 @@
+"""Resumable uploads with tus 1.0 (https://tus.io/protocols/resumable-upload): the core protocol, and the extensions
+creation, checksum, expiration and termination. ``raftfs.server.service.files.uploads`` carries them out.
+
+The path of the file is in the query's ``path``, or in Upload-Metadata as ``path`` or else ``filename``. There,
+``filetype`` is the content type, and all other pairs become the file's metadata.
+"""
+
+from __future__ import annotations
+
+import re
+from io import BytesIO
+from typing import Final
+from urllib.parse import quote
+
+from raftfs import errors, limits
+from raftfs.errors import InvalidRequest, TooLarge
+from raftfs.http import Request, Response, header_names, problem_response
+from raftfs.http.request import is_digits
+from raftfs.http.response import http_date
+from raftfs.net.tokens import make_upload_name, part_name
+from raftfs.server.api.protocol.conditions import write_if_absent, write_if_match
+from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata, from_base64, parse_metadata
+from raftfs.server.api.protocol.json_writes import Write, change
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.options import parse_claim, upload_options, write_options
+from raftfs.server.api.protocol.parameters import (
+    ACK,
+    FLAG,
+    IF_ABSENT,
+    IF_VERSION,
+    KEY,
+    PARENTS,
+    UPLOAD_NAME,
+    WRITE,
+    whole,
+)
+from raftfs.server.service import Progress, WriteOptions
+from raftfs.server.service.files.body import Body
+from raftfs.server.state.commands import UploadPlan
+
+_ALGORITHMS: Final = {"sha1": 20, "sha256": 32}  # digest lengths in bytes; the protocol demands sha1
+_BODY_TYPE: Final = "application/offset+octet-stream"
+_CHECKSUM_MISMATCH: Final = 460
+_TEXTS: Final = ("path", "filename", "filetype")  # keys of Upload-Metadata that have a meaning here
+_PAIR: Final = re.compile(r"([\x21-\x2b\x2d-\x7e]+)(?: ([A-Za-z0-9+/]*={0,2}))?")
+
+_BYTES: Final = whole(0, limits.FILE_BYTES_MAX)
+_VERSION: Final = Parameter("Tus-Resumable", "The tus protocol version.", {"const": header_names.TUS_VERSION})
+_LENGTH: Final = Parameter("Upload-Length", "The size of the file in bytes.", _BYTES, required=True)
+_OFFSET: Final = Parameter(
+    "Upload-Offset", "The number of bytes of the upload that are stored durably.", _BYTES, required=True
+)
+_EXPIRES: Final = Parameter("Upload-Expires", "When the upload expires unless more data is added.")
+_LOCATION: Final = Parameter(
+    "Location", "The URL of the upload. It is relative if the request had a `Tus-Resumable` header.", required=True
+)
+_BECAME: Final = Parameter("Content-Location", "The URL of the file that the completed upload created.")
+_NOTE: Final = Parameter("Upload-Metadata", "Comma-separated pairs, each a key and a base64-encoded value.")
+_CHECKSUM: Final = Parameter(
+    "Upload-Checksum", "The algorithm (`sha1` or `sha256`), followed by the base64-encoded digest of the body."
+)
+_SEEN: Final = (_EXPIRES, _BECAME)
+_NAMED: Final = Parameter(
+    "upload",
+    "A name for the upload, generated from at least 16 random bytes. By default, the server generates one.",
+    UPLOAD_NAME,
+)
+_HELD: Final = (
+    Parameter("path", "The path that the data will be written to.", {"type": "string", "minLength": 1}, required=True),
+    Parameter("upload", "A name for the upload, generated from at least 16 random bytes.", UPLOAD_NAME, required=True),
+    Parameter("offset", "Resume the upload at this byte offset.", _BYTES),
+    Parameter(
+        "sizes",
+        f"Up to {limits.UPLOADS_TOGETHER_MAX} comma-separated sizes. The body is split into consecutive parts of these "
+        "sizes, which become the uploads `NAME-0`, `NAME-1` and so on.",
+        {"type": "string", "pattern": "^[0-9]+(,[0-9]+)*$"},
+    ),
+)
+_FINISHING: Final = (
+    errors.NotFound, errors.AlreadyExists, errors.IsADirectory, errors.NotADirectory, errors.PreconditionFailed,
+    errors.QuotaExceeded, errors.Conflict,
+)  # fmt: skip
+"""Errors with which the last byte can be refused, when it should make the file."""
+
+
+class UploadRoutes(Routes):
+    @operation(
+        "OPTIONS /v1/uploads",
+        "List the supported tus 1.0 extensions.",
+        answers={
+            204: Answer(
+                "The `Tus-Extension`, `Tus-Checksum-Algorithm` and `Tus-Max-Size` headers describe what is supported."
+            )
+        },
+    )
+    @operation(
+        "OPTIONS /v1/uploads/{upload}",
+        "List the supported tus 1.0 extensions.",
+        answers={204: Answer("The same headers as for `OPTIONS /v1/uploads`.")},
+        refuses=(errors.NoSuchRoute,),
+    )
+    async def options(self, request: Request) -> Response:
+        headers = {
+            "Tus-Extension": "creation,checksum,expiration,termination",
+            "Tus-Checksum-Algorithm": ",".join(_ALGORITHMS),
+            "Tus-Max-Size": str(limits.FILE_BYTES_MAX),
+        }
+        return Response(status=204, headers=headers)
+
+    @change(
+        "POST /v1/uploads",
+        "Start a resumable upload (tus 1.0).",
+        text="The destination is `path` in the query or in `Upload-Metadata`. If neither is set, `filename` in "
+        "`Upload-Metadata` is used.",
+        query=(ACK, PARENTS, Parameter("path", "The path of the file."), _NAMED),
+        headers=(_VERSION, _LENGTH, _NOTE, KEY, IF_VERSION, IF_ABSENT),
+        answers={201: Answer("The upload was created.", headers=(_LOCATION, _OFFSET, *_SEEN))},
+        refuses=(*_FINISHING, TooLarge),
+    )
+    async def create(self, request: Request, write: WriteOptions) -> Response:
+        name = upload_options(request.query)[0]
+        if "Upload-Concat" in request.headers:
+            raise InvalidRequest(
+                "Upload-Concat is not supported: send the file in one upload, not in parallel ones (parallelUploads: 1)"
+            )
+        if "Upload-Defer-Length" in request.headers:
+            raise InvalidRequest("Upload-Defer-Length is not supported: specify the file's size in Upload-Length")
+        size = _number(request, "Upload-Length")
+        if size > limits.FILE_BYTES_MAX:
+            raise TooLarge(f"the file is {size} bytes long; the limit is {limits.FILE_BYTES_MAX} bytes")
+        note = request.headers.get("Upload-Metadata", "")
+        pairs = _parse_pairs(note)
+        filename, path = pairs.pop("filename", None), pairs.pop("path", None)
+        path = request.query.get("path") or path or filename
+        if not path:
+            raise InvalidRequest(
+                "the upload has no destination: set path or filename in Upload-Metadata, or path in the query"
+            )
+        content_type = check_content_type(pairs.pop("filetype", None) or None)
+        metadata = pairs | parse_metadata(request.headers)
+        check_metadata(metadata)
+        must_exist, if_match = write_if_match(request.headers)
+        if must_exist and if_match is None:
+            raise InvalidRequest("If-Match: * is not supported here; use If-Match with the ETag")
+        plan = UploadPlan(
+            size, content_type, metadata, if_match=if_match, if_absent=write_if_absent(request.headers),
+            parents=request.query.get("parents"), everywhere=write.ack == "all", note=note,
+            lease=parse_claim(request),
+        )  # fmt: skip
+
+        begun = await self.service.uploads.create(path, plan, name or make_upload_name(), write)
+        # Clients of tus resolve the URL. A relative one works below any folder in which a proxy shows the store. A
+        # client that writes its own requests appends the URL to the store's address.
+        above = ".." if "Tus-Resumable" in request.headers else ""
+        return Response(status=201, headers={"Location": f"{above}/v1/uploads/{begun.name}", **_headers(begun)})
+
+    @operation(
+        "PUT /v1/uploads",
+        "Upload data that a later transaction turns into files.",
+        text="The data is not visible until the transaction commits. If the request is interrupted, the bytes "
+        "received so far are kept.",
+        query=(*WRITE, *_HELD),
+        body="*/*",
+        answers={
+            204: Answer(
+                "The data is stored durably; the response reports the number of bytes.", headers=(_OFFSET, *_SEEN)
+            )
+        },
+        refuses=(errors.Conflict,),
+    )
+    def stage(self, request: Request) -> Write:
+        name, offset = upload_options(request.query)
+        path, text = request.query.get("path"), request.query.get("sizes")
+        if name is None or not path:
+            raise InvalidRequest(
+                "PUT /v1/uploads requires the query parameters upload=NAME and path (the destination of the data)"
+            )
+        sizes = None if text is None else _parse_sizes(name, offset, text)
+
+        async def run() -> Response:
+            uploads, write = self.service.uploads, write_options(request)
+            if sizes is None:
+                body = Body(aiter(request.body), request.body.size, start=offset)
+                return Response(status=204, headers=_headers(await uploads.stage(name, path, body, write)))
+            data = await request.body.read_all(limits.UPLOADS_TOGETHER_BYTES_MAX)
+            if len(data) != sum(sizes):
+                raise InvalidRequest(
+                    f"the request body is {len(data)} bytes long, but the sizes add up to {sum(sizes)}"
+                )
+            rest = BytesIO(data)
+            await uploads.stage_many(name, path, [rest.read(size) for size in sizes], write)
+            return Response(status=204, headers={"Upload-Offset": str(len(data))})
+
+        return run
+
+    @change(
+        "HEAD /v1/uploads/{upload}",
+        "Get the offset at which an upload can be resumed.",
+        query=(
+            ACK,
+            Parameter("peek", "Respond immediately, even while another request is writing to the upload.", FLAG),
+        ),
+        headers=(_VERSION,),
+        answers={
+            200: Answer("`Upload-Offset` contains the number of bytes stored durably.", headers=(_OFFSET, *_SEEN))
+        },
+        refuses=(errors.UploadNotFound, *_FINISHING),
+    )
+    async def head(self, request: Request, write: WriteOptions) -> Response:
+        uploads, name = self.service.uploads, request.path
+        seen = uploads.peek(name) if request.query.get("peek") else await uploads.progress(name, write)
+        headers = {"Cache-Control": "no-store", **_headers(seen)}
+        headers |= {"Upload-Defer-Length": "1"} if seen.size is None else {"Upload-Length": str(seen.size)}
+        if seen.note:
+            headers["Upload-Metadata"] = seen.note
+        return Response(headers=headers)
+
+    @operation(
+        "PATCH /v1/uploads/{upload}",
+        "Append data to an upload. The file is created when the last byte arrives.",
+        query=WRITE,
+        headers=(_VERSION, _OFFSET, _CHECKSUM),
+        body=_BODY_TYPE,
+        answers={
+            204: Answer("The data is stored durably.", headers=(_OFFSET, *_SEEN)),
+            415: Answer("The request has an unsupported `Content-Type`.", "Problem"),
+            _CHECKSUM_MISMATCH: Answer("The body does not match its checksum and was discarded.", "Problem"),
+        },
+        refuses=(errors.UploadNotFound, *_FINISHING),
+    )
+    def patch(self, request: Request) -> Write:
+        given = request.headers.get("Content-Type", "")
+        offset = _number(request, "Upload-Offset")
+        algorithm, digest = _parse_checksum(request)
+
+        async def run() -> Response:
+            if given != _BODY_TYPE:
+                error = InvalidRequest(f"Content-Type must be {_BODY_TYPE}, not {given!r}")
+                return problem_response(error, write=True, status=415)
+            body = Body(aiter(request.body), request.body.size, start=offset)
+            try:
+                done = await self.service.uploads.append(
+                    request.path, body, write_options(request), algorithm=algorithm, digest=digest
+                )
+            except errors.DigestMismatch as error:
+                return problem_response(error, write=True, status=_CHECKSUM_MISMATCH)
+            return Response(status=204, headers=_headers(done))
+
+        return run
+
+    @change(
+        "DELETE /v1/uploads/{upload}", "Abort an upload.",
+        text="If the upload has already completed, the file is kept.", query=(ACK,), headers=(_VERSION,),
+        answers={204: Answer("The upload was aborted, or had already completed.")},
+        refuses=(errors.UploadNotFound, errors.PreconditionFailed),
+    )  # fmt: skip
+    async def delete(self, request: Request, write: WriteOptions) -> Response:
+        await self.service.uploads.end(request.path, write)
+        return Response(status=204)
+
+
+def _parse_sizes(name: str, offset: int, text: str) -> list[int]:
+    """Return the lengths of the contents that one body has. Raises InvalidRequest."""
+    sizes = text.split(",")
+    if len(sizes) > limits.UPLOADS_TOGETHER_MAX:
+        raise InvalidRequest(
+            f"query parameter 'sizes' has {len(sizes)} values; the limit is {limits.UPLOADS_TOGETHER_MAX}"
+        )
+    if not all(is_digits(size) and int(size) for size in sizes):
+        raise InvalidRequest(f"query parameter sizes={text!r} is not a comma-separated list of positive integers")
+    if offset:
+        raise InvalidRequest(
+            "query parameters 'sizes' and 'offset' cannot be combined: a batch of uploads must be sent in one request"
+        )
+    if header_names.UPLOAD_NAME.fullmatch(part_name(name, limits.UPLOADS_TOGETHER_MAX)) is None:
+        raise InvalidRequest(f"upload={name!r} is too long to add the suffixes (-0, -1, ...) that name its parts")
+    return [int(size) for size in sizes]
+
+
+def _headers(seen: Progress) -> dict[str, str]:
+    """Return headers that say how much is durable, and how long it is kept or which file it has become."""
+    headers = {"Upload-Offset": str(seen.offset)}
+    if seen.file is not None:
+        headers |= {
+            "Content-Location": "/v1/files" + quote(seen.file.path),
+            "ETag": header_names.etag(seen.file.revision),
+        }
+    elif seen.expires_at_ms is not None:
+        headers["Upload-Expires"] = http_date(seen.expires_at_ms // 1000)
+    return headers
+
+
+def _number(request: Request, name: str) -> int:
+    text = request.headers.get(name, "")
+    if not is_digits(text, limits.HEADER_DIGITS_MAX):
+        raise InvalidRequest(f"{name}: {text!r} is not a number of bytes" if text else f"header {name} is missing")
+    return int(text)
+
+
+def _parse_pairs(text: str) -> dict[str, str]:
+    """Parse Upload-Metadata: ``key BASE64,key BASE64``. A value may be missing; one that is not text stays in base64.
+    Raises InvalidRequest."""
+    pairs: dict[str, str] = {}
+    for item in filter(str.strip, text.split(",")):
+        match = _PAIR.fullmatch(item.strip())
+        if match is None or match[1] in pairs:
+            raise InvalidRequest(
+                f"Upload-Metadata: {item!r} is not a key with a base64-encoded value, or the key is a duplicate"
+            )
+        key, encoded = match[1], match[2] or ""
+        try:
+            pairs[key] = from_base64(f"Upload-Metadata: {key}", encoded).decode()
+        except UnicodeDecodeError as error:
+            if key in _TEXTS:
+                raise InvalidRequest(f"Upload-Metadata: {key}: {error}") from None
+            pairs[key] = encoded
+    return pairs
+
+
+def _parse_checksum(request: Request) -> tuple[str, bytes]:
+    """Parse Upload-Checksum; returns the algorithm (a name in ``hashlib``) and the digest, both empty without the
+    header. Raises InvalidRequest."""
+    text = request.headers.get("Upload-Checksum")
+    if text is None:
+        return "", b""
+    algorithm, _, encoded = text.partition(" ")
+    if algorithm not in _ALGORITHMS:
+        raise InvalidRequest(f"Upload-Checksum: {algorithm!r} is not one of {', '.join(_ALGORITHMS)}")
+    digest = from_base64("Upload-Checksum", encoded)
+    if len(digest) != _ALGORITHMS[algorithm]:
+        raise InvalidRequest(
+            f"Upload-Checksum: a {algorithm} digest must be {_ALGORITHMS[algorithm]} bytes long, not {len(digest)}"
+        )
+    if request.body.size is None or request.body.size > limits.UPLOAD_CHECKED_BYTES_MAX:
+        raise TooLarge(
+            f"a request with Upload-Checksum must have a Content-Length of at most {limits.UPLOAD_CHECKED_BYTES_MAX}"
+        )
+    return algorithm, digest

@@ -1,0 +1,145 @@
+"""``/v1/watch``: changes as server-sent events, whose ids are revisions. ``/v1/bookmark``: positions in the history."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import AsyncExitStack, aclosing
+from typing import Any, Final
+
+import msgspec
+
+from raftfs import paths
+from raftfs.errors import Diverged, InvalidRequest, Overloaded, Pruned
+from raftfs.http import Request, Response, header_names, json_response
+from raftfs.limits import REVISIONS_MAX
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.parameters import FLAG, REVISION, whole
+from raftfs.server.service.files.watches import Watch
+from raftfs.server.service.options import ReadOptions
+from raftfs.server.state import Change, Event, Reader
+from raftfs.server.state.queries.events import MovedOut
+
+_RETRY_MS: Final = 500  # after which a browser connects again
+_HEADERS: Final = {
+    "Content-Type": "text/event-stream",
+    "Cache-Control": "no-store",
+    "X-Accel-Buffering": "no",  # nginx would otherwise collect events before it passes them on
+}
+_encode: Final = msgspec.json.Encoder().encode
+_TIMELINE: Final = Parameter(
+    "timeline",
+    "The timeline that was returned together with the `since` revision. The request is rejected if the cluster's "
+    "history has diverged from it.",
+    {"type": "string", "pattern": "^[0-9a-f]{32}$"},
+)
+
+
+class WatchRoute(Routes):
+    @operation(
+        "GET /v1/bookmark",
+        "Get the current position in the cluster's history, and optionally verify an earlier one.",
+        text="A client that keeps local state, such as a sync client, calls this before it deletes or overwrites "
+        "anything based on that state.",
+        query=(
+            Parameter("since", "The revision of an earlier bookmark.", whole()),
+            _TIMELINE,
+            Parameter("at", "Get the bookmark of this revision instead of the current one.", whole()),
+        ),
+        answers={200: Answer("The current position.", "Bookmark")},
+        refuses=(Diverged,),
+    )
+    async def bookmark(self, request: Request) -> Response:
+        since, timeline = request.query.get("since"), _timeline_of(request)
+        await self.service.freshness.authorize_and_sync(None, ReadOptions(timeout_s=request.remaining_s()))
+        reader = self.service.reader
+        with reader.snapshot():
+            self.service.access.confirm(reader)
+            if since is not None:
+                reader.check_bookmark(since, timeline)
+            if (revision := request.query.get("at")) is None:
+                revision = reader.revision()
+            else:
+                reader.check_bookmark(revision, None)
+            return json_response({"revision": revision, "timeline": reader.timeline(revision)})
+
+    @operation(
+        "GET /v1/watch",
+        "Stream every change below a path, exactly once and in order.",
+        text="The response is an open-ended stream of server-sent events. Each event's `id` is a revision, and its "
+        "data is a `WatchEvent`.",
+        query=(
+            Parameter("prefix", "Watch this path and everything below it.", {"type": "string", "default": "/"}),
+            Parameter(
+                "since", "Start after this revision. By default, the stream starts with the next change.", whole()
+            ),
+            _TIMELINE,
+            Parameter("progress", "Also report, without delay, revisions that changed nothing below the path.", FLAG),
+        ),
+        headers=(
+            Parameter(
+                header_names.LAST_EVENT_ID,
+                "The ID of the last event received. Overrides `since`.",
+                {"type": "string", "pattern": "^[0-9]{1,18}$"},
+            ),
+        ),
+        answers={200: Answer("The event stream.", _HEADERS["Content-Type"], (REVISION,))},
+        refuses=(Pruned, Diverged, Overloaded),
+    )
+    async def watch(self, request: Request) -> Response:
+        # When a browser connects again, it repeats the old query, and says in a header which event it got last.
+        is_told = bool(request.headers.get(header_names.LAST_EVENT_ID))
+        since = request.number(header_names.LAST_EVENT_ID, REVISIONS_MAX) if is_told else request.query.get("since")
+        prefix, progress = request.query.get("prefix") or paths.ROOT, request.query.get("progress")
+        timeline = None if is_told else _timeline_of(request)
+        watching = self.service.watches.watch(prefix, since, request.remaining_s(), timeline, progress=progress)
+        async with AsyncExitStack() as stack:
+            watch = await stack.enter_async_context(watching)
+            stream = _stream(watch, self.service.reader, stack.pop_all())
+            return Response(stream, headers={**_HEADERS, header_names.REVISION: str(watch.revision)})
+
+
+def _timeline_of(request: Request) -> str | None:
+    timeline: str | None = request.query.get("timeline")
+    if timeline is not None and "since" not in request.query:
+        raise InvalidRequest("query parameter 'timeline' requires 'since', the revision that was returned with it")
+    return timeline
+
+
+async def _stream(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
+    """Yield the stream of events. Closing it closes ``stack``, which ends the watch."""
+    async with stack, aclosing(watch.events()) as found:
+        timeline = reader.timeline(watch.revision)
+        begin = _encode({"revision": watch.revision})
+        yield b"retry: %d\nevent: begin\n%sdata: %s\n\n" % (_RETRY_MS, _position(watch.revision, timeline), begin)
+        async for events in found:
+            before, timeline = timeline, reader.timeline(watch.revision)
+            blocks = [
+                _event(event, timeline if timeline == before else reader.timeline(event.revision)) for event in events
+            ]
+            if not events or events[-1].revision != watch.revision:
+                # A browser does not report an id without data as an event, but remembers it.
+                blocks.append(b":\n%s\n" % _position(watch.revision, timeline))
+            yield b"".join(blocks)
+
+
+def _position(revision: int, timeline: str | None) -> bytes:
+    """Return the fields of a block that say how far the watch has come. Browsers ignore ``timeline``."""
+    return b"id: %d\n" % revision + (b"" if timeline is None else b"timeline: %s\n" % timeline.encode())
+
+
+def _event(event: Event, timeline: str | None) -> bytes:
+    """Return the block of an event. Its data has the fields of ``raftfs.models.WatchEvent``."""
+    changes = [_change(change) for change in event.changes]
+    data = _encode({"revision": event.revision, "time_ms": event.time_ms, "changes": changes, "timeline": timeline})
+    return b"id: %d\ndata: %s\n\n" % (event.revision, data)
+
+
+def _change(change: Change) -> dict[str, Any]:
+    shown: dict[str, Any] = {"change": change.kind, "path": change.path, "from": change.source}
+    shown["replaced"] = change.replaced
+    if isinstance(change, MovedOut):
+        shown["moved_out"] = True
+    if change.kind == "reset":
+        return shown | {"type": None, "size": None, "revision": None}
+    kind = "directory" if change.is_directory else "file"
+    return shown | {"type": kind, "size": change.size, "revision": change.revision}

@@ -1,0 +1,304 @@
+"""PUT, PATCH and DELETE of files and directories.
+
+A handler whose request brings data for a file first checks everything that can be checked without them, and returns the
+write, which is carried out at the leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from raftfs import errors, limits
+from raftfs.errors import InvalidRequest
+from raftfs.http import Request, Response, header_names, json_response, problem_response
+from raftfs.http.proxies import Headers
+from raftfs.http.request import is_digits
+from raftfs.paths import normalize
+from raftfs.server.api.protocol.conditions import refuse_dates, write_if_absent, write_if_match
+from raftfs.server.api.protocol.entry_fields import (
+    check_content_type,
+    check_metadata,
+    entry,
+    parse_append,
+    parse_digest,
+    parse_metadata,
+)
+from raftfs.server.api.protocol.json_writes import Write, change, check_json, read_json
+from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.options import upload_options, write_options
+from raftfs.server.api.protocol.parameters import (
+    ACK,
+    CHANGED,
+    DIGEST,
+    IF_ABSENT,
+    IF_VERSION,
+    KEY,
+    PARENTS,
+    RECURSIVE,
+    REPLAYED,
+    REVISION,
+    UPLOAD_NAME,
+    WRITE,
+    whole,
+)
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.files.body import Body
+from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Result, SetMetadata
+
+if TYPE_CHECKING:
+    from raftfs import models
+
+MADE: Final = Answer("The entry was created.", "Entry", CHANGED)
+REPLACED: Final = Answer("An existing entry was replaced.", "Entry", CHANGED)
+THERE: Final = Answer("The updated entry.", "Entry", CHANGED)
+_GONE: Final = Answer("The entry was deleted.", headers=(REVISION, REPLAYED))
+_CONDITIONS: Final = (KEY, IF_VERSION)
+_UPLOAD: Final = (
+    Parameter("upload", "A name for this upload, under which it can be resumed if it is interrupted.", UPLOAD_NAME),
+    Parameter(
+        "offset",
+        "With `upload`, the byte offset in the file at which the body starts.",
+        whole(0, limits.FILE_BYTES_MAX),
+    ),
+    Parameter(
+        "size",
+        "With `upload`, the total size of the file, or empty if it is not known yet. A body that ends before this "
+        "size is stored as a partial upload.",
+        {"type": "string", "pattern": "^[0-9]*$"},
+    ),
+)
+_HELD: Final = Answer(
+    "The partial upload is stored durably.",
+    headers=(Parameter("Upload-Offset", "The number of bytes of the upload that are stored durably.", whole()),),
+)
+_OUTSIDE: Final = (errors.NotFound, errors.NotADirectory, errors.PreconditionFailed, errors.QuotaExceeded)
+
+
+class WriteRoutes(Routes):
+    @operation(
+        "PUT /v1/files/{path}",
+        "Create or replace a file with the request body as its content.",
+        text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
+        "version becomes visible atomically, once all of it is durable.",
+        query=(*WRITE, PARENTS, *_UPLOAD),
+        headers=(*_CONDITIONS, IF_ABSENT, DIGEST),
+        body="*/*",
+        answers={201: MADE, 200: REPLACED, 204: _HELD},
+        refuses=(*_OUTSIDE, errors.IsADirectory, errors.DigestMismatch, errors.Conflict),
+    )
+    def put_file(self, request: Request) -> Write:
+        upload, offset = upload_options(request.query)
+        more, size = _parse_part(request, upload, offset)
+        asked = file_command(request.headers, request.query.get("parents"))
+        sha256 = parse_digest(request.headers)
+        _check_content(request)
+
+        async def run() -> Response:
+            command = replace(asked, path=normalize(request.path))
+            size_max = limits.FILE_BYTES_MAX if size is None else size
+            body = Body(request.body.content(), request.body.size, start=offset, size_max=size_max)
+            try:
+                result = await self.service.uploads.put(
+                    command, body, write_options(request), sha256=sha256, name=upload, more=more, size=size
+                )
+            except errors.AlreadyExists as error:
+                if not command.if_absent:
+                    raise
+                return problem_response(error, write=True, status=412)
+            if result.upload is not None:
+                return Response(status=204, headers={"Upload-Offset": str(result.upload.offset)})
+            return entry_response(result)
+
+        return run
+
+    @change(
+        "PUT /v1/dirs/{path}", "Create a directory.", query=(ACK, PARENTS), headers=(KEY, IF_ABSENT),
+        answers={201: MADE, 200: Answer("The directory already exists.", "Entry", CHANGED)},
+        refuses=(*_OUTSIDE, errors.AlreadyExists),
+    )  # fmt: skip
+    async def put_directory(self, request: Request, write: WriteOptions) -> Response:
+        if_absent = write_if_absent(request.headers)
+        refuse_dates(request.headers)
+        if "If-Match" in request.headers:
+            raise InvalidRequest("If-Match is not supported when creating a directory")
+        command = MakeDirectory(normalize(request.path), request.query.get("parents"), exist_ok=not if_absent)
+        try:
+            return entry_response(await self.service.proposer.write(command, write))
+        except errors.AlreadyExists as error:
+            if not if_absent:
+                raise
+            return problem_response(error, write=True, status=412)
+
+    @change(
+        "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITIONS, answers={204: _GONE},
+        refuses=(*_OUTSIDE, errors.IsADirectory),
+    )  # fmt: skip
+    async def delete_file(self, request: Request, write: WriteOptions) -> Response:
+        return await self._remove(request, "file", write)
+
+    @change(
+        "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITIONS,
+        answers={204: _GONE}, refuses=(*_OUTSIDE, errors.DirectoryNotEmpty),
+    )  # fmt: skip
+    async def delete_directory(self, request: Request, write: WriteOptions) -> Response:
+        return await self._remove(request, "directory", write)
+
+    async def _remove(self, request: Request, kind: str, write: WriteOptions) -> Response:
+        must_exist, if_match = _if_match_alone(request)
+        with _if_match_errors(must_exist):
+            result = await self.service.files.remove(
+                request.path, kind=kind, recursive=bool(request.query.get("recursive")), if_match=if_match, write=write
+            )
+        return Response(status=204, headers=revision_headers(result))
+
+    @operation(
+        "PATCH /v1/files/{path}",
+        "Update a file's metadata with a JSON merge patch, or append to the file.",
+        text="With `Raftfs-Append: true`, the body is appended to the file atomically. The file is created if it does "
+        "not exist.",
+        query=(*WRITE, PARENTS),
+        headers=(
+            *_CONDITIONS,
+            DIGEST,
+            Parameter(
+                header_names.APPEND,
+                "If `true`, append the body to the file instead of updating its metadata.",
+                {"enum": ["true", "false"]},
+            ),
+            Parameter(
+                header_names.OFFSET, "Append only if the file currently has this size.", whole(0, limits.FILE_BYTES_MAX)
+            ),
+        ),
+        body=("MetadataPatch", "*/*"),
+        answers={200: THERE, 201: MADE},
+        refuses=(*_OUTSIDE, errors.IsADirectory, errors.DigestMismatch),
+    )
+    def patch_file(self, request: Request) -> Write:
+        if parse_append(request.headers):
+            return self._append(request)
+        if header_names.OFFSET in request.headers or "parents" in request.query:
+            raise InvalidRequest(
+                f"{header_names.OFFSET} and the query parameter 'parents' require {header_names.APPEND}: true"
+            )
+        must_exist, if_match = _if_match_alone(request)
+        check_json(request)
+
+        async def run() -> Response:
+            # takes some tenths of a second the first time
+            loaded = await asyncio.to_thread(import_module, "raftfs.models")
+            patch: models.MetadataPatch = await read_json(request, loaded.MetadataPatch)
+            command = metadata_command(request.path, patch, if_match)
+            with _if_match_errors(must_exist):
+                return entry_response(await self.service.proposer.write(command, write_options(request)))
+
+        return run
+
+    def _append(self, request: Request) -> Write:
+        parents = request.query.get("parents")
+        must_exist, if_match = _if_match_alone(request)
+        offset = request.number(header_names.OFFSET, limits.FILE_BYTES_MAX)
+        content_type, sha256 = check_content_type(request.headers.get("Content-Type")), parse_digest(request.headers)
+        if parse_metadata(request.headers):
+            raise InvalidRequest("a PATCH that appends cannot also change metadata; send a separate PATCH")
+        _check_content(request)
+
+        async def run() -> Response:
+            command = Append(
+                normalize(request.path), 0, offset=offset, if_match=if_match, create=not must_exist, parents=parents,
+                content_type=content_type,
+            )  # fmt: skip
+            body = Body(request.body.content(), request.body.size, size_max=limits.APPEND_BYTES_MAX)
+            with _if_match_errors(must_exist):
+                return entry_response(
+                    await self.service.uploads.put(command, body, write_options(request), sha256=sha256)
+                )
+
+        return run
+
+
+def file_command(headers: Headers, parents: bool) -> CommitFile:
+    """Return the command for the PUT of a file with these headers, without its path and bytes. Raises InvalidRequest,
+    PreconditionFailed, TooLarge."""
+    must_exist, if_match = write_if_match(headers)
+    if must_exist and if_match is None:
+        raise InvalidRequest("If-Match: * is not supported on PUT; use If-Match with the ETag")
+    return CommitFile(
+        "", 0, content_type=check_content_type(headers.get("Content-Type")), metadata=parse_metadata(headers),
+        if_match=if_match, if_absent=write_if_absent(headers), parents=parents,
+    )  # fmt: skip
+
+
+def metadata_command(path: str, asked: models.MetadataPatch, if_match: int | None) -> SetMetadata:
+    """Return the command that changes metadata. Raises InvalidPath, InvalidRequest, TooLarge."""
+    check_metadata(asked.metadata)
+    if asked.content_type is not None:
+        check_content_type(asked.content_type)
+    return SetMetadata(normalize(path), asked.metadata, asked.content_type, if_match)
+
+
+def entry_response(result: Result, *, status: int | None = None) -> Response:
+    """Return the response to a write that made or changed the entry at a path. ``status``: by default 201 for a new
+    entry, 200 for a changed one."""
+    assert result.stat is not None, "the state machine answers these commands with a stat"
+    headers = {"ETag": header_names.etag(result.stat.revision), **revision_headers(result)}
+    status = status or (201 if result.code is Code.CREATED else 200)
+    return json_response(entry(result.stat), status=status, headers=headers)
+
+
+def revision_headers(result: Result) -> dict[str, str]:
+    """Return the headers that every write of the tree answers."""
+    return {header_names.REVISION: str(result.revision)} | ({header_names.REPLAYED: "true"} if result.replayed else {})
+
+
+@contextmanager
+def _if_match_errors(must_exist: bool) -> Iterator[None]:
+    """Wrap a write with ``If-Match``: if an entry must exist and there is none, raise PreconditionFailed instead of
+    NotFound."""
+    try:
+        yield
+    except errors.NotFound as error:
+        if must_exist:
+            detail = f"{error.detail}, so the If-Match precondition failed"
+            raise errors.PreconditionFailed(detail, outcome="not_applied") from None
+        raise
+
+
+def _if_match_alone(request: Request) -> tuple[bool, int | None]:
+    """Parse If-Match as ``write_if_match``, for a write that needs an existing entry, and so cannot have
+    If-None-Match."""
+    if "If-None-Match" in request.headers:
+        raise InvalidRequest(f"If-None-Match is not supported on {request.method}")
+    return write_if_match(request.headers)
+
+
+def _check_content(request: Request) -> None:
+    """Raise InvalidRequest for a body that would not be stored as the client means it."""
+    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
+        raise InvalidRequest("Content-Encoding is not supported: data is stored and returned unchanged")
+    if "Content-Range" in request.headers:
+        raise InvalidRequest(
+            "Content-Range is not supported: use PUT to replace the whole file, or PATCH to append to it"
+        )
+    if request.headers.get("Upload-Complete", "").endswith("0"):  # "?0" is false in a header
+        raise InvalidRequest(
+            "partial uploads with Upload-Complete are not supported: send the whole body, or use /v1/uploads"
+        )
+
+
+def _parse_part(request: Request, upload: str | None, offset: int) -> tuple[bool, int | None]:
+    """Return whether more of the file follows after the body, and the file's size if it is known. Raises
+    InvalidRequest."""
+    if (text := request.query.get("size")) is None:
+        return False, None
+    if upload is None:
+        raise InvalidRequest("query parameter 'size' requires upload=NAME")
+    if text and not is_digits(text):
+        raise InvalidRequest(f"query parameter size={text!r} is not a number of bytes")
+    size = int(text) if text else None
+    return size is None or request.body.size is None or offset + request.body.size < size, size

@@ -1,0 +1,132 @@
+"""Conditional requests (RFC 9110, section 13). The only validator is the strong ETag ``"r<revision>"``.
+
+Conditions of reads are evaluated here. Those of writes become arguments of the command, as only the state machine can
+check them at the moment of the change. A condition that it cannot check is refused, never ignored.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from email.utils import parsedate_to_datetime
+from typing import Final
+
+from raftfs.errors import InvalidRequest, PreconditionFailed
+from raftfs.http.header_names import etag
+from raftfs.server.state.commands import Stat
+
+_ELEMENT: Final = re.compile(r'\s*(?:(W/)?("[^\x00-\x20"\x7f]*")\s*)?(?:,|\Z)')
+_OURS: Final = re.compile(r'"r([1-9][0-9]{0,18})"')
+
+Headers = Mapping[str, str]
+
+
+def parse_tags(name: str, text: str) -> list[tuple[bool, str]] | None:
+    """Parse a list of entity tags; returns (is weak, tag with quotes) for each, or None for ``*``. Elements may be
+    empty. Raises InvalidRequest."""
+    if text.strip() == "*":
+        return None
+    tags, position = [], 0
+    while position < len(text):
+        match = _ELEMENT.match(text, position)
+        if match is None:
+            raise InvalidRequest(f'{name}: {text!r} is not a comma-separated list of ETags such as "r12"')
+        if match[2] is not None:
+            tags.append((match[1] is not None, match[2]))
+        position = match.end()
+    return tags
+
+
+def matches(name: str, text: str, tag: str, *, weakly: bool) -> bool:
+    """Return True if ``tag`` is in the list. ``weakly``: weak tags match, too, as in If-None-Match."""
+    tags = parse_tags(name, text)
+    return tags is None or any(other == tag and (weakly or not weak) for weak, other in tags)
+
+
+def last_modified(modified_ms: int) -> datetime:
+    """Return the date for the header Last-Modified, which has whole seconds."""
+    return datetime.fromtimestamp(modified_ms // 1000, UTC)
+
+
+def check_read(headers: Headers, stat: Stat) -> bool:
+    """Return True if the content has to be sent, False for the status 304. Raises PreconditionFailed,
+    InvalidRequest."""
+    tag = etag(stat.revision)
+    if (text := headers.get("If-Match")) is not None:
+        if not matches("If-Match", text, tag, weakly=False):
+            raise PreconditionFailed(f"{stat.path} has ETag {tag}, which is not in If-Match: {text}")
+    elif (date := _date(headers.get("If-Unmodified-Since"))) is not None and last_modified(stat.modified_ms) > date:
+        raise PreconditionFailed(f"{stat.path} was modified after {date:%a, %d %b %Y %H:%M:%S} GMT")
+    if (text := headers.get("If-None-Match")) is not None:
+        return not matches("If-None-Match", text, tag, weakly=True)
+    date = _date(headers.get("If-Modified-Since"))
+    return date is None or last_modified(stat.modified_ms) > date
+
+
+def range_applies(headers: Headers, stat: Stat) -> bool:
+    """Return True if If-Range allows a partial response. A date never does, as it cannot tell two changes within one
+    second apart."""
+    text = headers.get("If-Range")
+    return text is None or text.strip() == etag(stat.revision)
+
+
+def write_if_match(headers: Headers) -> tuple[bool, int | None]:
+    """Parse the If-Match of a write; returns (the entry must exist, the revision that it must have). Raises
+    PreconditionFailed if no version can match.
+
+    Several ETags are refused: if the client repeated the request, the answer could not tell which of them had matched.
+    """
+    refuse_dates(headers)
+    text = headers.get("If-Match")
+    if text is None:
+        return False, None
+    tags = parse_tags("If-Match", text)
+    if tags is None:
+        return True, None
+    revisions = {int(ours[1]) for weak, tag in tags if not weak and (ours := _OURS.fullmatch(tag))}
+    if not revisions:
+        raise PreconditionFailed(f'If-Match: {text} cannot match any version (raftfs uses strong ETags such as "r12")')
+    if len(revisions) > 1:
+        raise InvalidRequest("If-Match on a write must contain a single ETag; send the one that you saw most recently")
+    return True, revisions.pop()
+
+
+def write_if_absent(headers: Headers) -> bool:
+    """Return True if If-None-Match of a write is ``*``: there must be no entry at the path. Raises InvalidRequest for
+    anything else."""
+    text = headers.get("If-None-Match")
+    if text is None:
+        return False
+    if parse_tags("If-None-Match", text) is not None:
+        raise InvalidRequest("If-None-Match on a write must be *")
+    return True
+
+
+def refuse_conditions(headers: Headers) -> None:
+    """Raise InvalidRequest if a write that supports no conditions has some."""
+    for name in ("If-Match", "If-None-Match"):
+        if name in headers:
+            raise InvalidRequest(
+                f"{name} is not supported on this route; see /openapi.json for the conditions that the request body "
+                "accepts"
+            )
+    refuse_dates(headers)
+
+
+def refuse_dates(headers: Headers) -> None:
+    """Raise InvalidRequest if a write relies on If-Unmodified-Since, as a date cannot be checked at the moment of the
+    change. Beside If-Match, that header has no meaning, and If-Modified-Since has none for any write (RFC 9110,
+    13.1)."""
+    if "If-Unmodified-Since" in headers and "If-Match" not in headers:
+        raise InvalidRequest("If-Unmodified-Since is not supported on writes; use If-Match with the ETag")
+
+
+def _date(text: str | None) -> datetime | None:
+    if text is None:
+        return None
+    try:
+        date = parsedate_to_datetime(text)
+    except (ValueError, TypeError, IndexError, OverflowError):
+        return None  # RFC 9110 demands that an invalid date is ignored
+    return date if date.tzinfo is not None else date.replace(tzinfo=UTC)

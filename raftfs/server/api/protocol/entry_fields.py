@@ -1,0 +1,157 @@
+"""Conversion between the properties of a file and headers or JSON."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+from urllib.parse import quote
+
+from raftfs import limits, paths
+from raftfs.errors import InvalidRequest, TooLarge
+from raftfs.http import header_names
+from raftfs.http.request import decode
+from raftfs.http.response import http_date
+from raftfs.net.headers import ENTRY_HEADERS
+from raftfs.server.state.commands import Stat
+
+_DIGEST: Final = re.compile(r"\s*([a-z][a-z0-9_.*-]*)=:([A-Za-z0-9+/]*={0,2}):\s*")
+# Characters of a metadata value that are not percent-encoded in a header: visible ASCII except "%".
+_VALUE_SAFE: Final = "!\"#$&'()*+,/:;<=>?@[\\]^`{|}~"
+_KEY_SAFE: Final = frozenset("abcdefghijklmnopqrstuvwxyz0123456789-_.!#$&'*+^`|~")
+_NOT_PLAIN: Final = re.compile(r'[^ -~]|["\\%]')
+_PREFIX: Final = header_names.META_PREFIX.lower()
+
+
+def entry(stat: Stat) -> dict[str, Any]:
+    """Return the JSON fields of a file or directory (``raftfs.models.Entry``)."""
+    return {
+        "path": stat.path,
+        "name": "" if stat.path == paths.ROOT else stat.path.rpartition("/")[2],
+        "type": "directory" if stat.is_directory else "file",
+        "size": stat.size,
+        "revision": stat.revision,
+        "created_ms": stat.created_ms,
+        "modified_ms": stat.modified_ms,
+        "content_type": stat.content_type,
+        "metadata": stat.metadata,
+        "inode": stat.inode,
+        "contents_revision": stat.contents_revision,
+    }
+
+
+def stat_headers(stat: Stat) -> dict[str, str]:
+    """Return the headers that describe a file or directory."""
+    headers = {
+        "ETag": header_names.etag(stat.revision),
+        "Last-Modified": http_date(stat.modified_ms // 1000),
+        header_names.ENTRY_TYPE: "directory" if stat.is_directory else "file",
+    }
+    for field, name in ENTRY_HEADERS.items():
+        headers[name] = str(getattr(stat, field))
+    for key, value in stat.metadata.items():
+        headers[header_names.META_PREFIX + _quote_key(key)] = quote(value, safe=_VALUE_SAFE)
+    return headers
+
+
+def disposition(name: str, *, saved: bool = True) -> str:
+    """Return the value of Content-Disposition for a file with this name. ``saved``: a browser saves it instead of
+    showing it. Programs that do not know ``filename*``, such as curl, get a name in ASCII."""
+    plain = _NOT_PLAIN.sub("_", name)
+    return f"{'attachment' if saved else 'inline'}; filename=\"{plain}\"; filename*=UTF-8''{quote(name, safe='')}"
+
+
+def _quote_key(key: str) -> str:
+    """Encode a metadata key as part of a header name: characters that are not allowed there, and capitals (as header
+    names ignore case), become %XX."""
+    return "".join(c if c in _KEY_SAFE else "".join(f"%{byte:02x}" for byte in c.encode()) for c in key)
+
+
+def parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
+    """Return the metadata in Raftfs-Meta-* headers. Raises InvalidRequest, TooLarge."""
+    metadata: dict[str, str] = {}
+    for name, value in headers.items():
+        if len(name) < len(_PREFIX) or name[: len(_PREFIX)].lower() != _PREFIX:
+            continue
+        key = decode(name[len(_PREFIX) :].lower(), f"header {name}")
+        if key in metadata:
+            raise InvalidRequest(f"duplicate header {name}")
+        metadata[key] = decode(value, f"header {name}")
+    if metadata:
+        check_metadata(metadata)
+    return metadata
+
+
+def check_metadata(metadata: Mapping[str, str | None]) -> None:
+    """Raise TooLarge if the metadata exceed the limits, InvalidRequest if a key is empty or a text is not UTF-8."""
+    if len(metadata) > limits.METADATA_KEYS_MAX:
+        raise TooLarge(f"too many metadata keys: {len(metadata)}; the limit is {limits.METADATA_KEYS_MAX}")
+    size = 0
+    for key, value in metadata.items():
+        if not key:
+            raise InvalidRequest("a metadata key is empty")
+        try:
+            size += len(key.encode()) + len((value or "").encode())
+        except UnicodeEncodeError as error:
+            raise InvalidRequest(f"metadata {key!r} is not UTF-8: {error.reason}") from None
+    if size > limits.METADATA_BYTES_MAX:
+        raise TooLarge(f"the metadata is {size} bytes long; the limit is {limits.METADATA_BYTES_MAX} bytes")
+
+
+def check_content_type(text: str | None) -> str:
+    """Return the content type to store; None stands for the default. Raises InvalidRequest for a type that could not be
+    sent back in a header."""
+    if text is None:
+        return "application/octet-stream"
+    if len(text) > limits.CONTENT_TYPE_BYTES_MAX or not text.isascii() or not text.isprintable() or not text.strip():
+        raise InvalidRequest(
+            f"the content type must be 1 to {limits.CONTENT_TYPE_BYTES_MAX} printable ASCII characters: {text[:80]!r}"
+        )
+    return text
+
+
+def parse_digest(headers: Mapping[str, str]) -> bytes | None:
+    """Return the SHA-256 (32 bytes) that the content must have, from Repr-Digest (RFC 9530). Raises InvalidRequest."""
+    text = headers.get(header_names.REPR_DIGEST)
+    if text is None:
+        return None
+    for item in text.split(","):
+        match = _DIGEST.fullmatch(item)
+        if match is None:
+            raise InvalidRequest(f"{header_names.REPR_DIGEST}: {text!r} does not have the form sha-256=:BASE64:")
+        if match[1] != "sha-256":
+            continue
+        digest = from_base64(header_names.REPR_DIGEST, match[2])
+        if len(digest) != 32:
+            raise InvalidRequest(
+                f"{header_names.REPR_DIGEST}: a SHA-256 digest must be 32 bytes long, not {len(digest)}"
+            )
+        return digest
+    raise InvalidRequest(f"{header_names.REPR_DIGEST} must include sha-256, the only supported algorithm")
+
+
+def from_base64(header: str, text: str) -> bytes:
+    """Decode base64. Raises InvalidRequest, which names the header."""
+    try:
+        return base64.b64decode(text, validate=True)
+    except binascii.Error as error:
+        raise InvalidRequest(f"{header}: {error}") from None
+
+
+def parse_append(headers: Mapping[str, str]) -> bool:
+    """Return True if a PATCH appends to the file. Raises InvalidRequest."""
+    text = headers.get(header_names.APPEND, "false").strip().lower()
+    if text not in ("true", "false"):
+        raise InvalidRequest(f"{header_names.APPEND}: {text!r} is neither true nor false")
+    return text == "true"
+
+
+def parse_key(headers: Mapping[str, str]) -> str | None:
+    """Return the idempotency key, None without one. Raises InvalidRequest."""
+    key = headers.get(header_names.IDEMPOTENCY_KEY)
+    size_max = limits.IDEMPOTENCY_KEY_BYTES_MAX
+    if key is not None and not (1 <= len(key) <= size_max and key.isascii() and key.isprintable()):
+        raise InvalidRequest(f"{header_names.IDEMPOTENCY_KEY} must be 1 to {size_max} printable ASCII characters")
+    return key

@@ -1,0 +1,75 @@
+"""Writes whose body is JSON, or that have none. The body is checked, read and parsed here for all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import wraps
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+
+from raftfs.errors import InvalidRequest, TooLarge
+from raftfs.http import Request, Response
+from raftfs.limits import JSON_BODY_BYTES_MAX
+from raftfs.server.api.protocol.operations import Parameter, json_types, operation
+from raftfs.server.api.protocol.options import write_options
+from raftfs.server.api.protocol.parameters import FORWARD, KEY
+
+if TYPE_CHECKING:
+    from pydantic import BaseModel
+
+Model = TypeVar("Model", bound="BaseModel")
+Write: TypeAlias = Callable[[], Awaitable[Response]]
+"""A write that is ready to be carried out at the leader. It is called again, with the same body, if the first leader
+turns out not to lead."""
+
+
+def change(
+    target: str, summary: str, *, body: type[BaseModel] | None = None, bytes_max: int = JSON_BODY_BYTES_MAX,
+    query: tuple[Parameter, ...] = (), headers: tuple[Parameter, ...] = (KEY,), **declared: Any,
+) -> Callable[[Callable[..., Awaitable[Response]]], Callable[[Any, Request], Write]]:  # fmt: skip
+    """Declare a write, as :func:`~raftfs.server.api.protocol.operations.operation` does, above a coroutine function
+    that carries it out at the leader. The function gets ``(self, request, write)`` and, if there is a ``body``, the
+    parsed body as ``asked``; ``write`` are the :class:`~raftfs.server.service.options.WriteOptions`."""
+
+    def note(do: Callable[..., Awaitable[Response]]) -> Callable[[Any, Request], Write]:
+        @wraps(do)
+        def check(self: Any, request: Request) -> Write:
+            if body is None:
+                check_empty(request)
+            else:
+                check_json(request, bytes_max)
+
+            async def run() -> Response:
+                asked = () if body is None else (await read_json(request, body, bytes_max),)
+                return await do(self, request, write_options(request), *asked)
+
+            return run
+
+        return operation(target, summary, query=(FORWARD, *query), headers=headers, body=body or (), **declared)(check)
+
+    return note
+
+
+def check_empty(request: Request) -> None:
+    """Raise InvalidRequest if there is a body."""
+    if request.body.size != 0:
+        raise InvalidRequest(f"this {request.method} request must not have a body")
+
+
+def check_json(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -> None:
+    """Raise InvalidRequest if the headers announce another type than JSON, TooLarge if they announce too long a
+    body."""
+    types = json_types(request.method)
+    given = request.headers.get("Content-Type", types[0]).partition(";")[0].strip().lower()
+    if given not in types:
+        raise InvalidRequest(f"Content-Type must be {' or '.join(types)}, not {given!r}")
+    if request.body.size is not None and request.body.size > bytes_max:
+        raise TooLarge(
+            f"the request body is {request.body.size} bytes long; the limit for this request is {bytes_max} bytes"
+        )
+
+
+async def read_json(request: Request, model: type[Model], bytes_max: int = JSON_BODY_BYTES_MAX) -> Model:
+    """Read and parse the body. Raises InvalidRequest, which names the wrong field, and TooLarge."""
+    from raftfs.models.validation import parsed  # imports pydantic, which the model has already imported
+
+    return parsed(model, await request.body.read_all(bytes_max))

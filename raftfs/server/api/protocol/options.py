@@ -1,0 +1,67 @@
+"""Conversion of query parameters and headers to the options of reads and writes."""
+
+from __future__ import annotations
+
+from raftfs.errors import InvalidPath, InvalidRequest
+from raftfs.http import Request, header_names
+from raftfs.http.request import Query, decode_path, is_digits
+from raftfs.http.routes import Need
+from raftfs.limits import UPLOAD_NAME_BYTES_MAX
+from raftfs.paths import normalize
+from raftfs.server.api.protocol.entry_fields import parse_key
+from raftfs.server.service.options import ReadOptions, WriteOptions
+from raftfs.server.state import Claim
+
+
+def read_options(request: Request) -> ReadOptions:
+    """Return the options of a read. Raises InvalidRequest."""
+    query = request.query
+    consistency = query.get("consistency")
+    if "max_staleness" in query and consistency != "bounded":
+        raise InvalidRequest("query parameter 'max_staleness' requires consistency=bounded")
+    return ReadOptions(consistency, query.get("max_staleness"), query.get("revision"), request.remaining_s())
+
+
+def upload_options(query: Query) -> tuple[str | None, int]:
+    """Return the name of the upload to which the body belongs (None without one), and the offset at which the body
+    begins. Raises InvalidRequest."""
+    name, offset = query.get("upload"), query.get("offset") or 0
+    if name is None and offset:
+        raise InvalidRequest("query parameter 'offset' requires upload=NAME")
+    if name is not None and header_names.UPLOAD_NAME.fullmatch(name) is None:
+        raise InvalidRequest(
+            f"query parameter upload={name!r} must consist of 22 to {UPLOAD_NAME_BYTES_MAX} letters, digits, - and _; "
+            "generate it from at least 16 random bytes, because any client that knows the name can write to the "
+            "upload"
+        )
+    return name, offset
+
+
+def write_options(request: Request) -> WriteOptions:
+    """Return the options of a write that begins now; its timeout is what is left of the request's. Raises
+    InvalidRequest."""
+    # If the body is complete, the timeout bounds the whole write; otherwise it bounds each of its steps.
+    timeout_s = max(0.01, request.remaining_s()) if request.body.complete else request.timeout_s
+    return WriteOptions(
+        parse_key(request.headers) or request.spare_key, timeout_s, request.query.get("ack") or "quorum"
+    )
+
+
+def parse_claim(request: Request) -> Claim | None:
+    """Return the lease under which a write has to be done, from ``Raftfs-Lease: NAME=TOKEN``. Raises InvalidRequest."""
+    text = request.headers.get(header_names.LEASE)
+    if text is None:
+        return None
+    name, _, token = text.strip().rpartition("=")
+    if not (name and is_digits(token, 18)):
+        raise InvalidRequest(
+            f"{header_names.LEASE}: {text!r} does not have the form NAME=TOKEN (a lease's name and fencing token)"
+        )
+    if request.need is Need.ADMIN:
+        raise InvalidRequest(
+            f"{header_names.LEASE} is not supported on this route: cluster administration cannot be fenced by a lease"
+        )
+    try:
+        return Claim(normalize(decode_path(name)), int(token))
+    except InvalidPath as error:
+        raise InvalidRequest(f"{header_names.LEASE}: {error.detail}") from None

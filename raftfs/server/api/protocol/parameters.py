@@ -1,0 +1,148 @@
+"""Parameters that several routes take, and headers of their responses, for
+``raftfs.server.api.protocol.operations``."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftfs import limits
+from raftfs.http import header_names
+from raftfs.http.request import FLAG as FLAG
+from raftfs.http.request import Schema
+from raftfs.limits import REVISIONS_MAX
+from raftfs.net.headers import ENTRY_HEADERS
+from raftfs.server.api.protocol.operations import Parameter
+
+
+def whole(low: int = 0, high: int = REVISIONS_MAX, default: int | None = None) -> Schema:
+    """Return the schema of a whole number from ``low`` to ``high``."""
+    return {"type": "integer", "minimum": low, "maximum": high} | ({} if default is None else {"default": default})
+
+
+def choice(*values: str) -> Schema:
+    """Return the schema of a parameter with these words as values; the first is the default."""
+    return {"type": "string", "enum": list(values), "default": values[0]}
+
+
+# Parameters of a query.
+CONSISTENCY: Final = Parameter(
+    "consistency",
+    "The consistency level of the read. `linearizable` sees every completed write, `bounded` can be up to "
+    "`max_staleness` seconds out of date, and `stale` returns the node's local state.",
+    choice("linearizable", "bounded", "stale"),
+)
+MAX_STALENESS: Final = Parameter(
+    "max_staleness", "With `consistency=bounded`, the maximum staleness in seconds.",
+    {"type": "number", "minimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX, "default": 10},
+)  # fmt: skip
+REVISION_AT: Final = Parameter("revision", "Read the file tree as it was at this revision.", whole())
+FRESHNESS: Final = (CONSISTENCY, MAX_STALENESS)
+READ: Final = (*FRESHNESS, REVISION_AT)
+
+PUBLIC: Final = Parameter(
+    "public", "Succeed only if the path is publicly readable, even if the request has an access token.", FLAG
+)
+
+ACK: Final = Parameter(
+    "ack",
+    "Respond once the write is durable on a majority of the members (`quorum`) or on every member (`all`).",
+    choice("quorum", "all"),
+)
+FORWARD: Final = Parameter(
+    "forward",
+    "With `never`, redirect (307) to the node that must handle the request instead of forwarding it.",
+    choice("always", "never"),
+)
+WRITE: Final = (ACK, FORWARD)
+
+PARENTS: Final = Parameter("parents", "Create missing parent directories.", FLAG)
+RECURSIVE: Final = Parameter("recursive", "Include everything below the path.", FLAG)
+FORCE: Final = Parameter(
+    "force",
+    "Do not wait until the other members have the member's chunks. Chunks that have no other replica are lost.",
+    FLAG,
+)
+CURSOR: Final = Parameter("cursor", "The `next` value from the previous page.")
+LIMIT: Final = Parameter("limit", "The maximum number of entries per page.",
+                         whole(1, limits.PAGE_ENTRIES_MAX, limits.PAGE_ENTRIES_DEFAULT))  # fmt: skip
+
+UPLOAD_NAME: Final = {"type": "string", "pattern": f"^{header_names.UPLOAD_NAME.pattern}$"}
+
+# Parameters of a path, by the name that stands in it.
+IN_PATHS: Final = {
+    parameter.name: parameter
+    for parameter in (
+        Parameter(
+            "path",
+            "A percent-encoded path in the file tree. Slashes do not need to be encoded.",
+            {"type": "string", "minLength": 1, "maxLength": limits.PATH_BYTES_MAX},
+        ),
+        Parameter("name", "The name of the snapshot, token, share or lease.", {"type": "string", "minLength": 1}),
+        Parameter(
+            "secret",
+            "The secret of the share link. For a shared directory, it can be followed by a path within that directory.",
+            {"type": "string", "minLength": 1},
+        ),
+        Parameter("id", "The member's ID.", {"type": "string", "minLength": 1}),
+        Parameter("upload", "The name of the upload, as returned in the `Location` header.", UPLOAD_NAME),
+    )
+}
+
+# Headers of a request.
+TIMEOUT: Final = Parameter(
+    header_names.TIMEOUT, "The request timeout in seconds.",
+    {"type": "number", "exclusiveMinimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX},
+)  # fmt: skip
+KEY: Final = Parameter(
+    header_names.IDEMPOTENCY_KEY,
+    "A unique key for this write. A write that is retried with the same key is applied only once.",
+    {"type": "string", "pattern": f"^[!-~]([ -~]{{0,{limits.IDEMPOTENCY_KEY_BYTES_MAX - 2}}}[!-~])?$"},
+)
+IF_VERSION: Final = Parameter("If-Match", "Proceed only if the current version has this ETag.")
+IF_ABSENT: Final = Parameter(
+    "If-None-Match", "Proceed only if the path does not exist.", {"type": "string", "const": "*"}
+)
+CONDITIONS: Final = (
+    Parameter("If-Match", "Proceed only if the entry has one of these ETags; `*` matches any existing entry."),
+    Parameter("If-None-Match", "Proceed only if the entry has none of these ETags."),
+    Parameter("If-Modified-Since", "Proceed only if the entry was modified after this date."),
+    Parameter("If-Unmodified-Since", "Proceed only if the entry was not modified after this date."),
+)
+DIGEST: Final = Parameter(
+    header_names.REPR_DIGEST,
+    "The SHA-256 digest of the body, as `sha-256=:BASE64:`. A body that does not match is rejected.",
+    {"type": "string", "pattern": "^sha-256=:[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=:$"},
+)  # fmt: skip
+
+# Headers of a response.
+ETAG: Final = Parameter(
+    "ETag",
+    'The version of the entry, for example `"r12"`.',
+    {"type": "string", "pattern": '^"r[0-9]+"$'},
+    required=True,
+)
+REVISION: Final = Parameter(header_names.REVISION, "The revision that was read, or that the write created.", whole(),
+                            required=True)  # fmt: skip
+REPLAYED: Final = Parameter(
+    header_names.REPLAYED, "`true` if an earlier request with the same idempotency key already applied the write."
+)
+STALE: Final = Parameter(header_names.STALE, "`true` if the response may be out of date.")
+AGE: Final = Parameter(
+    header_names.AGE_MS,
+    "For a response that may be stale, the number of milliseconds since the node was last known to be up to date.",
+    whole(),
+)
+TYPE: Final = Parameter(
+    header_names.ENTRY_TYPE,
+    "Whether the entry is a file or a directory.",
+    {"enum": ["file", "directory"]},
+    required=True,
+)
+SHOWN: Final = (REVISION, STALE, AGE)
+"""Headers of every response that shows the tree."""
+_ENTRY: Final = tuple(
+    Parameter(name, f"The `{field}` field of the `Entry`.", whole(), required=True)
+    for field, name in ENTRY_HEADERS.items()
+)
+FILE: Final = (ETAG, TYPE, *_ENTRY, *SHOWN)
+CHANGED: Final = (ETAG, REVISION, REPLAYED)

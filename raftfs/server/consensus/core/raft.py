@@ -1,0 +1,658 @@
+"""One Raft member, sans-IO: ``step`` processes a message, ``tick`` does what is due, ``propose`` appends an entry.
+
+PySyncObj (``engine.py``) counts votes, matches logs and commits entries. It breaks some rules of Raft, so it never
+talks to other members itself: this module checks and corrects every message to and from it. The rules that are enforced
+here, with the numbers of docs/design/consensus.md:
+
+1. no entry is acknowledged or counted before it is durable here: ``_acknowledge``, ``_count_ack``, ``release_acks``
+2. entries are removed only where they conflict, never at or below the commit index: ``_skip_known``
+3. acknowledgements carry term, sequence and the verified index: ``_acknowledge``, ``_receive_ack``
+4. the commit index moves only over entries verified against this leader: ``_verified_commit``
+5. a live leader is not deposed, and a member with an older term is told so at once: ``step``, ``elections.py``
+8. bytes in flight are bounded, no entry is sent twice on one connection: ``_replicate``, ``progress.py``
+9. entries that no leader can have written are refused: ``entries.check_entries``
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from random import Random
+from typing import Any, Final
+
+import msgspec
+
+from raftfs.limits import APPEND_MESSAGE_BYTES_MAX, LATE_S_MIN, PEER_BYTES_IN_FLIGHT_MAX, PEER_ENTRIES_PART_MAX
+from raftfs.net.overload import Lateness
+from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.core.elections import Elections
+from raftfs.server.consensus.core.engine import Engine
+from raftfs.server.consensus.core.progress import Progress
+from raftfs.server.consensus.core.read_index import ReadIndex
+from raftfs.server.consensus.disk_health import DiskWatch
+from raftfs.server.consensus.log.entries import COMMANDS, check_entries
+from raftfs.server.consensus.log.journal import Journal
+from raftfs.server.consensus.log.membership import Configuration, check_step, decode_configuration, encode_configuration
+from raftfs.server.consensus.raft_state import Context, RaftState
+from raftfs.server.consensus.recovery.positions import KnownPositions
+from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinMark
+from raftfs.server.consensus.recovery.rollback_detection import RollbackDetector
+from raftfs.settings import RaftTimes
+
+log = logging.getLogger(__name__)
+
+_SNAPSHOT_TOLD_AGAIN_S: Final = 1.0  # a follower that needs a snapshot is told so at most this often
+_COMMIT_TOLD_AFTER_S: Final = 0.01  # a commit index waits this long for entries to travel with
+
+
+class SafetyViolation(Exception):
+    """A state that Raft rules out. Going on could lose acknowledged writes, so the node stops."""
+
+
+class Hooks(msgspec.Struct, frozen=True):
+    """The functions by which ``Raft`` informs and asks the other parts of its member."""
+
+    new_configuration: Callable[[int, Configuration], None] = lambda _index, _configuration: None
+    """gets each new ``configuration_index`` and ``configuration``"""
+    snapshot_required: Callable[[str], None] = lambda _leader: None
+    """gets the leader if this member needs a state snapshot from it"""
+    commit_index_heard: Callable[[int, int], None] = lambda _term, _commit_index: None
+    """gets the term and the commit index in each append from the leader"""
+    known_voters: Callable[[], frozenset[str]] = frozenset
+    """returns the other voters that this member has heard of, also from other members: its own log may lack the newest
+    configuration"""
+    entry_budget_bytes: Callable[[str], int] = lambda _peer: APPEND_MESSAGE_BYTES_MAX
+    """returns how many more bytes of entries the link to a peer can deliver soon"""
+
+
+class Raft:
+    """A member's part of the Raft protocol. Not thread-safe; ``tick`` is to be called after events and at ``due_s``.
+
+    ``base`` is the configuration in the state, or that of the bootstrap, and ``base_index`` its index in the log (0:
+    bootstrap); a newer one in the log replaces it. With ``bound_only``, learners get the log only once their UUID is
+    known. ``emit(peer, message)`` sends a message, or drops it if there is no connection; it never blocks. ``mark``:
+    says if this member rejoins. ``positions``: what the members are known to have stored. ``elections``, ``rejoin``,
+    ``reads`` and ``rollback``: replaced in tests of the rules.
+    """
+
+    def __init__(
+        self,
+        *,
+        me: str,
+        base: Configuration,
+        base_index: int,
+        journal: Journal,
+        times: RaftTimes,
+        emit: Callable[[str, m.Message], None],
+        clock: Callable[[], float],
+        rng: Random,
+        mark: RejoinMark,
+        hooks: Hooks = Hooks(),
+        bound_only: bool = False,
+        positions: KnownPositions | None = None,
+        elections: type[Elections] = Elections,
+        rejoin: type[Rejoin] = Rejoin,
+        reads: type[ReadIndex] = ReadIndex,
+        rollback: type[RollbackDetector] = RollbackDetector,
+    ) -> None:
+        self.state = RaftState(me, base.voters - {me})
+        self.context = context = Context(self.state, times, emit, clock, rng, Lateness(clock))
+        self.journal, self._emit, self._clock = journal, emit, clock
+        self._heartbeat_s = times.heartbeat_ms / 1000
+        self._base, self._base_index, self._bound_only = base, base_index, bound_only
+        # The newest configuration, committed or not, and its index: majorities are counted by it.
+        self.configuration, self.configuration_index = base, base_index
+        self._known_entry: tuple[int, bytes] | None = None
+        """the journal's newest configuration when ``update_configuration`` last ran"""
+        self._learners = frozenset[str]()  # those that get the log
+        self._connected: set[str] = set()  # connected peers, members or not
+        self._progress: dict[str, Progress] = {}  # of the connected voters and learners
+        self._seq = 0  # number of the last append that this process sent, to any peer
+        self._pending_ack: tuple[str, int, int, int] | None = None
+        """(leader, term, seq, verified index) of an acknowledgement that waits until the entries are durable here"""
+        self._votes: tuple[int, set[str]] = (0, set())  # the term of this member's last election, and its voters
+        self._verified: tuple[int, int] = (0, 0)  # (term, index): this log equals that of the term's leader up to there
+        # Adopting: PySyncObj's vote is not to be sent. Transferring: the leader itself asked for the next election.
+        self._adopting = self._transferring = False
+        self.append_bytes_max, self.in_flight_bytes_max = APPEND_MESSAGE_BYTES_MAX, PEER_BYTES_IN_FLIGHT_MAX
+        self.hooks = hooks
+        self._engine = Engine(context, journal, self._send)
+        self.elections = elections(context, self.begin_election)
+        self.rejoin = rejoin(
+            context, mark, verified_index=lambda: self.verified_index, adopt=self.adopt_term,
+            learned=hooks.known_voters, voters=lambda: (self.configuration_index, self.configuration.voters),
+        )  # fmt: skip
+        self.rollback = rollback(
+            context, journal, positions or KnownPositions(me), self.rejoin,
+            lambda: self._step_down(me, self.state.term + 1),
+        )  # fmt: skip
+        self.reads = reads(context._replace(emit=self._emit_read_message))
+        self.disk = DiskWatch(context, journal)
+        self._handed_over_s = float("-inf")  # when this leader last asked another one to lead because of its disk
+        self._apply_configuration()
+        self.update_configuration()
+
+    def __repr__(self) -> str:
+        state = self.state
+        role = "leads" if state.is_leader else f"follows {state.leader_id}"
+        log = f"{state.commit_index} of {state.last_index} entries committed"
+        return f"<Raft {state.me} {role} in term {state.term}, {log}>"
+
+    def close(self) -> None:
+        self._progress.clear()
+        self._engine.close()
+
+    # --- input ---------------------------------------------------------------------------------------------------
+
+    def step(self, peer: str, message: m.Message) -> None:
+        """Process a message from another member; the order of the cases matters. Raises ProtocolViolation (close the
+        connection) or SafetyViolation (stop this node)."""
+        state = self.state
+        if isinstance(message, m.READS):  # they change neither term nor log, and do not show that a leader is alive
+            return self.reads.step(peer, message)
+        self.elections.heard(peer)
+        if isinstance(message, m.Append) and message.positions:
+            self.rollback.known.merge(message.positions)
+        if self.rejoin.ignores(message):
+            return None
+        match message:
+            case m.RejoinQuestion():
+                self.rejoin.receive_question(peer, message)
+            case m.RejoinAnswer():
+                self.rejoin.receive_answer(peer, message)
+            case m.PreVote():  # its term is one that has not begun, so the cases below do not apply
+                self.elections.receive_pre_vote(peer, message)
+            case m.PreVoteGrant():
+                self.elections.receive_grant(peer, message)
+            case m.VoteRequest() if self.elections.refuses(message):
+                pass
+            case m.Append() | m.VoteRequest() if message.term < state.term:
+                self._emit(peer, m.StaleTerm(state.term))
+            case _ if message.term < state.term:
+                pass
+            case m.AppendAck() | m.StaleTerm() if message.term > state.term:
+                self._step_down(peer, message.term)
+            case m.Append():
+                self._receive_append(peer, message)
+            case m.AppendAck():
+                self._receive_ack(peer, message)
+            case m.SnapshotRequired() if message.term == state.term and not state.is_leader:
+                state.leader_heard_s = self._clock()
+                self.hooks.snapshot_required(peer)
+            case m.VoteRequest():
+                last = {"last_log_index": message.last_log_index, "last_log_term": message.last_log_term}
+                self._engine.deliver(peer, type="request_vote", term=message.term, **last)
+            case m.VoteGrant():
+                self._receive_vote(peer, message)
+            case m.TimeoutNow() if (peer, message.term) == (state.leader_id, state.term) and self.is_voter:
+                self._transferring = True
+                self.begin_election()
+        return self.update_configuration()
+
+    def tick(self, applied_index: int) -> None:
+        """Do what is due by now: elections, heartbeats, repeated questions. ``applied_index``: the last entry that the
+        state has applied."""
+        self._check_disk()
+        if self.state.takes_part:
+            self.elections.tick()
+        self._engine.tick()
+        self._transferring = False
+        for peer in self._progress:
+            self._note_position(peer)
+        # Followers learn the commit index with the next entries, or in a message of its own if none follow soon.
+        self._replicate_all(_COMMIT_TOLD_AFTER_S if applied_index == self.state.last_index else float("inf"))
+        self.rejoin.tick(applied_index)
+        self.reads.tick()
+
+    def alive(self, peer: str) -> None:
+        """``peer`` runs, and messages between it and this member are moving over a slow link. That is as good as the
+        heartbeat or the acknowledgement that waits behind them."""
+        if self.state.is_leader:
+            if (progress := self._progress.get(peer)) is not None and progress.counts:
+                self._engine.heard(peer)
+        elif peer == self.state.leader_id:
+            self.elections.heard_leader(peer, self.state.term)
+
+    def slept(self, seconds: float) -> None:
+        """This process got no processor for a while. That the others were not heard then does not mean that they were
+        silent."""
+        if seconds >= LATE_S_MIN:
+            self.state.leader_heard_s = min(self.state.leader_heard_s + seconds, self._clock())
+            self._engine.slept(seconds)
+
+    @property
+    def due_s(self) -> float:
+        """The time at which ``tick`` must be called on a node that does not lead, even if no message comes."""
+        due_s = min(self.rejoin.due_s, self.reads.due_s)
+        return min(due_s, self.elections.due_s) if self.state.takes_part else due_s
+
+    def propose(self, data: bytes) -> tuple[int, int] | None:
+        """Append an entry with a batch of commands, and send it. Return its index and term, or None if this node does
+        not lead. The entry may still be lost to that of another leader."""
+        if not self.state.is_leader:
+            return None
+        index = self._engine.append(bytes([COMMANDS]) + data)
+        self._replicate_all()
+        return index, self.state.term
+
+    # --- indexes -------------------------------------------------------------------------------------------------
+
+    @property
+    def is_voter(self) -> bool:
+        """True if this node is a voter by the newest configuration in its log."""
+        return self.state.me in self.configuration.voters
+
+    @property
+    def safe_index(self) -> int:
+        """The last entry that may be applied: it is committed, and durable here, so that the state never has an entry
+        that the log loses in a crash."""
+        return min(self.state.commit_index, self.journal.durable_index)
+
+    @property
+    def verified_index(self) -> int:
+        """The index up to which this log is durable and equals that of the present term's leader; 0 if that is not
+        known."""
+        term, index = self._verified
+        return min(index, self.journal.durable_index) if term == self.state.term else 0
+
+    def match_index(self, peer: str) -> int | None:
+        """On the leader, the index up to which ``peer``'s durable log is known to equal this one; None if ``peer`` is
+        not connected."""
+        progress = self._progress.get(peer)
+        return None if progress is None or progress.term != self.state.term else progress.match_index
+
+    def counted_index(self, peer: str) -> int:
+        """As ``match_index``, but 0 if ``peer`` is not connected or does not count for majorities as it rejoins."""
+        progress = self._progress.get(peer)
+        return self.match_index(peer) or 0 if progress is not None and progress.counts else 0
+
+    # --- members and connections ---------------------------------------------------------------------------------
+
+    def connected(self, peer: str) -> None:
+        """Messages can be sent to ``peer`` from now on."""
+        self._connected.add(peer)
+        self._begin_replication(peer)
+
+    def disconnected(self, peer: str) -> None:
+        """Messages can no longer be sent to ``peer``; those on their way may be lost."""
+        self._connected.discard(peer)
+        self._end_replication(peer)
+
+    def change(self, new: Configuration) -> tuple[int, int] | None:
+        """Append an entry with the next configuration, as ``propose`` does for commands. Majorities are counted by it
+        at once, before it is committed. Raises ValueError with the reason if it may not follow the present one now."""
+        if not self.state.is_leader:
+            return None
+        self.check_change(new)
+        index = self._engine.append(encode_configuration(new))
+        # A member that is removed must not get this entry. It would no longer stand for election, and with its longer
+        # log refuse its vote to others, which is needed until the change is committed.
+        self.update_configuration()
+        self._replicate_all()
+        return index, self.state.term
+
+    def check_change(self, new: Configuration) -> None:
+        """Raises ValueError if this leader may not propose ``new`` now.
+
+        An entry of this term must be committed first; otherwise two leaders could change one configuration into two
+        with disjoint majorities (Ongaro, raft-dev, July 2015). The last change must be committed, too.
+        """
+        check_step(self.configuration, new)
+        if not self.state.leads_with_committed_term:
+            raise ValueError("the leader was just elected and cannot change the membership yet; try again")
+        if self.configuration_index > self.state.commit_index:
+            raise ValueError("the previous membership change is still in progress; try again")
+        if self.state.me not in new.voters:
+            raise ValueError("the leader cannot remove itself; transfer the leadership to another member first")
+
+    def update_configuration(self) -> None:
+        """Switch to the newest configuration in the log, or to ``base`` if the log has none after it. To be called
+        after each change of the log."""
+        newest = self.journal.configuration
+        if newest is self._known_entry:
+            return
+        self._known_entry = newest
+        if newest is None or newest[0] <= self._base_index:
+            self.configuration, self.configuration_index = self._base, self._base_index
+        else:
+            self.configuration, self.configuration_index = decode_configuration(newest[1]), newest[0]
+        self._apply_configuration()
+        self.hooks.new_configuration(self.configuration_index, self.configuration)
+
+    def _apply_configuration(self) -> None:
+        me = self.state.me
+        learners = frozenset(
+            member.id for member in self.configuration.members
+            if not member.voter and member.id != me and (member.uuid or not self._bound_only)
+        )  # fmt: skip
+        self._change_peers(self.configuration.voters - {me}, learners)
+        self.rollback.follow(self.configuration, bound_only=self._bound_only)
+
+    def _change_peers(self, voters: frozenset[str], learners: frozenset[str]) -> None:
+        """Set the voters and learners to replicate to. The progress of a member that becomes or ceases to be one of
+        them begins anew: what a learner has acknowledged does not count for it as a voter."""
+        moved = (voters ^ self.state.peers) | (learners ^ self._learners)
+        for peer in moved:
+            self._end_replication(peer)
+        self._engine.change_peers(voters)
+        self._learners = learners
+        for peer in moved & self._connected:
+            self._begin_replication(peer)
+
+    def _begin_replication(self, peer: str) -> None:
+        """Begin replication to ``peer``, if it is a member that gets the log."""
+        if peer in self.state.peers or peer in self._learners:
+            self._progress[peer] = Progress(self.state.term, self.state.last_index, self.in_flight_bytes_max)
+
+    def _end_replication(self, peer: str) -> None:
+        """End replication to and from ``peer``."""
+        self._note_position(peer)
+        self.rollback.disconnected(peer)
+        self._progress.pop(peer, None)
+        if self._pending_ack is not None and self._pending_ack[0] == peer:
+            self._pending_ack = None
+
+    def _note_position(self, peer: str) -> None:
+        """As leader, record how much ``peer`` has acknowledged."""
+        if self.state.is_leader:
+            self.rollback.note_match(peer, self.match_index(peer) or 0)
+
+    # --- elections and leadership --------------------------------------------------------------------------------
+
+    def begin_election(self) -> None:
+        """Begin an election at the next tick, unless there are other voters and none is connected."""
+        if self._progress or not self.state.peers:
+            self._engine.begin_election()
+
+    def _step_down(self, peer: str, term: int) -> None:
+        """Adopt a newer term that ``peer`` has told. PySyncObj gets a vote request that it cannot grant, as that is its
+        only message that changes nothing else."""
+        self._engine.deliver(peer, type="request_vote", term=term, last_log_index=-1, last_log_term=-1)
+
+    def adopt_term(self, term: int) -> None:
+        """Make ``term`` the current one and give this node's vote in it to itself, so that no other member can get it.
+        PySyncObj gets a vote request from this node with the longest possible log, which it grants unless it has voted
+        in that term already."""
+        self._adopting = True
+        me, longest = self.state.me, 2**63
+        self._engine.deliver(me, type="request_vote", term=term, last_log_index=longest, last_log_term=longest)
+        self._adopting = False
+
+    def _receive_vote(self, peer: str, message: m.VoteGrant) -> None:
+        """Pass a vote on to PySyncObj, but only one for each member and term: PySyncObj counts every message."""
+        term, voters = self._votes
+        if message.term == term and peer in self.state.peers and peer not in voters:
+            voters.add(peer)
+            self.rollback.note_vote(peer)
+            self._engine.deliver(peer, type="response_vote", term=term)
+            self._replicate_all()  # if that was enough
+
+    def successors(self, index: int) -> list[str]:
+        """On the leader, the voters that could take over: their logs are durable up to ``index``. The one with the
+        longest log comes first; of equal logs, the member heard last, as another may be frozen."""
+        able = [peer for peer in sorted(self.state.peers) if self.counted_index(peer) >= index]
+        heard_s = self.elections.heard_s
+        return sorted(able, key=lambda peer: (self.counted_index(peer), heard_s.get(peer, 0.0)), reverse=True)
+
+    def hand_over(self, to: str) -> None:
+        """As leader, ask the voter ``to`` to stand for election at once."""
+        self._emit(to, m.TimeoutNow(self.state.term))
+
+    def _check_disk(self) -> None:
+        """Do not stand for election while this node's disk is full or hangs, and as leader ask another voter to take
+        over."""
+        state = self.state
+        self.disk.tick(self._durable_on_others() if state.is_leader else 0)
+        self.elections.stands = self.elections.votes and self.is_voter and self.disk.may_lead and self.rejoin.may_stand
+        due = self._clock() - self._handed_over_s >= self.disk.patience_s
+        if state.is_leader and state.peers and due and (self.disk.full or self.disk.should_yield):
+            self._handed_over_s = self._clock()
+            # Entries that wait for a disk that hangs may be on no other member, so the successor need not have them.
+            if able := self.successors(state.commit_index if self.disk.should_yield else state.last_index):
+                log.warning(
+                    "this node's disk is full, or slower than those of the other members: transferring the "
+                    "leadership to %s",
+                    able[0],
+                )
+                self.hand_over(able[0])
+
+    def _durable_on_others(self) -> int:
+        """The index up to which a majority without this node holds the log durably; 0 if there is no such majority."""
+        matches = sorted(map(self.counted_index, self.state.peers), reverse=True)
+        return matches[self.state.majority - 1] if self.state.majority <= len(matches) else 0
+
+    # --- PySyncObj's messages ------------------------------------------------------------------------------------
+
+    def _send(self, peer: str, message: dict[str, Any]) -> None:
+        """Send PySyncObj's requests for votes and its votes; all its other messages are dropped, as this class sends
+        them itself. PySyncObj is still in the middle of a call, so ``state`` is out of date."""
+        kind = message["type"]
+        if kind == "request_vote":
+            self._votes = (message["term"], set())
+            last = message["last_log_index"], message["last_log_term"]
+            self._emit(peer, m.VoteRequest(message["term"], *last, self._transferring))
+        elif kind == "response_vote" and not self._adopting:
+            # PySyncObj wrote term and vote through the journal, which fsyncs them, before it came here.
+            self._emit(peer, m.VoteGrant(message["term"]))
+            self.elections.voted()
+
+    # --- the leader's side: sending ------------------------------------------------------------------------------
+
+    def _replicate_all(self, tell_after_s: float = float("inf")) -> None:
+        if self.state.is_leader:
+            for peer, progress in self._progress.items():
+                self._replicate(peer, progress, tell_after_s)
+
+    def _replicate(self, peer: str, progress: Progress, tell_after_s: float = float("inf")) -> None:
+        """Send a follower the entries that it lacks, as far as there is room in flight. Send an append without entries
+        if a heartbeat is due, or if the commit index has risen and nothing was sent for ``tell_after_s``."""
+        state, first = self.state, self.journal.first_index
+        if progress.term != state.term:
+            progress.enter_term(state.term, state.last_index - 1)  # the first new entry is the no-op of this term
+        if progress.sent_index < first:
+            progress.become_probe(first)  # the log was cut while the follower was silent
+        # PySyncObj commits the entries of an only voter at once, even before they are durable. Its learners must not
+        # apply them before that (rule 1).
+        commit = self._cap_at_durable(state.commit_index)
+        while progress.has_room and progress.sent_index < state.last_index:
+            prev, size_max = progress.sent_index, min(self.append_bytes_max, self.hooks.entry_budget_bytes(peer))
+            if size_max <= 0:
+                break
+            self._emit_append(peer, progress, prev, commit, self._take_entries(progress, size_max))
+        quiet_s = self._clock() - progress.sent_at_s
+        if quiet_s >= 0.9 * self._heartbeat_s or (quiet_s >= tell_after_s and commit > progress.commit_sent):
+            self._emit_append(peer, progress, progress.sent_index, commit, [])
+
+    def _emit_append(self, peer: str, progress: Progress, prev: int, commit: int, taken: list[m.WireEntry]) -> None:
+        self._seq += 1
+        progress.sent_at_s, progress.commit_sent = self._clock(), commit
+        if prev == self.journal.first_index:
+            progress.first_seq = self._seq
+        known = self.rollback.to_send(peer, with_entries=bool(taken))
+        self._emit(peer, m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken, None, known))
+
+    def _take_entries(self, progress: Progress, size_max: int) -> list[m.WireEntry]:
+        """Return the next entries for one message, and count them as sent. They are few, as reading them from disk
+        blocks the event loop."""
+        taken, size, first = list[m.WireEntry](), 0, progress.sent_index + 1
+        for index in range(first, min(self.state.last_index + 1, first + PEER_ENTRIES_PART_MAX)):
+            if not progress.has_room or size >= size_max:
+                break
+            data = self.journal.data(index)
+            taken.append(m.WireEntry(self.journal.term(index), data))
+            size += len(data)
+            progress.sent(index, len(data))
+        return taken
+
+    def _emit_read_message(self, peer: str, message: m.Message) -> None:
+        """Send a message of the ReadIndex protocol. Before an answer with a read index, tell the follower the commit
+        index, as it can apply that entry only once it knows that it is committed."""
+        if isinstance(message, m.ReadIndexAnswer) and self.state.is_leader and peer in self._progress:
+            self._replicate(peer, self._progress[peer], tell_after_s=0.0)
+        self._emit(peer, message)
+
+    # --- the follower's side: entries ----------------------------------------------------------------------------
+
+    def _receive_append(self, peer: str, message: m.Append) -> None:
+        if message.term == self.state.term and self.state.is_leader:
+            raise SafetyViolation(f"both {peer} and this node are the leader of term {message.term}")
+        self._check_entries(message)
+        self.elections.heard_leader(peer, message.term)
+        self.hooks.commit_index_heard(message.term, message.commit_index)
+        prev, entries = message.prev_index, message.entries
+        if prev < (first := self.journal.first_index):
+            # All entries up to our first one are applied, so they equal every leader's, and are skipped.
+            prev, entries = first, entries[first - prev :]
+        elif not self._matches(prev, message.prev_term):
+            self._refuse_append(peer, message)
+            return
+        prev, entries = self._skip_known(prev, entries)
+        verified = prev + len(entries)
+        self._follow_leader(peer, message, verified, entries)
+        self._acknowledge(peer, message, verified)
+
+    def _check_entries(self, message: m.Append) -> None:
+        """Rule 9: refuse entries that no leader can have written. A method of its own, so that a test can leave the
+        rule out."""
+        check_entries(message)
+
+    def _matches(self, index: int, term: int) -> bool:
+        """Return True if this log has the leader's entry at ``index``. Raises SafetyViolation if a committed entry
+        differs, as every leader has all committed entries (leader completeness)."""
+        if index > self.journal.last_index:
+            return False
+        if self.journal.term(index) == term:
+            return True
+        if index <= self.state.commit_index:
+            raise SafetyViolation(
+                f"the leader's entry {index} has term {term}, but this node has committed one with term "
+                f"{self.journal.term(index)}"
+            )
+        return False
+
+    def _refuse_append(self, peer: str, message: m.Append) -> None:
+        """Answer an append that does not fit this log with a hint where the two logs may still be equal."""
+        last = self.journal.last_index
+        if message.prev_index > last:
+            hint = last
+        else:
+            # All entries of that term may differ: skip them at once instead of one in each round trip.
+            hint = max(self.journal.first_index_of_term(message.prev_index) - 1, self.state.commit_index)
+        self._follow_leader(peer, message, 0, [])
+        self._emit_ack(peer, message.term, message.seq, max(1, hint), reset=True)
+
+    def _skip_known(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
+        """Rule 2: leave out the entries that this log has already. The first that remains conflicts with one of this
+        log or follows its end."""
+        kept = 0
+        for entry in entries:
+            if not self._matches(prev + kept + 1, entry.term):
+                break
+            kept += 1
+        return prev + kept, entries[kept:]
+
+    def _follow_leader(self, peer: str, append: m.Append, verified: int, entries: list[m.WireEntry]) -> None:
+        """Let PySyncObj adopt the leader and its commit index, and write the new ``entries``, the last of which has the
+        index ``verified``. Without entries, the message names the end of this log: PySyncObj deletes every entry after
+        the one that an append names."""
+        prev = verified - len(entries) if entries else self.journal.last_index
+        self._engine.deliver(
+            peer,
+            type="append_entries",
+            term=append.term,
+            commit_index=self._verified_commit(append, verified),
+            prevLogIdx=prev,
+            prevLogTerm=self.journal.term(prev),
+            entries=[(entry.data, prev + 1 + at, entry.term) for at, entry in enumerate(entries)],
+        )
+
+    def _verified_commit(self, append: m.Append, verified: int) -> int:
+        """Rule 4: the leader's commit index, but no further than this log is verified."""
+        return min(append.commit_index, verified)
+
+    def _acknowledge(self, peer: str, append: m.Append, verified: int) -> None:
+        """Rules 1 and 3: acknowledge entries that are verified against this leader, once they are durable here."""
+        if self.journal.last_index < verified:
+            raise SafetyViolation(f"PySyncObj did not accept the entries up to index {verified}")
+        known_in, known = self._verified
+        self._verified = (append.term, max(known, verified) if known_in == append.term else verified)
+        durable = self._cap_at_durable(verified)
+        if durable < verified:
+            self._pending_ack = peer, append.term, append.seq, verified
+            if append.entries:
+                return  # they are being written: ``release_acks`` will acknowledge all of them
+        self._emit_ack(peer, append.term, append.seq, durable)
+
+    def _emit_ack(self, peer: str, term: int, seq: int, index: int, *, reset: bool = False) -> None:
+        self._emit(peer, m.AppendAck(term, seq, index, reset, self.state.takes_part))
+
+    def _cap_at_durable(self, index: int) -> int:
+        return min(index, self.journal.durable_index)
+
+    # --- the leader's side: acknowledgements ---------------------------------------------------------------------
+
+    def _receive_ack(self, peer: str, message: m.AppendAck) -> None:
+        """Rule 3: accept an acknowledgement only of this term, and never beyond the end of this leader's log."""
+        progress = self._progress.get(peer)
+        if progress is None or not self.state.is_leader or progress.term != message.term:
+            return
+        if message.match_index > self.journal.last_index or message.seq > self._seq:
+            raise m.ProtocolViolation(f"{peer} acknowledged index {message.match_index}, which was never sent")
+        progress.counts = message.counts
+        if message.reset:
+            self._receive_reset(peer, progress, message)
+        else:
+            progress.acknowledged(message.match_index)
+        if message.counts:
+            # Of a member that rejoins PySyncObj hears nothing, so that it counts neither for commits nor for a quorum.
+            self._count_ack(peer, progress)
+        if self.state.is_leader:
+            self._replicate(peer, progress)
+
+    def _receive_reset(self, peer: str, progress: Progress, message: m.AppendAck) -> None:
+        """An append did not fit the peer's log: go back to where it may fit, or tell the peer to fetch a snapshot."""
+        if message.seq < progress.reset_floor:
+            return
+        first = self.journal.first_index
+        # A hint skips all entries of a term, and so may lie before entries that are verified already.
+        hint = max(message.match_index, progress.match_index)
+        if hint >= first:
+            progress.become_replicate(hint)
+        elif message.seq != progress.first_seq:
+            progress.become_probe(first)
+            progress.sent_at_s = float("-inf")  # ask at once
+        else:
+            # The peer lacks our first entry, which is committed, so none of its entries from there on is committed.
+            progress.become_snapshot(first)
+            if self._clock() - progress.snapshot_told_s >= _SNAPSHOT_TOLD_AGAIN_S:
+                progress.snapshot_told_s = self._clock()
+                self._emit(peer, m.SnapshotRequired(progress.term, first))
+            return
+        progress.reset_floor = self._seq + 1
+
+    def _count_ack(self, peer: str, progress: Progress) -> None:
+        """Rule 1: tell PySyncObj of a follower's copies only up to the entries that are durable here, as it counts this
+        node's own copies at once."""
+        if peer in self.state.peers:
+            durable = self._cap_at_durable(progress.match_index)
+            progress.waits_for_leader = durable < progress.match_index
+            self._engine.deliver(peer, type="next_node_idx", next_node_idx=durable + 1, reset=False, success=True)
+            if durable > self.state.commit_index:
+                self._engine.tick()  # more may be committed
+
+    def release_acks(self) -> None:
+        """Send and count the acknowledgements that waited for this node's disk. To be called when the journal's
+        ``durable_index`` has risen."""
+        state = self.state
+        if self._pending_ack is not None:
+            leader, term, seq, verified = self._pending_ack
+            index = self._cap_at_durable(verified)
+            if index == verified or term != state.term:
+                self._pending_ack = None
+            if term == state.term:
+                self._emit_ack(leader, term, seq, index)
+        for peer, progress in self._progress.items():
+            if progress.waits_for_leader and progress.term == state.term and state.is_leader:
+                self._count_ack(peer, progress)
+        if state.is_leader and not state.peers:
+            self._engine.tick()

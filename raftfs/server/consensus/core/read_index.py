@@ -1,0 +1,195 @@
+"""ReadIndex, the protocol that makes reads linearizable (Raft dissertation, section 6.4).
+
+The leader notes its commit index, once an entry of its term is committed, and a majority confirms that there is no
+newer leader. A read that waits until that index is applied sees every change that was acknowledged before it began. A
+follower asks the leader for the index and waits for its own state. All reads that wait when a round begins share it; a
+read never joins a round that began before it came. Sans-IO: driven by ``tick`` and ``receive_*``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.raft_state import Context
+
+Callback = Callable[[int | None], None]
+"""Gets the read index, or None if there is no leader that can say."""
+
+
+class _Round(msgspec.Struct):
+    """On the leader: a commit index that waits until a majority has confirmed that there is no newer leader."""
+
+    number: int
+    term: int
+    index: int
+    sent_at_s: float
+    callbacks: list[Callback]
+    confirmed_by: set[str] = msgspec.field(default_factory=set)
+
+
+class _Question(msgspec.Struct):
+    """On a follower: a request for a read index that the leader has not answered yet."""
+
+    number: int
+    leader: str
+    sent_at_s: float
+    callbacks: list[Callback]
+
+
+class ReadIndex:
+    """Both sides of the protocol. At most one round and one question are open at a time."""
+
+    def __init__(self, context: Context) -> None:
+        self._state, _, self._emit, self._clock, _, _ = context
+        self._patience_s = context.patience_s
+        # Numbers rise across restarts, so that a late answer to an earlier process is not taken for a present one.
+        self._number = int(self._clock() * 1e9)
+        self._waiting: list[Callback] = []  # reads that came after the open round or question began
+        self._round: _Round | None = None  # only while this node leads
+        self._question: _Question | None = None  # only while it follows
+
+    def __repr__(self) -> str:
+        return f"<ReadIndex, {self._round or self._question}, {len(self._waiting)} reads after it>"
+
+    def ask(self, callback: Callback) -> None:
+        """Ask for a read index, at least the present commit index, for ``callback``. The next ``tick`` sends the
+        messages for it."""
+        self._waiting.append(callback)
+
+    def tick(self) -> None:
+        """Begin a round or a question if reads wait. End those that lost their leader, and repeat unanswered
+        ones."""
+        self._end_or_repeat_round()
+        self._end_or_repeat_question()
+        if not self._waiting:
+            return
+        if self._state.is_leader:
+            if self._round is None and self._state.leads_with_committed_term:
+                self._begin_round()
+        elif self._question is None:
+            self._ask_leader()
+
+    @property
+    def due_s(self) -> float:
+        """The time at which ``tick`` must be called even if no answer comes."""
+        asked = self._question if self._round is None else self._round
+        return float("inf") if asked is None else asked.sent_at_s + self._patience_s
+
+    def close(self) -> None:
+        """Call all callbacks that wait with None."""
+        for callbacks in (self._waiting, *(x.callbacks for x in (self._round, self._question) if x is not None)):
+            _answer(callbacks, None)
+        self._waiting, self._round, self._question = [], None, None
+
+    def step(self, peer: str, message: m.Message) -> None:
+        """Process one of the four messages of the protocol."""
+        match message:
+            case m.Probe():
+                self.receive_probe(peer, message)
+            case m.ProbeAck():
+                self.receive_probe_ack(peer, message)
+            case m.ReadIndexRequest():
+                self.receive_request(peer, message)
+            case m.ReadIndexAnswer():
+                self.receive_answer(peer, message)
+
+    # --- leader --------------------------------------------------------------------------------------------------
+
+    def _begin_round(self) -> None:
+        self._number += 1
+        callbacks, self._waiting = self._waiting, []
+        self._round = _Round(self._number, self._state.term, self._state.commit_index, self._clock(), callbacks)
+        for peer in self._state.peers:
+            self._emit(peer, m.Probe(self._state.term, self._number))
+        self._finish_round()
+
+    def _end_or_repeat_round(self) -> None:
+        current = self._round
+        if current is None:
+            return
+        if not self._state.is_leader or self._state.term != current.term:
+            self._round = None
+            _answer(current.callbacks, None)
+        elif self._clock() - current.sent_at_s > self._patience_s:
+            # Probes may be lost with their connections. Answers to a repeated one prove the same.
+            current.sent_at_s = self._clock()
+            for peer in self._state.peers - current.confirmed_by:
+                self._emit(peer, m.Probe(current.term, current.number))
+            self._finish_round()  # members that were removed since may have been the ones that were missing
+
+    def receive_probe(self, peer: str, message: m.Probe) -> None:
+        """Confirm a leader's probe, unless this member knows of a newer term: then a majority may have elected another
+        leader. A member that rejoins does not answer, as it may have forgotten a newer term."""
+        if not self._state.takes_part:
+            return
+        if message.term >= self._state.term:
+            self._emit(peer, m.ProbeAck(message.term, message.number))
+        else:
+            self._emit(peer, m.StaleTerm(self._state.term))
+
+    def receive_probe_ack(self, peer: str, message: m.ProbeAck) -> None:
+        current = self._round
+        if current is None or (message.number, message.term) != (current.number, current.term):
+            return
+        if peer in self._state.peers:
+            current.confirmed_by.add(peer)
+        self._finish_round()
+
+    def _finish_round(self) -> None:
+        current = self._round
+        assert current is not None
+        if len(current.confirmed_by & self._state.peers) + 1 < self._state.majority:
+            return
+        self._round = None
+        still_leads = self._state.is_leader and self._state.term == current.term
+        _answer(current.callbacks, current.index if still_leads else None)
+        self.tick()
+
+    def receive_request(self, peer: str, message: m.ReadIndexRequest) -> None:
+        """A follower asks for a read index: treat it like a read of this leader, or answer None if this node does not
+        lead."""
+        if not self._state.is_leader:
+            self._emit(peer, m.ReadIndexAnswer(self._state.term, message.number, None))
+            return
+        self.ask(lambda index: self._emit(peer, m.ReadIndexAnswer(self._state.term, message.number, index)))
+        self.tick()
+
+    # --- follower ------------------------------------------------------------------------------------------------
+
+    def _ask_leader(self) -> None:
+        leader = self._state.leader_id
+        callbacks, self._waiting = self._waiting, []
+        if leader is None or leader == self._state.me:
+            _answer(callbacks, None)
+            return
+        self._number += 1
+        self._question = _Question(self._number, leader, self._clock(), callbacks)
+        self._emit(leader, m.ReadIndexRequest(self._state.term, self._number))
+
+    def _end_or_repeat_question(self) -> None:
+        question, late_s = self._question, self._clock() - self._patience_s
+        if question is None or (self._state.leader_id == question.leader and question.sent_at_s >= late_s):
+            return
+        if self._state.leader_id == question.leader and self._state.leader_heard_s >= late_s:
+            # The leader is alive and may be far away. Under the same number, its answer to the first one still counts.
+            question.sent_at_s = self._clock()
+            self._emit(question.leader, m.ReadIndexRequest(self._state.term, question.number))
+        else:
+            self._question = None
+            _answer(question.callbacks, None)
+
+    def receive_answer(self, peer: str, message: m.ReadIndexAnswer) -> None:
+        question = self._question
+        if question is None or (peer, message.number) != (question.leader, question.number):
+            return
+        self._question = None
+        _answer(question.callbacks, message.index)
+        self.tick()
+
+
+def _answer(callbacks: list[Callback], index: int | None) -> None:
+    for callback in callbacks:
+        callback(index)

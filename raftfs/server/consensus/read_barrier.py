@@ -1,0 +1,75 @@
+"""Linearizable reads: a read waits for a leader, for a read index from it, and until this node has applied it."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import itertools
+from collections.abc import Callable
+
+from raftfs.errors import DeadlineExceeded, Unavailable
+from raftfs.server.consensus.core.read_index import ReadIndex
+from raftfs.server.consensus.leader_tracker import LEADERLESS_S_MAX, LeaderWatch
+
+
+class Reads:
+    """The reads that wait on this node. ``in_touch()``: whether this node leads or heard the leader lately."""
+
+    def __init__(
+        self, read_index: ReadIndex, watch: LeaderWatch, *, ask_turn: Callable[[], None],
+        applied_index: Callable[[], int], in_touch: Callable[[], bool],
+    ) -> None:  # fmt: skip
+        self._index, self._watch = read_index, watch
+        self._ask_turn, self._applied_index, self._in_touch = ask_turn, applied_index, in_touch
+        self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []  # heap of (read index, number, waiter)
+        self._numbers = itertools.count()  # tell reads with equal read indexes apart in the heap
+
+    def __repr__(self) -> str:
+        return f"<Reads, {len(self._waiting)} waiting>"
+
+    def applied(self, index: int) -> None:
+        """Wake the reads that wait for an index up to ``index``; those with the same one in the order in which they
+        came."""
+        while self._waiting and self._waiting[0][0] <= index:
+            waiter = heapq.heappop(self._waiting)[2]
+            if not waiter.done():
+                waiter.set_result(None)
+
+    async def barrier(self, *, timeout_s: float) -> int:
+        """Wait until every change that was acknowledged before the call is applied here.
+
+        Returns the read index. Raises Unavailable (no leader with a quorum) or DeadlineExceeded.
+        """
+        try:
+            async with asyncio.timeout(timeout_s):
+                index = await self._read_index()
+                if self._applied_index() < index:
+                    waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+                    heapq.heappush(self._waiting, (index, next(self._numbers), waiter))
+                    await waiter
+                return index
+        except TimeoutError:
+            if self._watch.leaderless_s() > 0 or not self._in_touch():
+                raise _no_quorum() from None
+            raise DeadlineExceeded(f"this node did not catch up with the leader within {timeout_s:g} s") from None
+
+    async def _read_index(self) -> int:
+        """Ask for a read index until a leader gives one."""
+        while True:
+            if self._watch.leaderless_s() > LEADERLESS_S_MAX:
+                raise _no_quorum()
+            answer: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
+            self._index.ask(lambda index, answer=answer: None if answer.done() else answer.set_result(index))  # type: ignore[misc]
+            self._ask_turn()
+            index = await answer
+            if index is not None:
+                return index
+            await self._watch.wait()
+
+
+def _no_quorum() -> Unavailable:
+    return Unavailable(
+        "no leader with a quorum can be reached; use consistency=stale to read this node's local state, which may be "
+        "out of date",
+        retry_after_s=1.0,
+    )

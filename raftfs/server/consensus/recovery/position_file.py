@@ -1,0 +1,93 @@
+"""``positions.json`` in the data directory: the known log positions of all members, kept across restarts.
+
+The file is overwritten in place and never synced, so it adds no fsync to a write. That is safe because positions are
+lower bounds: after a power failure the file may be outdated or torn, and the other members supply them again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from pathlib import Path
+from typing import Final
+
+import google_crc32c
+import msgspec
+
+from raftfs.disk import fsync
+from raftfs.net.decoding import UNDECODABLE
+from raftfs.server.consensus.messages import Position
+from raftfs.server.consensus.recovery.positions import KnownPositions
+
+log = logging.getLogger(__name__)
+
+NAME: Final = "positions.json"
+_FILE_BYTES: Final = 4096  # padded with spaces, so that an overwrite needs no free space
+_PAUSE_S: Final = 0.1  # between two writes
+
+
+class _Content(msgspec.Struct, frozen=True):
+    positions: list[Position] = []
+    rollback_ms: int = 0
+
+
+class _Stored(msgspec.Struct, frozen=True):
+    """The content as it is stored. ``crc``: CRC32C of its JSON."""
+
+    content: _Content
+    crc: int
+
+    @classmethod
+    def of(cls, content: _Content) -> _Stored:
+        return cls(content, google_crc32c.value(msgspec.json.encode(content)))
+
+
+class PositionFile:
+    """The file in ``data_dir``, and the positions in it (``known``). ``own``: as for ``KnownPositions``."""
+
+    def __init__(self, data_dir: Path, own: str) -> None:
+        self._path = data_dir / NAME
+        content = self._read()
+        self.known = KnownPositions(own, content.positions)
+        self.known.rollback_ms = content.rollback_ms
+
+    def _read(self) -> _Content:
+        try:
+            stored = msgspec.json.decode(self._path.read_bytes(), type=_Stored)
+        except (FileNotFoundError, *UNDECODABLE):
+            return _Content()
+        return stored.content if stored == _Stored.of(stored.content) else _Content()
+
+    def encode(self) -> bytes:
+        """Return the present content, for ``write``."""
+        return msgspec.json.encode(_Stored.of(_Content(self.known.all(), self.known.rollback_ms))).ljust(_FILE_BYTES)
+
+    def write(self, data: bytes) -> None:
+        """Overwrite the file; blocks. Errors are ignored: a full or failing disk is reported by the log's writes."""
+        try:
+            fd = os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600)
+            try:
+                fsync.write_all(fd, data.ljust(os.fstat(fd).st_size), 0)
+            finally:
+                os.close(fd)
+        except OSError as error:
+            log.debug("cannot write %s: %s", self._path, error)
+
+    async def keep_writing(self) -> None:
+        """Write the file after each change, until the task is cancelled, and once more then."""
+        changed = asyncio.Event()
+        self.known.on_change = changed.set
+        writing: asyncio.Future[None] | None = None
+        try:
+            while True:
+                await changed.wait()
+                changed.clear()
+                writing = asyncio.get_running_loop().run_in_executor(None, self.write, self.encode())
+                await asyncio.shield(writing)
+                await asyncio.sleep(_PAUSE_S)
+        finally:
+            if writing is not None:
+                await writing
+            if changed.is_set():
+                await asyncio.to_thread(self.write, self.encode())

@@ -1,0 +1,69 @@
+"""Compatibility of two members' releases: compares the versions that they exchange in the greeting. Sans-IO."""
+
+from __future__ import annotations
+
+import msgspec
+
+from raftfs.compatibility.version_numbers import (
+    FORMAT_VERSION,
+    FORMAT_VERSION_MIN,
+    PROTOCOL_VERSION,
+    PROTOCOL_VERSION_MIN,
+    UNDECIDED,
+)
+
+
+class Versions(msgspec.Struct, frozen=True):
+    """The ranges of peer protocols and of formats that a member's release supports, and the ``format`` that is active
+    in its database (``UNDECIDED`` if it has none yet)."""
+
+    protocol_min: int
+    protocol_max: int
+    format_min: int
+    format_max: int
+    format: int
+
+
+def our_versions(format: int = UNDECIDED) -> Versions:
+    """The versions that this release supports, as a greeting carries them. ``format``: the active one."""
+    return Versions(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION, format)
+
+
+def disagreement(me: str, mine: Versions, other: str, theirs: Versions) -> str | None:
+    """Return why these two members cannot work together, and which of them has to be upgraded; None if they can.
+
+    The cluster's format is the newer of the two databases' formats: a database can lag behind the cluster, but is never
+    ahead of it.
+    """
+    if mine.protocol_min > theirs.protocol_max or theirs.protocol_min > mine.protocol_max:
+        return (
+            f"{me} supports peer protocol {_range(mine.protocol_min, mine.protocol_max)}, but {other} supports "
+            f"{_range(theirs.protocol_min, theirs.protocol_max)}: upgrade {_older(me, mine, other, theirs)}"
+        )
+    active = max(mine.format, theirs.format)
+    for name, versions in ((me, mine), (other, theirs)):
+        understood = _range(versions.format_min, versions.format_max)
+        if active > versions.format_max:
+            return (
+                f"the cluster has switched to data format {active}, but the release on {name} supports format "
+                f"{understood}: install a release there that supports format {active}"
+            )
+        if active != UNDECIDED and active < versions.format_min:
+            return (
+                f"the cluster uses data format {active}, but the release on {name} supports format {understood}: "
+                f"upgrade the cluster to format {versions.format_min} first"
+            )
+    if mine.format_min > theirs.format_max or theirs.format_min > mine.format_max:
+        return (
+            f"{me} supports data format {_range(mine.format_min, mine.format_max)}, but {other} supports "
+            f"{_range(theirs.format_min, theirs.format_max)}: upgrade {_older(me, mine, other, theirs)}"
+        )
+    return None
+
+
+def _range(low: int, high: int) -> str:
+    return str(low) if low == high else f"{low} to {high}"
+
+
+def _older(me: str, mine: Versions, other: str, theirs: Versions) -> str:
+    return me if (mine.protocol_max, mine.format_max) < (theirs.protocol_max, theirs.format_max) else other

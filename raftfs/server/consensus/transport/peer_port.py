@@ -1,0 +1,660 @@
+"""The peer port, over which members exchange Raft messages and bulk requests.
+
+Every member opens three connections to each other member: one for its own Raft messages, one for its bulk requests
+(chunks, snapshots), and one for control requests (status), so that neither a heartbeat nor a status waits behind
+megabytes of data. A connection begins with a greeting that names cluster, sender, receiver and channel; with TLS, the
+certificate must name the sender, too. A sender that is not a member of this cluster is refused before anything else
+that it sends is decoded. Nothing is unpickled.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import ssl
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final, Literal
+
+import msgspec
+
+from raftfs.errors import Unavailable
+from raftfs.limits import PEER_CONNECTIONS_MAX, PEER_FRAME_BYTES_MAX, PEER_HELLO_S_MAX, PEER_REFUSALS_NOTED_MAX
+from raftfs.net.addresses import split_address
+from raftfs.net.decoding import UNDECODABLE
+from raftfs.net.frames import Connection
+from raftfs.net.listener import TlsListener
+from raftfs.net.paced_connection import PacedConnection
+from raftfs.net.resolver import RESOLVER, Resolver
+from raftfs.net.sockets import Adjustable, end_when_unacked
+from raftfs.net.tls import Contexts, dns_names, explain
+from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.log.membership import Configuration
+from raftfs.server.consensus.transport import clone_detection
+from raftfs.server.consensus.transport.clone_detection import CloneGuard, Instance, OwnInstance
+from raftfs.server.consensus.transport.compatibility import Versions, disagreement, our_versions
+from raftfs.server.consensus.transport.link_state import LinkState, Outage
+from raftfs.server.consensus.transport.roster import Roster
+from raftfs.server.consensus.transport.rpc import BulkClient, BulkServer, Handler
+
+log = logging.getLogger(__name__)
+
+Channel = Literal["raft", "bulk", "control"]
+_CHANNELS: Final[tuple[Channel, ...]] = ("raft", "bulk", "control")
+_CONTROL_REQUESTS: Final = frozenset(
+    {"status", "scrub", "locks.recalls", clone_detection.CHECK}
+)  # short, and answered at once
+_ORDERED: Final = (m.Append, m.SnapshotRequired, m.TimeoutNow)  # other Raft messages overtake queued entries
+_QUEUED_ENTRY_BYTES_MIN: Final = 128 * 1024  # that may wait for a link, however slow it is
+_Frames = asyncio.Queue[memoryview | None]
+"""The frames received on a connection that this node opened, then None when it is lost."""
+_HELLO_BYTES_MAX: Final = 1024
+_WELCOME_BYTES_MAX: Final = 16 * 1024  # with up to MEMBERS_MAX members in it
+_DIAL_S_MAX: Final = 2.0  # for the handshakes of TCP and TLS at one address
+_REDIAL_S: Final = (0.02, 0.5)  # pause before the next try to connect, at first and at most
+_REFUSED_REDIAL_S: Final = 1.0
+_UNACKED_S_MAX: Final = 10
+
+
+class Hello(msgspec.Struct, frozen=True):
+    """The greeting: the first frame of a connection. Releases of any age read it and its answer, so they skip fields
+    that they do not know, and new fields need a default."""
+
+    cluster_id: str
+    sender: str
+    receiver: str
+    channel: Channel
+    versions: Versions
+    uuid: str = ""
+    """UUID of the sender's data directory"""
+    fresh: bool = False
+    """whether that directory has no data yet"""
+    instance: Instance | None = None
+    """the sender's process"""
+    configuration_index: m.Count = 0
+    receiver_uuid: str = ""
+    """UUID of the receiver's data directory by the sender's configuration, which is at ``configuration_index``"""
+    receiver_position: m.Position | None = None
+    """the log position that this directory is known to have reached"""
+    paced: bool = False
+    """whether the sender supports ``PacedConnection`` and the control channel"""
+
+
+class Welcome(msgspec.Struct, frozen=True):
+    """The answer to a greeting. ``refused``: why the connection is refused, None if it is accepted. ``configuration``:
+    the newest one in the sender's log, at ``configuration_index``. ``uuid``, ``fresh``, ``instance`` and ``paced``:
+    as in ``Hello``. ``positions``: those of all members. ``rival_uptime_s``: if the receiver is refused as a clone, the
+    uptime of the process that is kept."""
+
+    refused: str | None = None
+    versions: Versions | None = None
+    uuid: str = ""
+    fresh: bool = False
+    configuration_index: int = 0
+    configuration: Configuration | None = None
+    instance: Instance | None = None
+    positions: list[m.Position] = []
+    rival_uptime_s: float | None = None
+    paced: bool = False
+
+
+class _Peer(msgspec.Struct):
+    """Another member, and the connections between it and this node."""
+
+    id: str
+    address: tuple[str, int]
+    guard: CloneGuard
+    uuid: str = ""
+    """UUID of its data directory by the configuration, empty if its name is not bound to one yet"""
+    tasks: list[asyncio.Task[None]] = msgspec.field(default_factory=list)
+    """one for each channel, which keeps this node's connection to the member open"""
+    raft: PacedConnection | None = None
+    """this node's connection for Raft messages to it, None while there is none"""
+    bulk: BulkClient | None = None
+    """the same for bulk requests"""
+    control: BulkClient | None = None
+    """the same for control requests; without it, they use the bulk connection"""
+    has_control: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
+    """set while the bulk connection shows that the member's release accepts a control connection"""
+    outage: Outage = msgspec.field(default_factory=Outage)
+    refused: str | None = None
+    """why the last try to connect was refused, by either side; None if it was not"""
+    incoming: dict[Channel, PacedConnection] = msgspec.field(default_factory=dict)
+    """the newest connection for each channel that the member opened to this node"""
+    came: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
+    """set, and replaced by a new one, when the member greets this node"""
+
+
+class Callbacks(msgspec.Struct):
+    """Functions that are called on the loop for the events of the Raft channel, with the id of the other member."""
+
+    message: Callable[[str, m.Message], None] = lambda _peer, _message: None
+    """a message came; may raise ProtocolViolation to close the connection"""
+    connected: Callable[[str], None] = lambda _peer: None
+    """messages can be sent from now on"""
+    disconnected: Callable[[str], None] = lambda _peer: None
+    """messages can no longer be sent"""
+    lost: Callable[[str], None] = lambda _peer: None
+    """the connection that the other member opened has ended: its process may have died"""
+    alive: Callable[[str], None] = lambda _peer: None
+    """the other member runs, but its messages or this node's are still on their way over a slow link"""
+
+
+class PeerTransport:
+    """This node's peer port and its connections to the other members.
+
+    ``roster``: the members to connect to and to accept. ``listen``: ``host:port`` of this node's peer port. ``tls``:
+    None for plain TCP; the client context must check host names, and the server context must demand certificates. Each
+    handshake uses the contexts that are current then. ``versions()``: this node's versions for each greeting.
+    ``redial_s``: pause before the next try to connect, at first and at most; it ends early if the other member connects
+    to this node. ``configured``: addresses from the configuration file, which are tried if those of the roster fail, so
+    that members find each other after all of them got new addresses. The greeting shows if the right data directory
+    answers.
+    """
+
+    def __init__(
+        self,
+        *,
+        roster: Roster,
+        cluster_id: str,
+        listen: str,
+        tls: Contexts | None = None,
+        versions: Callable[[], Versions] = our_versions,
+        redial_s: tuple[float, float] = _REDIAL_S,
+        configured: Mapping[str, str] | None = None,
+        resolver: Resolver = RESOLVER,
+    ) -> None:
+        self._me = roster.me
+        self._roster = roster
+        self._versions = versions
+        self._cluster_id = cluster_id
+        self._listen = split_address(listen)
+        self._tls = tls
+        self._redial_s, self._resolver = redial_s, resolver
+        self._configured = {name: split_address(address) for name, address in (configured or {}).items()}
+        self._peers: dict[str, _Peer] = {}  # the other members of the roster, by id
+        self._server: asyncio.Server | TlsListener | None = None
+        self._is_stopped = False
+        self._incoming: set[Connection] = set()  # all open connections that this node accepted
+        self._refusals: dict[str, str] = {}
+        """name → why its last greeting was refused here; only the latest names, the newest at the end"""
+        self._ungreeted: list[Connection] = []  # those of ``_incoming`` that have not greeted yet, oldest first
+        self._ending: set[asyncio.Task[None]] = set()  # cancelled tasks that ``stop`` waits for
+        self._bulk = BulkServer()
+        self._bulk.handlers[clone_detection.CHECK] = clone_detection.respond_to_check
+        self._instance = OwnInstance()
+        self._greetings: dict[object, asyncio.Task[None]] = {}  # tasks that a greeting has started, by their subject
+        self.on = Callbacks()
+
+    def __repr__(self) -> str:
+        return f"<PeerTransport of {self._me}, peers {sorted(self._peers)}>"
+
+    async def start(self) -> None:
+        """Listen, and begin to connect to the other members. Raises OSError if the address cannot be used."""
+        host, port = self._listen
+        if self._tls is None:
+            loop = asyncio.get_running_loop()
+            addresses = await self._resolver.resolve_to_listen(host)
+            self._server = await loop.create_server(self._accept, addresses, port, reuse_address=True)
+        else:
+            self._server = TlsListener("peer", self._tls, self._accept)
+            await self._server.start(host, port)
+        self._roster.on_change = self._update_peers
+        self._update_peers()
+
+    def _update_peers(self) -> None:
+        """Connect to the members that the roster names now, and close the connections with all others."""
+        book = self._roster.other_members
+        for peer in list(self._peers.values()):
+            record = book.get(peer.id)
+            if record is None or split_address(record.peer) != peer.address or peer.uuid not in ("", record.uuid):
+                self._drop_peer(peer)
+            else:
+                peer.uuid = record.uuid
+        for record in book.values():
+            if record.id not in self._peers:
+                peer = self._peers[record.id] = self._new_peer(record.id, split_address(record.peer), record.uuid)
+                peer.tasks = [
+                    asyncio.create_task(self._keep_dialing(peer, channel), name=f"dial-{peer.id}-{channel}")
+                    for channel in _CHANNELS
+                ]
+
+    def _new_peer(self, name: str, address: tuple[str, int], uuid: str) -> _Peer:
+        check = partial(self.request, name, clone_detection.CHECK, timeout_s=clone_detection.CHECK_S_MAX)
+        return _Peer(name, address, CloneGuard(name, check), uuid)
+
+    def _drop_peer(self, peer: _Peer) -> None:
+        """Close the connections with a member that was removed, or got another address or data directory."""
+        del self._peers[peer.id]
+        for task in peer.tasks:
+            task.cancel()
+            self._ending.add(task)
+            task.add_done_callback(self._ending.discard)
+        for connection in list(peer.incoming.values()):
+            connection.abort()
+
+    async def stop(self) -> None:
+        """Stop listening and close all connections. Bulk requests under way fail with Unavailable."""
+        self._is_stopped = True
+        self._roster.on_change = lambda: None
+        for peer in list(self._peers.values()):
+            for task in peer.tasks:
+                task.cancel()
+                self._ending.add(task)
+        await asyncio.gather(*self._ending, return_exceptions=True)
+        if self._server is not None:
+            self._server.close()
+        for connection in list(self._incoming):
+            connection.abort()
+        for task in self._greetings.values():
+            task.cancel()
+        await asyncio.gather(*self._greetings.values(), return_exceptions=True)
+        await self._bulk.close()
+        if self._server is not None:
+            await self._server.wait_closed()
+        await asyncio.sleep(0)  # let the transports report that they are closed
+
+    def connected(self, peer: str) -> bool:
+        """Return True if this node has a connection for Raft messages to ``peer``."""
+        found = self._peers.get(peer)
+        return found is not None and found.raft is not None
+
+    def refusal(self, peer: str) -> str | None:
+        """Return why the last try to connect to ``peer`` was refused, by either side; None if it was not."""
+        found = self._peers.get(peer)
+        return None if found is None else found.refused
+
+    def clone_host(self, peer: str) -> str | None:
+        """Return the host of a running clone of ``peer`` that this node rejects; None if there is none."""
+        found = self._peers.get(peer)
+        return None if found is None else found.guard.clone_host
+
+    def send(self, peer: str, message: m.Message) -> None:
+        """Send a Raft message, or drop it if there is no connection. Never blocks."""
+        found = self._peers.get(peer)
+        if found is None or (connection := found.raft) is None:
+            return
+        if not isinstance(message, _ORDERED):
+            connection.send_at_once(m.encode(message))
+        elif connection.queued_bytes and connection.paced and isinstance(message, m.Append) and not message.entries:
+            connection.ping()  # a heartbeat must not wait for the entries, and would not fit the log ahead of them
+        else:
+            connection.send_in_order(m.encode(message))
+
+    def entry_budget_bytes(self, peer: str) -> int:
+        """Return how many more bytes of log entries the link to ``peer`` can deliver soon. A message that waited for
+        long would carry an outdated commit index and time."""
+        found = self._peers.get(peer)
+        if found is None or found.raft is None or not found.raft.paced:
+            return PEER_FRAME_BYTES_MAX
+        return max(2 * found.raft.window.size_bytes, _QUEUED_ENTRY_BYTES_MIN) - found.raft.queued_bytes
+
+    def link(self, peer: str) -> LinkState:
+        """Return how chunks and snapshots move between this node and ``peer``."""
+        found = self._peers.get(peer)
+        if found is None or found.bulk is None:
+            return LinkState()
+        return LinkState.of(found.bulk.connection, [found.incoming["bulk"]] if "bulk" in found.incoming else [])
+
+    def outage(self, peer: str) -> str | None:
+        """Return why this node lacks a connection to ``peer``; None if it has them."""
+        found = self._peers.get(peer)
+        if found is None or (found.raft is not None and found.bulk is not None):
+            return None
+        return found.refused or found.outage.reason or f"still resolving or connecting to {found.address[0]}"
+
+    def handle(self, kind: str, handler: Handler) -> None:
+        """Answer bulk requests of ``kind`` with the result of ``handler(peer, payload)``. A RaftfsError that it raises
+        is raised in the requesting member, too."""
+        self._bulk.handlers[kind] = handler
+
+    async def request(
+        self, peer: str, kind: str, payload: bytes | Sequence[bytes | bytearray | memoryview], *, timeout_s: float
+    ) -> bytes:
+        """Send a bulk request to a member and return the answer. Raises Unavailable if there is no connection, the
+        connection breaks or nothing moves for ``timeout_s``; otherwise the error that the member's handler raised."""
+        found = self._peers.get(peer)
+        client = None if found is None else (found.control if kind in _CONTROL_REQUESTS else None) or found.bulk
+        if client is None:
+            raise Unavailable(f"member {peer} is not connected")
+        parts: list[bytes | bytearray | memoryview] = [payload] if isinstance(payload, bytes) else list(payload)
+        return await client.request(kind, parts, timeout_s=timeout_s)
+
+    # --- accepting -----------------------------------------------------------------------------------------------
+
+    def _accept(self) -> PacedConnection:
+        connection: PacedConnection = PacedConnection(
+            frame_bytes_max=_HELLO_BYTES_MAX, on_frame=lambda _, raw: self._greeted(connection, raw),
+            on_lost=self._incoming_lost, on_made=self._incoming_made,
+        )  # fmt: skip
+        return connection
+
+    def _incoming_made(self, connection: Connection) -> None:
+        if self._is_stopped:  # it was accepted just before the listener was closed
+            connection.abort()
+            return
+        self._incoming.add(connection)
+        self._ungreeted.append(connection)
+        if len(self._ungreeted) > PEER_CONNECTIONS_MAX:
+            self._ungreeted[0].abort()  # the connection that has been silent for longest makes room
+        asyncio.get_running_loop().call_later(PEER_HELLO_S_MAX, self._close_if_silent, connection)
+
+    def _close_if_silent(self, connection: Connection) -> None:
+        """Close a connection that has not greeted in time."""
+        if connection in self._ungreeted:
+            connection.abort()
+
+    def _incoming_lost(self, connection: Connection) -> None:
+        self._incoming.discard(connection)
+        if connection in self._ungreeted:
+            self._ungreeted.remove(connection)
+
+    def _member_lost(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
+        """A connection that another member opened has ended. Only the newest one of a channel matters."""
+        self._incoming_lost(connection)
+        if peer.incoming.get(channel) is connection:
+            del peer.incoming[channel]
+            if self._peers.get(peer.id) is peer and channel == "raft":
+                self.on.lost(peer.id)
+
+    def _greeted(self, connection: PacedConnection, frame: memoryview) -> None:
+        """Check the first frame of an accepted connection, and answer it."""
+        try:
+            hello = msgspec.msgpack.decode(frame, type=Hello)
+        except UNDECODABLE:
+            log.warning(
+                "closed a connection to the peer port from %s: no valid peer handshake", connection.extra("peername")
+            )
+            connection.abort()
+            return
+        if (refused := self._check_hello(hello, connection)) is not None:
+            self._refuse(connection, refused)
+            self._note_refusal(hello.sender, connection, refused)
+        elif (peer := self._peers[hello.sender]).guard.is_contested(hello.instance):
+            connection.on_frame = lambda c, _raw: c.abort()  # nothing may follow the greeting before its answer
+            self._spawn(connection, self._arbitrate(connection, peer, hello))
+        else:
+            self._admit(connection, peer, hello)
+
+    def _spawn(self, subject: object, work: Coroutine[None, None, None]) -> None:
+        self._greetings[subject] = task = asyncio.create_task(work, name="greeting")
+        task.add_done_callback(lambda _: self._greetings.pop(subject))
+
+    async def _arbitrate(self, connection: PacedConnection, peer: _Peer, hello: Hello) -> None:
+        """Answer the greeting of a second process of a member, which is a clone or has replaced the first."""
+        host = _host(connection)
+        if await peer.guard.is_clone(hello.instance, host):
+            self._refuse(connection, clone_detection.describe_clone(peer.id, host), peer.guard.uptime_s)
+        elif connection.closed or self._peers.get(peer.id) is not peer:
+            connection.abort()
+        else:
+            self._admit(connection, peer, hello)
+
+    def _introduction(self) -> Welcome:
+        roster = self._roster
+        return Welcome(None, self._versions(), roster.uuid, roster.fresh(), instance=self._instance.describe())
+
+    def _refuse(self, connection: Connection, reason: str, rival_uptime_s: float | None = None) -> None:
+        """Answer a greeting with a refusal. The sender learns nothing about the members."""
+        answer = msgspec.structs.replace(self._introduction(), refused=reason, rival_uptime_s=rival_uptime_s)
+        connection.send(msgspec.msgpack.encode(answer))
+        connection.close()
+
+    def _admit(self, connection: PacedConnection, peer: _Peer, hello: Hello) -> None:
+        """Accept a greeting. A rollback is detected here, before the first message on the connection."""
+        roster = self._roster
+        if hello.receiver_position is not None:
+            roster.positions.merge([hello.receiver_position])
+        answer = msgspec.structs.replace(
+            self._introduction(), configuration_index=roster.index, configuration=roster.configuration,
+            positions=roster.positions.all(), paced=True,
+        )  # fmt: skip
+        connection.send(msgspec.msgpack.encode(answer))
+        peer.guard.add(connection, hello.instance, dialed=False)
+        connection.paced = hello.paced
+        self._welcome(connection, peer, hello.channel)
+
+    def _note_refusal(self, sender: str, connection: Connection, reason: str) -> None:
+        """Log a refusal: as a warning the first time, then only for debugging until the reason changes, as refused
+        members keep trying, removed ones for ever."""
+        known = self._refusals.pop(sender, None) == reason
+        self._refusals[sender] = reason
+        if len(self._refusals) > PEER_REFUSALS_NOTED_MAX:
+            del self._refusals[next(iter(self._refusals))]
+        level = logging.DEBUG if known else logging.WARNING
+        log.log(level, "rejected %s on the peer port: %s", connection.extra("peername"), reason)
+
+    def _welcome(self, connection: PacedConnection, peer: _Peer, channel: Channel) -> None:
+        """Accept the connection as the member's, and close its older one for this channel. That one must be dead, even
+        if it looks open: a machine that lost power closes none, and such connections would pile up."""
+        self._ungreeted.remove(connection)
+        self._refusals.pop(peer.id, None)
+        _limit_unacked(connection)
+        connection.frame_bytes_max = PEER_FRAME_BYTES_MAX
+        connection.on_lost = lambda c: self._member_lost(c, peer, channel)
+        if channel == "raft":
+            connection.on_frame = lambda c, raw: self._raft_frame(c, peer.id, raw)
+            connection.on_alive = partial(self._alive, peer)
+        else:
+            connection.on_frame = lambda _, raw: self._bulk.frame(connection, peer.id, raw)
+        old = peer.incoming.get(channel)
+        peer.incoming[channel] = connection
+        if old is not None:
+            old.abort()
+        came, peer.came = peer.came, asyncio.Event()
+        came.set()  # the member is up, so connect to it now and not after the pause
+
+    def _check_hello(self, hello: Hello, connection: Connection) -> str | None:
+        """Return why this greeting is refused, or None."""
+        if self._tls is not None and hello.sender not in dns_names(connection.extra("peercert")):
+            return f"the certificate is not issued for {hello.sender!r}"
+        if hello.cluster_id != self._cluster_id:
+            return f"this is cluster {self._cluster_id!r}, not {hello.cluster_id!r}"
+        if hello.receiver != self._me:
+            return f"this is member {self._me!r}, not {hello.receiver!r}; check the addresses of the members"
+        disagreed = disagreement(self._me, self._versions(), hello.sender, hello.versions)
+        if disagreed is not None:
+            return disagreed
+        refused = self._roster.admit(hello.sender, hello.uuid, hello.fresh)
+        if refused and self._roster.note_newer_member(hello.sender, hello.configuration_index, hello.receiver_uuid):
+            trusted = hello.sender in self._configured and not self._roster.hears_leader()
+            if trusted and hello.sender not in self._greetings:
+                self._spawn(hello.sender, self._fetch_configuration(hello.sender))
+            return self._roster.outdated
+        if refused is None and any(peer.guard.makes_yield for peer in self._peers.values()):
+            return f"the process at this address is a clone of {self._me}, which runs elsewhere; stop the clone"
+        return refused
+
+    async def _fetch_configuration(self, name: str) -> None:
+        """Learn the present members from one that joined while this node was away, by a greeting. It is trusted because
+        the configuration file lists it."""
+        address = self._configured[name]
+        await self._dial(self._new_peer(name, address, ""), address, "bulk", asyncio.Queue())
+
+    def _alive(self, peer: _Peer) -> None:
+        if "raft" in peer.incoming:  # a member that cannot send Raft messages must not count for a quorum
+            self.on.alive(peer.id)
+
+    def _raft_frame(self, connection: Connection, peer: str, raw: memoryview) -> None:
+        try:
+            message = m.decode(raw)
+        except UNDECODABLE as error:
+            log.warning("closed the connection from %s: invalid Raft message: %s", peer, error)
+            connection.abort()
+            return
+        try:
+            self.on.message(peer, message)
+        except m.ProtocolViolation as error:
+            log.error("closed the connection from %s: %s", peer, error)
+            connection.abort()
+
+    # --- dialing -------------------------------------------------------------------------------------------------
+
+    async def _keep_dialing(self, peer: _Peer, channel: Channel) -> None:
+        """Keep a connection for this channel open: connect, wait until it is lost, and connect again. Runs until it is
+        cancelled."""
+        delay_s, longest_s = self._redial_s
+        while True:
+            if channel == "control":
+                await peer.has_control.wait()
+            came = peer.came
+            frames: _Frames = asyncio.Queue()
+            connection = await self._dial(peer, peer.address, channel, frames)
+            other = self._configured.get(peer.id, peer.address)
+            if connection is None and peer.refused is None and other != peer.address:
+                frames = asyncio.Queue()
+                connection = await self._dial(peer, other, channel, frames)
+            if connection is not None:
+                delay_s = self._redial_s[0]
+                try:
+                    self._made(peer, channel, connection)
+                    while await frames.get() is not None:
+                        pass  # the other side sends only answers to bulk requests, and BulkClient receives those
+                finally:
+                    self._lost(peer, channel)
+                    connection.abort()
+            if peer.refused is not None:
+                delay_s = _REFUSED_REDIAL_S
+            with suppress(TimeoutError):
+                async with asyncio.timeout(delay_s * (0.5 + random.random())):
+                    await came.wait()
+            delay_s = min(2 * delay_s, longest_s)
+
+    async def _dial(
+        self, peer: _Peer, address: tuple[str, int], channel: Channel, frames: _Frames
+    ) -> PacedConnection | None:
+        """Connect to a member at ``address`` and greet it. Return the connection, or None if there is none; then
+        ``peer.refused`` says if either side refused it."""
+        connection, begun_s = None, asyncio.get_running_loop().time()
+        try:
+            connection = await self._connect(peer, address, frames)
+            async with asyncio.timeout(PEER_HELLO_S_MAX):
+                welcome = await self._greet(peer, channel, connection, frames)
+            refused, whose = await self._check_welcome(peer, welcome, connection)
+        except BaseException as error:
+            if connection is not None:
+                connection.abort()
+            if not isinstance(error, (OSError, ValueError, *UNDECODABLE)):  # ValueError: an id that TLS cannot name
+                raise
+            if address == peer.address:
+                self._log_unreachable(peer, (None if connection is None else connection.error) or error, begun_s)
+            return None
+        if refused is not None and address != peer.address:  # at an old address, another member may answer by now
+            connection.abort()
+            return None
+        if refused is not None and peer.refused != refused:
+            log.error("member %s %s: %s", peer.id, whose, refused)
+        peer.refused = refused
+        if refused is not None or self._peers.get(peer.id) is not peer:
+            connection.abort()
+            return None
+        self._roster.positions.merge(welcome.positions)  # detects a rollback, before this node sends anything
+        peer.guard.add(connection, welcome.instance, dialed=True)
+        connection.frame_bytes_max, connection.paced = PEER_FRAME_BYTES_MAX, welcome.paced
+        return connection
+
+    async def _check_welcome(self, peer: _Peer, welcome: Welcome, connection: Connection) -> tuple[str | None, str]:
+        """Return why the connection is refused, or None, and the words for the log that say by which side."""
+        peer.guard.answered(welcome.instance)
+        peer.guard.note_rival(welcome.rival_uptime_s, self._instance.describe())
+        if peer.guard.makes_yield:
+            for incoming in [one for other in self._peers.values() for one in other.incoming.values()]:
+                incoming.abort()
+        if welcome.configuration is not None:  # first: it may bind the member's name to another data directory
+            self._roster.learn(welcome.configuration_index, welcome.configuration)
+        refused = welcome.refused
+        if refused is None and welcome.versions is not None:
+            refused = disagreement(self._me, self._versions(), peer.id, welcome.versions)
+        if refused is not None:
+            return refused, "rejected this node"
+        refused, host = self._roster.admit(peer.id, welcome.uuid, welcome.fresh), _host(connection)
+        if refused is None and await peer.guard.is_clone(welcome.instance, host):
+            refused = clone_detection.describe_clone(peer.id, host)
+        return refused, "was rejected by this node"
+
+    async def _connect(self, peer: _Peer, address: tuple[str, int], frames: _Frames) -> PacedConnection:
+        """Return a connection to ``address``, whose frames go to ``frames``. Raises OSError or ValueError."""
+        loop, tls = asyncio.get_running_loop(), self._tls.client if self._tls else None
+
+        async def attempt(ip: str) -> PacedConnection:
+            connection = PacedConnection(
+                frame_bytes_max=_WELCOME_BYTES_MAX, on_frame=lambda _, raw: frames.put_nowait(raw),
+                on_lost=lambda _: None,
+            )  # fmt: skip
+            name = peer.id if tls else None
+            await loop.create_connection(lambda: connection, ip, address[1], ssl=tls, server_hostname=name)
+            connection.on_lost = lambda _: frames.put_nowait(None)
+            if connection.closed:
+                frames.put_nowait(None)
+            return connection
+
+        return await self._resolver.connect(address[0], attempt, _DIAL_S_MAX)
+
+    async def _greet(self, peer: _Peer, channel: Channel, connection: Connection, frames: _Frames) -> Welcome:
+        """Check with TLS that the certificate names the member, send the greeting, and return the answer. Raises
+        OSError or one of UNDECODABLE."""
+        # TLS libraries accept *.example for n1.example, and N1 for n1; a member's certificate must have its exact name.
+        if self._tls is not None and peer.id not in dns_names(connection.extra("peercert")):
+            raise ssl.SSLCertVerificationError(f"its certificate is not issued for {peer.id!r}")
+        _limit_unacked(connection)
+        roster = self._roster
+        hello = Hello(
+            self._cluster_id, self._me, peer.id, channel, self._versions(), roster.uuid, roster.fresh(),
+            instance=self._instance.describe(), configuration_index=roster.index, receiver_uuid=peer.uuid,
+            receiver_position=roster.positions.get(peer.uuid or peer.id), paced=True,
+        )  # fmt: skip
+        connection.send(msgspec.msgpack.encode(hello))
+        if (raw := await frames.get()) is None:
+            raise ConnectionError("the connection was closed during the peer handshake")
+        return msgspec.msgpack.decode(raw, type=Welcome)
+
+    def _log_unreachable(self, peer: _Peer, error: BaseException, begun_s: float) -> None:
+        """Log why an attempt to connect, which began at ``begun_s``, has failed. If one side of TLS does not trust the
+        other, log an error once, and show the reason as a refusal."""
+        host, port = peer.address
+        reason = explain(error) if self._tls is not None else None
+        if reason is None:
+            peer.outage.failed(peer.id, peer.address, error, begun_s)
+        else:
+            if peer.refused != reason:
+                log.error("cannot connect to member %s at %s:%d: %s", peer.id, host, port, reason)
+            peer.refused = reason
+
+    def _made(self, peer: _Peer, channel: Channel, connection: PacedConnection) -> None:
+        peer.outage.ended(peer.id)
+        if channel == "control":
+            peer.control = BulkClient(peer.id, connection, immediate=True)
+        elif channel == "bulk":
+            peer.bulk = BulkClient(peer.id, connection)
+            if connection.paced:
+                peer.has_control.set()
+        else:
+            peer.raft, connection.on_alive = connection, partial(self._alive, peer)
+            self.on.connected(peer.id)
+
+    def _lost(self, peer: _Peer, channel: Channel) -> None:
+        if channel == "control":
+            if peer.control is not None:
+                peer.control.close()
+            peer.control = None
+        elif channel == "bulk":
+            if peer.bulk is not None:
+                peer.bulk.close()
+            peer.bulk = None
+            peer.has_control.clear()
+        elif peer.raft is not None:
+            peer.raft = None
+            self.on.disconnected(peer.id)
+
+
+def _host(connection: Connection) -> str:
+    name = connection.extra("peername")
+    return str(name[0]) if isinstance(name, tuple) else "an unknown host"
+
+
+def _limit_unacked(connection: Connection) -> None:
+    sock = connection.extra("socket")
+    assert isinstance(sock, Adjustable)
+    end_when_unacked(sock, _UNACKED_S_MAX)

@@ -1,0 +1,43 @@
+"""Reads a node's explanation of an error, so that a frontend that gives up can pass it on."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from urllib.parse import unquote
+
+import msgspec
+
+from raftfs import errors
+from raftfs.http import Response, header_names
+from raftfs.net.decoding import UNDECODABLE
+
+
+class _Problem(msgspec.Struct):
+    detail: str = ""
+
+
+def explanation(headers: Mapping[str, str], body: object = None) -> str:
+    """Return the detail of a node's error response, or else its code."""
+    try:
+        detail = msgspec.json.decode(body, type=_Problem).detail if isinstance(body, bytes) else ""
+    except UNDECODABLE:
+        detail = ""
+    return detail or unquote(headers.get(header_names.DETAIL, "")) or headers.get(header_names.ERROR, "an error")
+
+
+def retry_after_s(response: Response) -> float:
+    """Return how long a node asks to wait before the next attempt; 0 if it does not say."""
+    text = response.headers.get(header_names.RETRY_AFTER_MS, "")
+    return int(text) / 1000 if text.isascii() and text.isdigit() and len(text) < 10 else 0.0
+
+
+def more_telling(earlier: Response | None, later: Response) -> Response:
+    """Return the error response that says more about the cause; the later one if they are alike."""
+    return later if earlier is None or _rank(later) >= _rank(earlier) else earlier
+
+
+def _rank(response: Response) -> int:
+    code = response.headers.get(header_names.ERROR)
+    if code in (errors.DeadlineExceeded.code, errors.NotLeader.code):
+        return 0
+    return 1 if code == errors.Unavailable.code else 2

@@ -1,0 +1,498 @@
+"""Callers and their rights: which token or certificate a request came with, and what it may read and change.
+
+The HTTP layer identifies the caller of a request and handles the request inside :meth:`Access.acting`. A context
+variable carries the caller from there on, so that functions need not pass it along. Every read that brings the state up
+to date checks the rights to its path. Every command is looked up in ``Access._needed_rights``; one that is not listed
+there needs an administrator. Work without a caller is the node's own and may do everything.
+
+The rights of a token never change. Whether the token is still valid is checked where the answer is exact
+(docs/design/security.md).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from contextvars import ContextVar
+from typing import Final, TypeVar
+
+import msgspec
+
+from raftfs import limits, paths
+from raftfs.errors import Forbidden, InvalidPath, Pruned, RaftfsError, Unauthorized, Unavailable
+from raftfs.http.rate_limits import RateLimiter
+from raftfs.net.tokens import HOLD_PREFIX
+from raftfs.server.service.context import Context
+from raftfs.server.state import Lease, Reader, Share, Snapshot, Token, commands
+from raftfs.server.state.access.tokens import allows
+from raftfs.server.state.commands import Command, Grant
+from raftfs.server.state.files.standby import FORGET_ADVICE, why_read_only
+
+T = TypeVar("T")
+_Needed = tuple[str, str] | tuple[str, str, str]
+"""Arguments of ``Caller.require``: a role, a path and perhaps the words that stand for the path."""
+_UPLOAD: Final = "at the upload's destination"
+_TOKENS_KEPT: Final = 1024
+EVERYTHING: Final = (Grant("admin", paths.ROOT),)
+
+
+class Caller(msgspec.Struct):
+    """The client that sent a request, and its rights."""
+
+    name: str  # for people and the audit log
+    grants: Sequence[Grant]
+    token: int = 0  # id of its token in the state; 0 if it has none there, as root tokens and members
+    member: str = ""  # id of the cluster's member whose certificate it showed; "" if it showed none
+    # the share that lets it read; None if its token does. It shows only what is there now
+    share: Share | None = None
+    requests_per_s: int = 0
+    # normal paths that the request needed so far, at most AUDIT_PATHS_MAX, in order
+    touched: dict[str, None] = msgspec.field(default_factory=dict)
+
+    def note(self, path: str) -> None:
+        """Add a normal path to those that the request needed."""
+        if len(self.touched) < limits.AUDIT_PATHS_MAX:
+            self.touched[path] = None
+
+    def may(self, role: str, path: str) -> bool:
+        """Return True if the caller has ``role`` at the normal path and everywhere below it."""
+        return allows(self.grants, role, path)
+
+    def may_below(self, path: str) -> bool:
+        """Return True if the caller may read anything at or below the normal path."""
+        return any(paths.is_inside(grant.prefix, path) for grant in self.grants)
+
+    def require(self, role: str, path: str, where: str = "") -> None:
+        """Raise Forbidden unless the caller has ``role`` at the normal path. ``where`` stands for the path in the
+        message if the caller has not named the path itself and may not learn it."""
+        self.note(path)
+        if not self.may(role, path):
+            has = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
+            needed = f"the role {role} {where}" if where else f"{role}:{path}"
+            raise Forbidden(
+                f"permission denied: this request requires {needed}, but {self.name} has {has}", outcome="not_applied"
+            )
+
+
+_caller: ContextVar[Caller | None] = ContextVar("caller", default=None)
+
+
+def current_caller() -> Caller | None:
+    """Return the caller for whom the present task works; None for the node's own work, and on a node without
+    authentication."""
+    return _caller.get()
+
+
+def require(role: str, path: str) -> None:
+    """Raise Forbidden unless the present caller has ``role`` at the normal path and everywhere below it."""
+    caller = _caller.get()
+    if caller is not None:
+        caller.require(role, path)
+
+
+def may(role: str, path: str) -> bool:
+    """Return True if the present caller has ``role`` at the normal path and everywhere below it."""
+    caller = _caller.get()
+    return caller is None or caller.may(role, path)
+
+
+def require_upload(path: str) -> None:
+    """Raise Forbidden unless the present caller may write to the path of an upload. The message does not name that
+    path."""
+    caller = _caller.get()
+    if caller is not None:
+        caller.require("writer", path, _UPLOAD)
+
+
+def reads_by_share() -> bool:
+    """Return True if the present caller may read only through a share, which shows only the current state."""
+    caller = _caller.get()
+    return caller is not None and caller.share is not None
+
+
+def refuse_past() -> None:
+    """Raise Forbidden if the present caller may read only through a share."""
+    if reads_by_share():
+        raise Forbidden("a share gives access only to the current state: reading earlier revisions requires a token")
+
+
+def require_present(reader: Reader, path: str, revision: int) -> None:
+    """Raise Forbidden if the present caller may read only by a share, and the path had something else at ``revision``.
+    Clients that go on with a download name the revision that they have begun with."""
+    if not reads_by_share():
+        return
+    now, then = reader.stat(path), reader.stat(path, revision)
+    if now is None or then is None or (now.inode, now.revision) != (then.inode, then.revision):
+        refuse_past()
+
+
+def readable() -> list[str]:
+    """Return the highest paths of all that the present caller may read; none of them is inside another."""
+    caller = _caller.get()
+    prefixes = {grant.prefix for grant in (EVERYTHING if caller is None else caller.grants)}
+    return [one for one in prefixes if not any(one != top and paths.is_inside(one, top) for top in prefixes)]
+
+
+def tops_below(path: str) -> list[str]:
+    """Return the paths below a normal path that the present caller may read; an empty list if it may read all of it.
+    Above them, the caller sees only the directories that lead there. Raises Forbidden if it may read nothing below the
+    path."""
+    caller = _caller.get()
+    if caller is None:
+        return []
+    if caller.may("reader", path):
+        caller.note(path)
+        return []
+    tops = [top for top in readable() if paths.is_inside(top, path)]
+    if not tops:
+        caller.require("reader", path)
+    caller.note(path)
+    return tops
+
+
+def visible_snapshots(reader: Reader) -> list[Snapshot]:
+    """Return the snapshots that contain something that the present caller may read. The temporary snapshots of backups
+    are visible only to readers of the whole tree."""
+    found = reader.snapshots()
+    if may("reader", paths.ROOT):
+        return found
+    tops = readable()
+    return [
+        one
+        for one in found
+        if not (one.name.startswith(HOLD_PREFIX) and one.expires_at_ms is not None)
+        and any(_existed(reader, top, one.revision) for top in tops)
+    ]
+
+
+def _existed(reader: Reader, path: str, revision: int) -> bool:
+    try:
+        return reader.stat(path, revision) is not None
+    except Pruned:
+        return True
+
+
+class Access:
+    """Identifies callers by this node's state, and checks their rights before commands and reads."""
+
+    def __init__(self, context: Context) -> None:
+        self._reader, self._consensus, self._clock = context.reader, context.consensus, context.clock
+        self._rates = RateLimiter(limits.TOKENS_MAX)
+        # digest → the token in the state after the entry ``_tokens_index``
+        self._tokens: dict[bytes, Token] = {}
+        self._tokens_index = 0
+
+    @contextmanager
+    def acting(self, caller: Caller, *, counted: bool = True) -> Iterator[None]:
+        """Do everything inside the ``with`` block on behalf of the caller. Raises TooManyRequests if the request is
+        ``counted`` and exceeds the caller's rate."""
+        if counted:
+            self._rates.take(caller.token, caller.name, caller.requests_per_s, self._clock.monotonic())
+        before = _caller.set(caller)
+        try:
+            yield
+        finally:
+            _caller.reset(before)
+
+    async def identify(self, *, digest: bytes | None = None, name: str | None = None, timeout_s: float) -> Caller:
+        """Return the caller that has the token with this SHA-256 digest, or a certificate with this name. A token that
+        this node does not know may be new, so the node first applies everything that is committed and looks again.
+
+        Raises Unauthorized, and Unavailable if there is no quorum to ask.
+        """
+        found = await self._find_new(lambda: self._find(digest, name), timeout_s, "your token or certificate")
+        if found is None:
+            what = "the token" if digest is not None else f"a certificate for {name!r}"
+            raise Unauthorized(f"{what} is unknown, was revoked, or has expired")
+        return _caller_of(found)
+
+    def known(self, digest: bytes) -> Caller | None:
+        """Return the caller that has the token with this SHA-256 digest, None if this node does not know it."""
+        found = self._find(digest, None)
+        return None if found is None else _caller_of(found)
+
+    async def find_link(self, digest: bytes, timeout_s: float) -> Share | None:
+        """Return the share whose link has a secret with this SHA-256 digest, None if there is none (any more). Raises
+        Unavailable if there is no quorum to ask whether it is new."""
+        return await self._find_new(
+            lambda: self._holding(self._reader.share(digest=digest)), timeout_s, "this share link"
+        )
+
+    async def admit_to_open(self, path: str, caller: Caller | None, timeout_s: float) -> Caller | None:
+        """Return the caller with the right to read a path, if everybody has that right; otherwise unchanged. None
+        stands for a client without a token."""
+        try:
+            path = paths.normalize(path)
+        except InvalidPath:
+            return caller
+        if caller is not None and caller.may("reader", path):
+            return caller
+        share = self._reader.open_share(path, self._consensus.clocks.time_ms())
+        if share is None and (caller is None or not caller.may_below(path)):
+            # before it is refused: the share may be new
+            with suppress(RaftfsError):
+                await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
+            share = self._reader.open_share(path, self._consensus.clocks.time_ms())
+        if share is None:
+            return caller
+        right = Grant("reader", share.path)
+        if caller is None:
+            return Caller("everybody", [right], share=share)
+        return msgspec.structs.replace(caller, grants=[*caller.grants, right], share=share)
+
+    async def acting_for_all(self, path: str, timeout_s: float) -> AbstractContextManager[None]:
+        """Return a context in which only what everybody may read can be read. Raises Forbidden if that is not the
+        path."""
+        found, asking = await self.admit_to_open(path, None, timeout_s), _caller.get()
+        if found is None:
+            raise Forbidden(f"{path} is not publicly readable")
+        if asking is not None:
+            found.touched = asking.touched
+        return self.acting(found)
+
+    def _holding(self, share: Share | None) -> Share | None:
+        now_ms = self._consensus.clocks.time_ms()
+        return share if share is not None and self._reader.is_share_valid(share, now_ms) else None
+
+    @property
+    def members(self) -> frozenset[str]:
+        return self._consensus.configuration.ids
+
+    async def require_valid_caller(self, timeout_s: float) -> None:
+        """Raise Unauthorized unless the token or membership of the present caller is valid now, by an up-to-date state.
+        For requests that neither read through ``Freshness`` nor propose a command. Raises also Unavailable and
+        DeadlineExceeded."""
+        await self._consensus.barrier(timeout_s=timeout_s)
+        self.confirm(self._reader)
+
+    async def _find_new(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
+        """Return what ``find`` finds in this node's state. If that is nothing, the node first applies everything that
+        is committed, and looks again. Raises Unavailable, which names ``what`` was looked for."""
+        if (found := find()) is not None:
+            return found
+        try:
+            await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
+        except RaftfsError as error:
+            raise Unavailable(
+                f"this node does not recognize {what}, and cannot check with the leader whether it was just created: "
+                f"{error.detail}",
+                outcome="not_applied",
+                retry_after_s=1.0,
+            ) from None
+        return find()
+
+    def _find(self, digest: bytes | None, name: str | None) -> Token | None:
+        found = self._reader.token(name=name) if digest is None else self._token(digest)
+        # only a certificate is identified by its name, a secret token is not
+        if found is None or (digest is None and found.digest is not None):
+            return None
+        if found.expires_at_ms is not None and found.expires_at_ms <= self._consensus.clocks.time_ms():
+            return None
+        return found
+
+    def _token(self, digest: bytes) -> Token | None:
+        """Return the token with this SHA-256 digest. It is read again only after the state has changed."""
+        index = self._consensus.applied_index
+        if index != self._tokens_index or len(self._tokens) >= _TOKENS_KEPT:
+            self._tokens, self._tokens_index = {}, index
+        found = self._tokens.get(digest) or self._reader.token(digest=digest)
+        if found is not None:
+            self._tokens[digest] = found
+        return found
+
+    def confirm(self, reader: Reader, caller: Caller | None = None) -> None:
+        """Raise Unauthorized if the caller's token is not valid in the state that ``reader`` shows, or its membership
+        has ended. ``caller``: the one of an earlier request, such as a watch; by default the present one."""
+        caller = caller or _caller.get()
+        if caller is None:
+            return
+        if caller.token and not reader.is_token_valid(caller.token, self._consensus.clocks.time_ms()):
+            raise Unauthorized("the token or certificate was revoked, or has expired")
+        if caller.member and caller.member not in self.members:
+            raise Unauthorized(f"{caller.member} is no longer a member")
+        if (share := caller.share) is not None and not reader.is_share_valid(share, self._consensus.clocks.time_ms()):
+            raise Unauthorized(f"the share of {share.path} was revoked, or has expired")
+
+    def allow(self, command: Command) -> int:
+        """Return the id of the present caller's token, for the command's envelope. Raises Forbidden unless the caller
+        may have the command carried out."""
+        caller = _caller.get()
+        if caller is None:
+            return 0
+        for needed in self._needed_rights(command):
+            caller.require(*needed)
+        return caller.token
+
+    def _needed_rights(self, command: Command) -> Iterator[_Needed]:
+        """Yield the rights that a command needs: a role and a path each."""
+        match command:
+            case commands.MakeDirectory() | commands.SetMetadata():
+                yield "writer", command.path
+            case commands.Forget(as_replicator=False):
+                yield "writer", command.path
+                self._refuse_replicated(command.path, FORGET_ADVICE)
+            case commands.UploadBegin():
+                yield "writer", command.path
+                self._protect_followed(command.path)
+            case commands.Remove():
+                yield from self._rights_to_remove(command.path)
+            case commands.LeaseAcquire() | commands.LeaseRenew() | commands.LeaseRelease():
+                yield "writer", command.name
+            case commands.LockSet():
+                yield from self._rights_to_lock(command)
+            case commands.Delegate() | commands.GiveBack():
+                yield "writer", command.path
+                yield "writer", command.lease.name
+            case commands.CommitFile() | commands.Append():
+                yield "writer", command.path
+                if command.upload is not None:
+                    yield from self._rights_to_upload(command.upload)
+            case commands.PatchFile():
+                yield from self._needed_rights(command.file)
+                for source in command.file.sources:
+                    yield "reader", source.path
+            case commands.Rename():
+                yield from self._rights_to_remove(command.source)
+                yield from self._rights_to_remove(command.target)
+            case commands.Copy():
+                yield "reader", command.source
+                yield from self._rights_to_remove(command.target)
+            case commands.Undelete():
+                yield "reader", command.path
+                yield from self._rights_to_remove(command.target or command.path)
+            case commands.ShareCreate():
+                yield "writer", command.path
+            case commands.ShareRevoke():
+                shared = self._reader.share(name=command.name)
+                yield "writer", paths.ROOT if shared is None else shared.path, "at the shared path"
+            case commands.SetQuota():
+                yield "admin", paths.split(command.path)[0]
+            case commands.Transaction(conditions=[], operations=[], marker=None):
+                yield "reader", min(readable(), default=paths.ROOT)  # it names no path, but takes an entry of the log
+            case commands.Transaction(marker=None):
+                for condition in command.conditions:
+                    yield "reader", condition.path
+                for operation in command.operations:
+                    yield from self._needed_rights(operation)
+            case commands.SnapshotCreate() | commands.SnapshotDelete() if self._is_backup_hold(command):
+                yield "reader", paths.ROOT
+            case commands.NoteLag():
+                yield "reader", paths.ROOT
+            case commands.UploadChunk() | commands.UploadCopy() | commands.UploadAbort():
+                yield from self._rights_to_upload(command.upload)
+            case commands.TokenCreate():
+                yield from _rights_to_grant(command.grants)
+            case commands.TokenRevoke():
+                yield from self._rights_to_revoke(command)
+            case _:
+                yield "admin", paths.ROOT
+
+    def _rights_to_lock(self, command: commands.LockSet) -> Iterator[_Needed]:
+        """Yield the rights to set a lock. A read lock or an unlock replaces the write locks of the same owner, so it
+        needs a writer if there are any. From format 5 on, the state machine also protects read locks (``owners``)."""
+        yield ("writer" if command.kind == "write" else "reader"), command.path
+        yield "writer", command.lease.name
+        if not may("writer", command.path):
+            locks = self._reader.locks(command.path, self.lease_time_ms())
+            if any(one.is_write and one.token == command.lease.token for one in locks):
+                yield "writer", command.path
+
+    def _rights_to_revoke(self, command: commands.TokenRevoke) -> Iterator[_Needed]:
+        """Yield the rights to revoke a token. If only its shares are left, those to revoke one of them suffice: the
+        state machine revokes only the shares that the caller may revoke."""
+        found = self._reader.token(name=command.name)
+        if found is None and command.shares:
+            for share in self._reader.shares_of_token(command.name):
+                if may("writer", share.path):
+                    yield "writer", share.path
+                    return
+        for role, path in _rights_to_grant([] if found is None else found.grants):
+            yield role, path, "at every path that the token has access to"
+
+    def _is_backup_hold(self, command: commands.SnapshotCreate | commands.SnapshotDelete) -> bool:
+        """Return True if the command makes or deletes a snapshot for a running backup: it has a name reserved for that
+        and lasts at most HOLD_S_MAX. Every client that may read the whole tree may do so. A snapshot with such a name
+        that lasts longer was made by an administrator, and needs one."""
+        if not command.name.startswith(HOLD_PREFIX):
+            return False
+        longest_ms = limits.HOLD_S_MAX * 1000
+        lasts_ms = command.expires_ms if isinstance(command, commands.SnapshotCreate) else 0
+        there = next((one for one in self._reader.snapshots() if one.name == command.name), None)
+        if there is not None:
+            left_ms = None if there.expires_at_ms is None else there.expires_at_ms - self._consensus.clocks.time_ms()
+            if left_ms is None or left_ms > longest_ms:
+                return False
+        return lasts_ms is not None and lasts_ms <= longest_ms
+
+    def _rights_to_remove(self, path: str) -> Iterator[tuple[str, str]]:
+        """Yield the rights to remove or replace what is at a path. A directory's quota goes with it, and a client that
+        the quota binds could make the directory anew without one; so this needs an administrator of the directory
+        above."""
+        yield "writer", path
+        found = self._reader.quota(path) if self._reader.has_quotas() else None
+        if found is not None and (found.files_max, found.bytes_max) != (None, None):
+            yield "admin", paths.split(path)[0]
+
+    def _rights_to_upload(self, upload: int) -> Iterator[_Needed]:
+        """Yield the right to write where the upload goes: ids of uploads can be guessed, and the bytes belong to
+        another client."""
+        found = self._reader.upload(upload)
+        if found is not None:
+            yield "writer", found.path, _UPLOAD
+            self._protect_followed(found.path)
+
+    def _protect_followed(self, path: str) -> None:
+        """Raise Forbidden for an upload to a followed path, unless the caller may be a replicator: the bytes of another
+        client could get into a file through a replicator's upload."""
+        if not may("admin", paths.ROOT):
+            self._refuse_replicated(path)
+
+    def _refuse_replicated(self, path: str, advice: str = "") -> None:
+        """Raise Forbidden if the path is read-only, as this cluster is a standby for it."""
+        if not self._reader.is_read_only():
+            return
+        if (stored := self._reader.marker()) and (refusal := why_read_only(stored.marker, path)):
+            raise Forbidden(refusal + advice, outcome="not_applied")
+
+    def leases(self) -> list[Lease]:
+        """Return the leases that are held and that the present caller may know of."""
+        return [one for one in self._reader.leases(self.lease_time_ms()) if may("reader", one.name)]
+
+    def lease_time_ms(self) -> int:
+        """Return the time by which leases end: that of the state or, if no command has moved it for a while, the
+        cluster's."""
+        return max(self._reader.clock_ms(), self._consensus.clocks.time_ms())
+
+    def shares(self, token: str | None = None) -> list[Share]:
+        """Return the shares that the present caller may revoke. ``token``: only those that a revocation of the token
+        with this name would include."""
+        with self._reader.snapshot():
+            found = self._reader.shares(self._consensus.clocks.time_ms())
+            if token is not None:
+                created = {share.id for share in self._reader.shares_of_token(token)}
+                found = [share for share in found if share.id in created]
+        return [share for share in found if may("writer", share.path)]
+
+    def s3_secret(self, name: str) -> str | None:
+        """Return the secret of the S3 key with this name; None if there is none, or it has expired."""
+        with self._reader.snapshot():
+            token = self._reader.token(name=name)
+            is_valid = token is not None and self._reader.is_token_valid(token.id, self._consensus.clocks.time_ms())
+            return self._reader.s3_secret(name) if is_valid else None
+
+    def tokens(self) -> list[Token]:
+        """Return the tokens that the present caller may revoke."""
+        return [one for one in self._reader.tokens() if all(may(*needed) for needed in _rights_to_grant(one.grants))]
+
+
+def _caller_of(token: Token) -> Caller:
+    return Caller(token.name, token.grants, token.id, requests_per_s=token.requests_per_s)
+
+
+def _rights_to_grant(grants: Sequence[Grant]) -> Iterator[tuple[str, str]]:
+    """Yield the rights to create or revoke a token: an administrator's, at every path to which the token gives
+    rights."""
+    for grant in grants:
+        yield "admin", grant.prefix
+    if not grants:
+        yield "admin", paths.ROOT

@@ -1,0 +1,180 @@
+"""Getting chunks: from this node's disk, or from a member that has them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+
+from raftfs import limits
+from raftfs.errors import ChunkUnavailable, RaftfsError, StorageFull
+from raftfs.net.file_parts import FilePart
+from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore
+from raftfs.server.service.chunk_replication.corrupt_chunks import Damages
+from raftfs.server.service.chunk_replication.fetch import ChunkFetcher
+from raftfs.server.service.chunk_replication.group_commit import GroupCommit
+from raftfs.server.service.chunk_replication.peer_health import Fitness
+from raftfs.server.service.chunk_replication.peer_requests import PeerChunks
+from raftfs.server.service.chunk_replication.push import ChunkPutter
+from raftfs.server.service.context import Context
+from raftfs.server.service.lru import RecentChunks, remember
+from raftfs.server.state.commands import ChunkRef
+
+_log = logging.getLogger(__name__)
+
+
+class Replicas(Damages):
+    """The chunks of this node and of its peers. ``putter`` puts new ones on the members, and ``fetcher`` asks them for
+    chunks."""
+
+    def __init__(self, context: Context, store: ChunkStore) -> None:
+        super().__init__(store)
+        self._me, self._consensus, self.store = context.config.id, context.consensus, store
+        self._transport, self._workers, self._background = context.transport, context.workers, context.background
+        self._reader = context.reader
+        self._fetching: dict[bytes, asyncio.Task[bytes]] = {}  # digest → the transfer that all its callers share
+        groups = GroupCommit(store, context.workers, context.background)
+        fitness = Fitness(context, store)
+        self.putter = ChunkPutter(context, groups, fitness, self.counters)
+        self.fetcher = ChunkFetcher(context, fitness)
+        self._recent = RecentChunks(context.config.chunk_memory_bytes)
+        # digests of chunks of which a part was fetched last
+        self._parted: dict[bytes, None] = {}
+        PeerChunks(context, store, groups)
+
+    def __repr__(self) -> str:
+        return f"<Replicas of {self._me}, {len(self._damaged)} damaged chunks>"
+
+    @property
+    def _peers(self) -> list[str]:
+        return [member.id for member in self._consensus.configuration.members if member.id != self._me]
+
+    async def get(self, ref: ChunkRef) -> bytes:
+        """Return the verified bytes of a chunk. They come from a peer if the copy on this node is missing, damaged or
+        cannot be read now. Raises ChunkUnavailable."""
+        if (recent := self._recent.get(ref.digest)) is not None:
+            return recent
+        try:
+            return await self._workers.run(self.store.get, ref.digest)
+        except ChunkMissing:
+            if self._is_due(ref.digest):
+                _log.info("chunk %s is missing on this node; fetching it from another member", ref.digest.hex())
+        except ChunkCorrupt:
+            pass  # note_damage was called by the store
+        except (OSError, MemoryError) as error:
+            _log.warning(
+                "chunk %s cannot be read on this node; fetching it from another member: %s", ref.digest.hex(), error
+            )
+        return await self.fetch(ref)
+
+    def _is_due(self, digest: bytes) -> bool:
+        return self._reader.placement().is_due(self._me, digest[0])
+
+    async def get_part(self, ref: ChunkRef, start: int, stop: int) -> bytes | None:
+        """Return bytes [start, stop) of a chunk that only other members have, without fetching the rest; None if it is
+        better to ``get`` the chunk: it is here, the part is long, or another part was fetched a moment ago."""
+        digest = ref.digest
+        if stop - start > min(limits.READ_PART_BYTES_MAX, ref.length - 1) or self._is_due(digest):
+            return None
+        if (
+            self._recent.get(digest) is not None
+            or digest in self._parted
+            or await self._workers.run(self.store.has, digest)
+        ):
+            return None
+        remember(self._parted, digest, None, limits.READ_PARTED_CHUNKS_MAX)
+        with suppress(ChunkUnavailable):
+            return await self.fetcher.part(digest, start, stop)
+        return None
+
+    async def load(self, ref: ChunkRef, buffer: memoryview | None) -> memoryview | None:
+        """Return the verified bytes of a whole chunk of CHUNK_BYTES in ``buffer``, or in a new one; None if ``get`` has
+        to look for them."""
+        return await self._workers.run(self.store.load, ref.digest, buffer)
+
+    async def find_part(self, ref: ChunkRef, start: int, stop: int) -> FilePart | None:
+        """Return bytes [start, stop) of a chunk as a part of its file on this node; None unless that is known to be
+        undamaged."""
+        if not self.store.has_verified(ref.digest):
+            return None
+        file = await self._workers.run(self.store.open_verified, ref.digest, ahead=stop - start == ref.length)
+        return None if file is None else FilePart(file, start, stop - start, lambda: self.store.forget(ref.digest))
+
+    async def fetch(self, ref: ChunkRef, holders: Sequence[str] = ()) -> bytes:
+        """Return a chunk from the first peer that has it, ``holders`` before the others. It is verified, and kept here
+        if there is room; if it is not due here, it is kept in memory for a while. Several callers share one transfer.
+        Raises ChunkUnavailable."""
+        task = self._fetching.get(ref.digest)
+        if task is None:
+            task = self._background.spawn(self._fetch(ref, holders), f"fetch {ref.digest.hex()[:8]}")
+            self._fetching[ref.digest] = task
+            task.add_done_callback(lambda _: self._fetching.pop(ref.digest, None))
+        return await asyncio.shield(task)
+
+    async def _fetch(self, ref: ChunkRef, holders: Sequence[str]) -> bytes:
+        try:
+            data, peer = await self.fetcher.whole(ref.digest, holders)
+        except ChunkUnavailable:
+            if await self.reclaim(ref.digest):
+                return await self._workers.run(self.store.get, ref.digest)
+            raise
+        self.counters.fetched += 1
+        self.counters.fetched_bytes += len(data)
+        if not self._is_due(ref.digest):
+            self._recent.add(ref.digest, data)
+        elif await self._workers.run(self._keep, ref, data):
+            self.resolve_damage(ref.digest, peer)
+        return data
+
+    async def reclaim(self, digest: bytes) -> bool:
+        """Look at this node's own copy of a chunk, which was moved aside as damaged. If it is undamaged after all, put
+        it back and return True."""
+        try:
+            if not await self._workers.run(self.store.reclaim, digest):
+                return False
+        except (OSError, MemoryError) as error:
+            _log.warning("cannot read an evicted replica: %s", error)
+            return False
+        self.resolve_damage(digest, self._me)
+        return True
+
+    def _keep(self, ref: ChunkRef, data: bytes) -> bool:
+        """Store a chunk that a peer has sent. Returns whether there was room for it."""
+        try:
+            self.store.put(ref.digest, data, verified=True)
+        except StorageFull:  # logged by the watch over the disk
+            return False
+        except OSError as error:
+            _log.warning("fetched a chunk but cannot store it: %s", error)
+            return False
+        return True
+
+    async def who_has(self, digests: Sequence[bytes]) -> tuple[dict[bytes, list[str]], bool]:
+        """Return for each digest the connected peers that hold the chunk, and whether every peer answered that has a
+        data directory."""
+        holders: dict[bytes, list[str]] = {digest: [] for digest in digests}
+        peers = self._peers
+        answers = await asyncio.gather(*(self.ask_have(peer, b"".join(digests)) for peer in peers))
+        for peer, answer in zip(peers, answers, strict=True):
+            for digest, there in zip(digests, answer or b"", strict=False):
+                if there:
+                    holders[digest].append(peer)
+        silent = {peer for peer, answer in zip(peers, answers, strict=True) if answer is None}
+        return holders, silent.isdisjoint(name for name, _ in self.peer_directories())
+
+    def peer_directories(self) -> set[tuple[str, str]]:
+        """Return id and UUID of the other members that may have chunks: all but those that have never connected."""
+        members = self._consensus.configuration.members
+        return {(one.id, one.uuid) for one in members if one.id != self._me and (one.voter or one.uuid)}
+
+    async def ask_have(self, peer: str, digests: bytes) -> bytes | None:
+        """Return the result of ``have`` on a peer; None if it does not respond."""
+        try:
+            return await self._transport.request(peer, "chunk.have", digests, timeout_s=limits.CHUNK_GET_S_MAX)
+        except RaftfsError:
+            return None
+
+    def have(self, digests: Sequence[bytes]) -> bytes:
+        """Return which of these chunks this node has: one byte, 1 or 0, for each digest. Blocks."""
+        return bytes(map(self.store.has, digests))

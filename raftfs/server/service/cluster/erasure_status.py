@@ -1,0 +1,68 @@
+"""How far the members are with erasing forgotten versions, as far as this node knows."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from raftfs.server.state import Applied
+from raftfs.server.state.erasure.batches import ERASURE_SINCE, ErasureIndexes
+
+IN_HISTORY: Final = "waiting for the leader to delete the versions after the reads in progress have finished"
+
+
+class ErasureReport(msgspec.Struct, frozen=True, array_like=True):
+    """What a member reports. It has erased all versions that were forgotten up to the log index ``erased_index``, and
+    is finished when that reaches ``due_index``. ``activity``: what it does or waits for until then. ``is_blocked``:
+    that needs an operator. ``needs_entry``: it can cut its log only when there is another entry."""
+
+    erased_index: int
+    due_index: int
+    activity: str
+    is_blocked: bool
+    needs_entry: bool
+
+
+class ErasureStatus:
+    """The progress of this member, which ``Wiper`` and ``Eraser`` set, and the last reports of all members."""
+
+    def __init__(self) -> None:
+        self.erased_index = 0
+        self.activity = IN_HISTORY
+        self.batch_problem: str | None = None  # why this leader cannot finish a batch
+        self.wipe_problem: str | None = None  # why this member cannot finish wiping
+        self.needs_entry = False
+        self.in_snapshots = 0  # forgotten versions that snapshots still show
+        self._reports: dict[str, ErasureReport | None] = {}
+
+    def report(self, applied: Applied, indexes: ErasureIndexes) -> ErasureReport | None:
+        """Return this member's report; None under an older format. ``indexes`` must be read after ``applied``."""
+        if applied.version < ERASURE_SINCE:
+            return None
+        erased_index = self.erased_index if any(indexes) else applied.index
+        problem = self.wipe_problem or self.batch_problem
+        activity = problem or self.activity
+        return ErasureReport(erased_index, max(indexes), activity, problem is not None, self.needs_entry)
+
+    def note(self, reports: Mapping[str, ErasureReport | None]) -> None:
+        """Note the reports of all members. The last one of an unreachable member is kept: what it has erased stays
+        erased."""
+        self._reports = {name: report or self._reports.get(name) for name, report in reports.items()}
+
+    def has_reached(self, index: int) -> bool:
+        """Return True if all members have reported that they have erased up to this index."""
+        return bool(self._reports) and all(one and one.erased_index >= index for one in self._reports.values())
+
+    def describe(self, member: str, *, is_reachable: bool) -> dict[str, Any]:
+        """Return the fields of ``models.Member`` about erasure, by the reports that were noted last."""
+        report = self._reports.get(member)
+        due_index = max((one.due_index for one in self._reports.values() if one is not None), default=0)
+        erasing, is_blocked = None, False
+        if (0 if report is None else report.erased_index) < due_index:
+            if report is None or not is_reachable:
+                erasing = "unknown, because the member does not respond; erasure continues when it is back"
+            else:
+                erasing, is_blocked = report.activity, report.is_blocked
+        return {"erased_index": report and report.erased_index, "erasing": erasing, "erasure_blocked": is_blocked}

@@ -1,0 +1,76 @@
+"""The cluster's format version: it is chosen when the cluster is formed, and raised when every member runs newer
+code."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import secrets
+from collections.abc import Collection
+
+from raftfs import limits
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
+from raftfs.errors import RaftfsError
+from raftfs.server.service.cluster.status import Cluster, NodeStatus
+from raftfs.server.service.context import Context
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.state import SwitchVersion
+
+log = logging.getLogger(__name__)
+
+
+def next_version(present: int, members: Collection[NodeStatus | None], *, patient: bool) -> int | None:
+    """Return the format to switch to, which is the newest one that all members understand; None to stay with
+    ``present``.
+
+    ``members`` has an entry for every member, None if it has not answered. Such a member might run older code, so the
+    cluster waits for it. Only a cluster without a format cannot wait for ever: unless ``patient``, it goes by those
+    that answer.
+    """
+    known = [member for member in members if member is not None]
+    if not known or (None in members and (patient or present != UNDECIDED)):
+        return None
+    newest = min(member.format_max for member in known)
+    return newest if newest > present and all(member.format_min <= newest for member in known) else None
+
+
+class FormatSwitcher:
+    """On the leader, asks which formats the members understand, and proposes the switch. ``newest``: the newest format
+    that this code understands."""
+
+    def __init__(self, context: Context, cluster: Cluster, proposer: Proposer, *, newest: int = FORMAT_VERSION) -> None:
+        self._reader, self._consensus, self._cluster = context.reader, context.consensus, cluster
+        self._proposer, self._clock, self._newest = proposer, context.clock, newest
+        self._manual = not context.config.auto_switch
+        self._asked_since_s: float | None = None  # monotonic time since which this leader asks the members
+
+    async def run(self) -> None:
+        """Check the format regularly, until the newest one is active."""
+        present = UNDECIDED
+        while present < self._newest:
+            try:
+                present = self._reader.applied().version
+                await self.round(present)
+            except RaftfsError as error:
+                log.info("data format check: %s", error.detail)
+            except Exception:
+                log.exception("the data format check failed and will be retried")
+            await asyncio.sleep(limits.FORMING_POLL_S if present == UNDECIDED else limits.UPGRADE_POLL_S)
+
+    async def round(self, present: int) -> None:
+        """Check once whether to switch from the active format ``present``."""
+        if present == self._newest or not self._consensus.is_leader:
+            self._asked_since_s = None
+            return
+        if self._manual and present != UNDECIDED:
+            return
+        now_s = self._clock.monotonic()
+        if self._asked_since_s is None:
+            self._asked_since_s = now_s
+        # Answers to an earlier leader, or before a restart, do not count: all members are asked anew.
+        answers = await self._cluster.ask_all()
+        patient = now_s - self._asked_since_s < limits.FORMING_S_MAX
+        version = next_version(present, answers.values(), patient=patient)
+        if version is not None:
+            log.info("switching from data format %d to %d", present, version)
+            await self._proposer.propose(SwitchVersion(present, version, secrets.token_bytes(16)))

@@ -1,0 +1,290 @@
+"""The state of the cluster as one node sees it: leader, members, and how far each of them is."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, Literal
+
+import msgspec
+
+import raftfs
+from raftfs import limits
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
+from raftfs.disk import fsync
+from raftfs.errors import RaftfsError
+from raftfs.http.traffic import Traffic
+from raftfs.net.decoding import UNDECODABLE
+from raftfs.net.tls import Credentials
+from raftfs.server.consensus import MemberRecord
+from raftfs.server.service.chunk_replication.backfill import Backfill
+from raftfs.server.service.cluster.erasure_status import ErasureReport, ErasureStatus
+from raftfs.server.service.context import Context
+from raftfs.server.service.placement.rebalance_plan import room
+from raftfs.server.service.placement.slot_coverage import count_short
+from raftfs.server.service.reports import models
+from raftfs.wording import plural
+
+
+class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
+    """The status that a member reports to the others, on the peer port (``status``)."""
+
+    applied_index: int
+    commit_index: int
+    revision: int
+    missing_chunks: int | None  # chunks that it has still to fetch; None before they were counted
+    format_min: int  # formats that its code understands
+    format_max: int
+    complete_index: int = 0  # every chunk that it should have and was referenced at this index of the log is there
+    rejoining: str | None = None  # how far it is with getting damaged data back; None if all are there
+    free_bytes: int | None = None
+    full: bool = False  # it takes no new bytes
+    missing_bytes: int | None = None
+    lost_chunks: int = 0  # missing chunks that no other member has either
+    total_bytes: int | None = None
+    term: int | None = None
+    traffic: Traffic | None = None
+    hashes: tuple[tuple[int, bytes], ...] = ()  # (index, state hash), as StateMachine has them; empty while it rejoins
+    peer: str | None = None  # its peer address by its own configuration
+    clock_ahead_ms: int | None = None  # how far its clock is ahead of the cluster's time
+    chunk_grace_s: float = 0.0  # by its configuration; 0 from releases that do not tell it
+    placement: int = 0  # number of the table by which complete_index, missing_chunks and lost_chunks hold
+    complete: bool = False  # it lacks none of the chunks that it looked for, but for those that came last
+    held_revisions: tuple[int, ...] = ()  # revisions that slow reads on it still need
+    reserve_low: bool | None = None  # see Space.is_reserve_low; None from releases that do not report it
+    damaged_contents: int | None = None  # small contents that it could not repair so far
+    erasure: ErasureReport | None = None  # None under a format that does not erase
+    reserve_critical: bool = False  # see Space.is_reserve_critical
+    cannot_connect: dict[str, str] | None = None  # member → why it has no connection to that one
+
+
+_encoder = msgspec.msgpack.Encoder()
+_decoder = msgspec.msgpack.Decoder(NodeStatus)
+_SHARED_FIELDS: Final = (
+    "applied_index", "missing_chunks", "missing_bytes", "lost_chunks", "complete_index", "rejoining", "free_bytes",
+    "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents", "cannot_connect",
+)  # fmt: skip
+"""Fields of ``NodeStatus`` that clients see under the same names, in ``models.Member``."""
+
+
+class Cluster:
+    """Knows which member leads and how far each of them is, and whether this node should get traffic."""
+
+    def __init__(
+        self, context: Context, backfill: Backfill, certificates: Sequence[Credentials],
+        hashes: Callable[[], tuple[tuple[int, bytes], ...]],
+    ) -> None:  # fmt: skip
+        self._config, self._consensus, self._transport = context.config, context.consensus, context.transport
+        self._reader, self._clock, self._space = context.reader, context.clock, context.space
+        self._backfill, self._certificates, self._hashes = backfill, certificates, hashes
+        self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
+        self._identity: str | None = None
+        self.traffic, self._holds, self.erasure = Traffic(), context.holds, ErasureStatus()
+        self.count_damaged_contents: Callable[[], int] = lambda: 0
+        context.transport.handle("status", self._on_status)
+
+    @property
+    def is_leader(self) -> bool:
+        return self._consensus.is_leader
+
+    @property
+    def leader(self) -> models.LeaderRef | None:
+        leader = self._consensus.leader_id
+        return next((models.LeaderRef(id=m.id, url=m.url) for m in self._members if m.id == leader), None)
+
+    @property
+    def members(self) -> list[models.LeaderRef]:
+        return [models.LeaderRef(id=m.id, url=m.url) for m in self._members]
+
+    @property
+    def _members(self) -> tuple[MemberRecord, ...]:
+        return self._consensus.configuration.members
+
+    async def status(self) -> models.ClusterStatus:
+        """Ask every member at once and wait a short time; those that do not answer are unreachable."""
+        answers = await self.ask_all()
+        status, applied = self._consensus.status(), self._reader.applied()
+        here = dict(self._hashes())
+        table, voters = self._reader.placement(), self._consensus.configuration.voters
+        there = {name: answer for name, answer in answers.items() if answer is not None}
+        commit = max(answer.commit_index for answer in there.values())
+        total = {name: answer.total_bytes for name, answer in there.items() if answer.total_bytes is not None}
+        free = {name: answer.free_bytes for name, answer in there.items() if answer.free_bytes is not None}
+        return models.ClusterStatus(
+            cluster_id=self._config.cluster_id,
+            identity=self.identity,
+            revision=applied.revision,
+            term=status.term,
+            leader=self.leader,
+            members=[self._member(m, answers.get(m.id), commit, here) for m in self._members],
+            quorum=status.quorum,
+            state_hash=applied.state_hash.hex(),
+            applied_index=applied.index,
+            format=applied.version,
+            time_ahead_ms=self.time_ahead_ms,
+            slots_short=count_short(table, answers),
+            total_bytes=room(table, voters, total),
+            free_bytes=room(table, voters, free),
+            node=self.report(),
+            forgotten_in_snapshots=self.erasure.in_snapshots,
+        )
+
+    @property
+    def identity(self) -> str | None:
+        """The generated identity of the cluster, which never changes; None before data format 5."""
+        self._identity = self._identity or self._reader.identity()
+        return self._identity
+
+    @property
+    def time_ahead_ms(self) -> int:
+        """The milliseconds by which the time of the state is ahead of the members' clocks; 0 if these are at most
+        CLOCK_WRONG_MS."""
+        ahead_ms = self._reader.clock_ms() - self._consensus.clocks.time_ms()
+        return ahead_ms if ahead_ms > limits.CLOCK_WRONG_MS else 0
+
+    def report(self) -> models.NodeReport:
+        """Return what only this node knows about itself: its disk, its checks and its certificates."""
+        fsync_s = fsync.times.median_s()
+        return models.NodeReport(
+            id=self.node_id,
+            version=raftfs.__version__,
+            time_ms=self._clock.wall_ms(),
+            data_dir=str(self._config.data_dir),
+            free_bytes=self._space.free_bytes,
+            total_bytes=self._space.total_bytes,
+            reserve_bytes=self._space.reserve_bytes,
+            full=self._space.full,
+            fsync_ms=None if fsync_s is None else round(fsync_s * 1000, 3),
+            checks=[models.Check(name=name, ok=ok, text=text) for name, ok, text in self.ready()],
+            certificates=[models.CertificateReport(name=c.name, expires_ms=c.expires_ms) for c in self._certificates],
+            rollback_ms=self._consensus.status().rollback_ms or None,
+        )
+
+    def holds_slots(self, member: str) -> bool:
+        """Return True if a table says that some chunks are on this member, and not on all."""
+        return any(member in holders for holders in self._reader.placement().slots)
+
+    async def ask_all(self) -> dict[str, NodeStatus | None]:
+        """Return the present status of each member, this one included; None for those that do not answer in a short
+        time."""
+        others = [member.id for member in self._members if member.id != self.node_id]
+        answers = dict(zip(others, await asyncio.gather(*map(self._ask, others)), strict=True))
+        answers[self.node_id] = self._own_status()
+        self.erasure.note({name: one.erasure if one else None for name, one in answers.items()})
+        return answers
+
+    def _member(
+        self, member: MemberRecord, answer: NodeStatus | None, commit: int, hashes: Mapping[int, bytes]
+    ) -> models.Member:
+        link = self._consensus.status().peers.get(member.id)
+        traffic = None if answer is None else answer.traffic
+        said: dict[str, Any] = {name: getattr(answer, name, None) for name in _SHARED_FIELDS}
+        return models.Member(
+            id=member.id,
+            url=member.url,
+            peer=member.peer,
+            role=self._role(member),
+            reachable=answer is not None,
+            lag=None if answer is None else max(commit - answer.applied_index, 0),
+            formats=None if answer is None else models.FormatRange(min=answer.format_min, max=answer.format_max),
+            refused=None if link is None else link.refused,
+            clone_host=None if link is None else link.clone_host,
+            traffic=None if traffic is None else models.TrafficReport(**msgspec.structs.asdict(traffic)),
+            uuid=member.uuid or None,
+            differs=None if answer is None else _differs(hashes, answer),
+            leaving=member.id in self._reader.placement().leaving,
+            **said,
+            **self.erasure.describe(member.id, is_reachable=answer is not None),
+        )
+
+    def _role(self, member: MemberRecord) -> Literal["leader", "follower", "learner"]:
+        if not member.voter:
+            return "learner"
+        return "leader" if member.id == self._consensus.leader_id else "follower"
+
+    def _own_status(self) -> NodeStatus:
+        applied, missing = self._reader.applied(), self._backfill.missing
+        return NodeStatus(
+            applied.index, self._consensus.commit_index, applied.revision,
+            missing_chunks=None if missing is None else missing.chunks,
+            format_min=FORMAT_VERSION_MIN, format_max=FORMAT_VERSION, complete_index=self._backfill.complete_index,
+            rejoining=self._consensus.rejoining, free_bytes=self._space.free_bytes, full=self._space.full,
+            missing_bytes=None if missing is None else missing.bytes, lost_chunks=self._backfill.lost,
+            total_bytes=self._space.total_bytes, term=self._consensus.term, traffic=self.traffic,
+            hashes=self._hashes() if self._consensus.rejoining is None else (), peer=self._config.me.peer,
+            clock_ahead_ms=self._consensus.clocks.ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
+            placement=self._backfill.placement, complete=self._backfill.is_complete,
+            cannot_connect={name: peer.outage for name, peer in self._consensus.status().peers.items() if peer.outage},
+            damaged_contents=self.count_damaged_contents(),
+            held_revisions=self._holds.revisions(),
+            erasure=self.erasure.report(applied, self._reader.erasure_indexes()),
+            reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
+        )  # fmt: skip
+
+    async def _on_status(self, peer: str, payload: memoryview) -> bytes:
+        return _encoder.encode(self._own_status())
+
+    async def _ask(self, peer: str) -> NodeStatus | None:
+        try:
+            answer = await self._transport.request(peer, "status", b"", timeout_s=limits.STATUS_S_MAX)
+            return _decoder.decode(answer)
+        except (RaftfsError, *UNDECODABLE):
+            return None
+
+    def ready(self) -> list[tuple[str, bool, str]]:
+        """Return checks as (name, passed, explanation), without asking other members. The node should get traffic if
+        all of them pass."""
+        status = self._consensus.status()
+        lag = status.commit_index - status.applied_index
+        rejoining, version = self._consensus.rejoining, self._reader.applied().version
+        formed = version != UNDECIDED
+        return [
+            ("leader", status.leader_id is not None, f"leader: {status.leader_id or self._describe_election()}"),
+            ("quorum", *self._check_contact(status.quorum)),
+            ("lag", lag <= limits.READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
+            (
+                "format",
+                formed,
+                f"data format {version}" if formed else "the members have not agreed on a data format yet",
+            ),
+            ("disk", not self._space.exhausted, self._space.describe()),
+            ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data is missing"),
+            ("chunks", True, self._describe_chunks()),  # a node serves without them: it gets them from the others
+            *([("members", False, status.outdated)] if status.outdated else []),
+        ]
+
+    def _describe_chunks(self) -> str:
+        missing, lost = self._backfill.missing, self._backfill.lost
+        if missing is None:
+            return "the check for missing chunks has not finished yet"
+        text = f"{plural(missing.chunks, 'chunk')} ({missing.bytes} bytes) still to be fetched from other members"
+        return f"{text}; no member has an intact replica of {lost} of them" if lost else text
+
+    def _describe_election(self) -> str:
+        awaited = self._consensus.awaited
+        if not awaited:
+            return "none known"
+        return (
+            f"none; this node has no data, so it votes only after confirming that {', '.join(awaited)} have no data "
+            "either"
+        )
+
+    def _check_contact(self, quorum: bool) -> tuple[bool, str]:
+        """Return the check "quorum" as (passed, explanation)."""
+        contact_s = self._consensus.last_contact_s()
+        most_s = 2 * self._config.times.election_timeout_ms_max / 1000
+        heard = "never" if contact_s is None else f"{contact_s:.1f} s ago"
+        if self.is_leader:
+            return (
+                quorum,
+                "this leader is in contact with a majority of the voters"
+                if quorum
+                else "this leader has no contact with a majority of the voters",
+            )
+        return contact_s is not None and contact_s <= most_s, f"last contact with a leader that has a quorum: {heard}"
+
+
+def _differs(hashes: Mapping[int, bytes], answer: NodeStatus) -> bool | None:
+    """Return True if a member has another state than this one; None if they remember no index in common."""
+    common = [hashes[index] != found for index, found in answer.hashes if index in hashes]
+    return any(common) if common else None

@@ -1,0 +1,141 @@
+"""The leader's part of erasure: it removes what rows still have of forgotten versions, in batches, and seals each batch
+in the log. Each member then wipes its own files (``wiping``). What one leader leaves undone, the next one does.
+
+The log must always keep one entry, so on an idle cluster the leader appends an empty ``Erase``. That lets the members
+delete the segments that contain the erased data.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from raftfs import limits, paths
+from raftfs.errors import NotFound, Pruned, RaftfsError, Unavailable
+from raftfs.server.service.cluster.status import Cluster
+from raftfs.server.service.context import Context
+from raftfs.server.service.files.copy_ranges import Filling, Range
+from raftfs.server.service.files.patch_compaction import Folder
+from raftfs.server.service.files.uploads import Uploads
+from raftfs.server.service.options import WriteOptions
+from raftfs.server.state import Reader, Result
+from raftfs.server.state.commands import Command, Erase, ReplaceChunk, TruncateContent
+from raftfs.server.state.erasure import remnants
+from raftfs.server.state.erasure.remnants import PartialChunk, Queued
+
+_log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+_FOLD_PASSES_MAX: Final = 4
+
+
+class Eraser:
+    """Works on the leader. A cluster that never forgot a version costs it one query of a single row in each round."""
+
+    def __init__(self, context: Context, cluster: Cluster, filling: Filling, folder: Folder, uploads: Uploads) -> None:
+        self._consensus, self._reader, self._housekeeping = context.consensus, context.reader, context.housekeeping
+        self._cluster, self._filling, self._folder, self._uploads = cluster, filling, folder, uploads
+        self._clock, self._period_s, self._erasure = context.clock, context.config.collect_period_s, cluster.erasure
+        self._next_batch_s = float("-inf")
+        self._unfinished: list[Queued] = []  # the last batch, if it was sealed with remnants left
+
+    async def round(self) -> None:
+        """Handle the next batch if it is due, and give members the entry that they need to cut their logs. Raises the
+        errors of proposals."""
+        if not self._consensus.is_leader or not any(self._reader.erasure_indexes()):
+            self._erasure.batch_problem = None
+            return
+        if self._clock.monotonic() >= self._next_batch_s and (batch := await self._find(remnants.find_deleted)):
+            self._next_batch_s = self._clock.monotonic() + self._period_s
+            await self._erase(batch)
+        if not self._erasure.has_reached(self._reader.erasure_indexes().sealed):
+            answers = await self._cluster.ask_all()
+            if any(one and one.erasure and one.erasure.needs_entry for one in answers.values()):
+                await self._propose(Erase())
+
+    async def _find(self, query: Callable[..., T], *arguments: Any) -> T:
+        return await self._housekeeping.call(lambda reader: reader.run(query, *arguments))
+
+    async def _propose(self, command: Command) -> Result:
+        """Propose a step, and leave time for other requests after it."""
+        began_s = self._clock.monotonic()
+        result = await self._filling.proposer.propose(command)
+        await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - began_s))
+        return result
+
+    async def _erase(self, batch: list[Queued]) -> None:
+        """Remove the remnants of a batch, and seal it. New chunks need free space and enough members. Without them, the
+        versions stay queued, but all else is sealed, so that it is wiped meanwhile."""
+        await self._remove_metadata(batch)
+        try:
+            await self._remove_hidden_bytes(batch)
+        except RaftfsError as error:
+            self._erasure.batch_problem = (
+                f"cannot rewrite files that share data with permanently deleted versions: {error.detail}"
+            )
+            _log.warning("erasure of permanently deleted versions: %s", self._erasure.batch_problem)
+            if batch != self._unfinished:
+                await self._seal([])
+                self._unfinished = batch
+            return
+        await self._seal([one.id for one in batch])
+        self._erasure.batch_problem, self._unfinished = None, []
+
+    async def _seal(self, versions: Sequence[int]) -> None:
+        while await self._find(remnants.has_freed_contents):
+            await self._propose(Erase())
+        for first in range(0, len(versions) or 1, limits.PRUNE_ROWS_MAX):
+            await self._propose(Erase(versions=list(versions[first : first + limits.PRUNE_ROWS_MAX]), seal=True))
+
+    async def _remove_metadata(self, batch: Sequence[Queued]) -> None:
+        versions = {(one.inode, one.revision) for one in batch if one.has_metadata}
+        after = 0 if versions else None
+        while after is not None:
+            found, after = await self._find(remnants.find_outcomes, versions, after)
+            for first in range(0, len(found), limits.PRUNE_ROWS_MAX):
+                await self._propose(Erase(outcomes=found[first : first + limits.PRUNE_ROWS_MAX]))
+
+    async def _remove_hidden_bytes(self, batch: Sequence[Queued]) -> None:
+        for _ in range(_FOLD_PASSES_MAX):
+            patched, ends = await self._housekeeping.call(partial(_find_hidden, batch))
+            for content, size in ends.items():
+                while (await self._propose(TruncateContent(content, size))).pruned:
+                    pass
+            if not patched:
+                break
+            for content in patched:
+                await self._folder.fold(content, limits.ERASURE_FOLD_S_MAX)
+        else:
+            raise Unavailable("the files' patches (small writes stored separately) could not be compacted into chunks")
+        after: tuple[int, int] | None = (0, 0)
+        while after is not None:
+            pieces, after = await self._find(remnants.find_partial_chunks, after)
+            for piece in pieces:
+                with suppress(NotFound, Pruned):  # it was deleted meanwhile
+                    await self._replace(piece)
+
+    async def _replace(self, piece: PartialChunk) -> None:
+        """Give a piece a chunk of its own, without the bytes that follow it in its present chunk."""
+        write, sender = WriteOptions(), self._filling.sender
+        source = msgspec.structs.replace(Range.whole(piece.content, piece.offset + piece.length), start=piece.offset)
+        async with sender.memory.take(3 * limits.CHUNK_BYTES):
+            upload = await self._uploads.begin(paths.ROOT, write)
+            try:
+                await self._filling.fill(upload, [source], write, piece.length)
+                await sender.wait_for_copies([upload])
+                await self._filling.proposer.propose(ReplaceChunk(piece.content, piece.offset, upload))
+            except RaftfsError:
+                self._uploads.abort(upload)
+                raise
+
+
+def _find_hidden(batch: Sequence[Queued], reader: Reader) -> tuple[list[int], dict[int, int]]:
+    """Search one state for both, as ``find_hidden_ends`` leaves out what ``find_patched_over`` finds."""
+    with reader.snapshot():
+        return reader.run(remnants.find_patched_over, batch), reader.run(remnants.find_hidden_ends, batch)

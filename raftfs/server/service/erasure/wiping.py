@@ -1,0 +1,187 @@
+"""A member's part of erasure: after the leader has sealed a batch of forgotten versions (``erasure``), it removes their
+bytes from its log, its state files and its chunks.
+
+None of that needs to know the versions: it wipes all that was deleted before the seal. So one pass serves any number of
+batches, also those that were sealed while the member was down, and an interrupted pass simply starts over.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from raftfs import limits
+from raftfs.disk import fsync
+from raftfs.disk.space import no_room
+from raftfs.errors import CorruptData, StorageFull
+from raftfs.server.chunks import ChunkStore
+from raftfs.server.service.cluster.erasure_status import IN_HISTORY
+from raftfs.server.service.cluster.status import Cluster
+from raftfs.server.service.context import Context
+from raftfs.server.service.garbage_collection.collector import GarbageCollector
+from raftfs.server.state.erasure.batches import ErasureProgress, load_progress
+from raftfs.server.state.wiping import wipe_state
+
+_log = logging.getLogger(__name__)
+
+WIPED: Final = "wiped"
+"""The file in the data directory with the index of the last seal that is completely wiped. It only saves a pass."""
+
+
+class _LogGoal(NamedTuple):
+    """The log has to lose the entries before the index ``seal``; this is known since ``since_s``."""
+
+    seal: int
+    since_s: float
+
+
+class Wiper:
+    """Each of the three places is wiped at its own pace, up to some seal. The lowest of these seals is finished."""
+
+    def __init__(
+        self, context: Context, cluster: Cluster, collector: GarbageCollector, store: ChunkStore,
+        on_damage: Callable[[], None],
+    ) -> None:  # fmt: skip
+        self._on_damage = on_damage
+        self._consensus, self._reader, self._housekeeping = context.consensus, context.reader, context.housekeeping
+        self._clock, self._space, self._workers = context.clock, context.space, context.workers
+        self._cluster, self._collector, self._store, self._status = cluster, collector, store, cluster.erasure
+        self._data_dir, self._grace_s = context.config.data_dir, context.config.chunk_grace_s
+        self._finished = self._state_index = self._chunks_index = self._load_finished()
+        self._covered: dict[int, int] = {}  # seal → the index up to which forgotten versions were sealed by it
+        self._log_goal: _LogGoal | None = None
+        self._next_state_s = float("-inf")
+        self._problem: str | None = None  # why the state was not wiped
+        if self._finished:
+            self._update(self._reader.run(load_progress))
+
+    def _load_finished(self) -> int:
+        """Return the stored index, unless log or state were replaced since: they may have brought the bytes back."""
+        path = self._data_dir / WIPED
+        with suppress(OSError, ValueError):
+            index = int(path.read_bytes())
+            is_valid = index <= min(self._reader.erasure_indexes().sealed, self._consensus.log_start)
+            if is_valid and self._consensus.rejoining is None:
+                return index
+            path.unlink()
+        return 0
+
+    async def round(self) -> None:
+        """Do what can be done now, and update the status."""
+        if not any(self._reader.erasure_indexes()):
+            return
+        if self._consensus.rejoining is not None:
+            self._status.activity = "waiting until it has rejoined the cluster"
+            return
+        progress = await self._housekeeping.call(lambda reader: reader.run(load_progress))
+        sealed = progress.sealed
+        if sealed > self._finished:
+            self._covered[sealed] = progress.covered
+            self._update(progress)
+            await self._cut_log(sealed)
+            await self._wipe_state(sealed)
+            await self._delete_chunks()
+            await self._finish()
+        self._update(progress)
+
+    async def _cut_log(self, sealed: int) -> None:
+        """End the present segment, and delete it with all older ones once every member has their entries. A member that
+        still lacks them after a while will need a snapshot."""
+        consensus, goal = self._consensus, self._log_goal
+        if goal is None or consensus.log_start >= goal.seal:
+            goal = self._log_goal = _LogGoal(sealed, self._clock.monotonic())
+        first_kept = None if consensus.log_start >= goal.seal else consensus.end_segment(goal.seal)
+        self._status.needs_entry = first_kept is None and consensus.log_start < goal.seal
+        if first_kept is None or consensus.applied_index < first_kept:
+            return
+        if consensus.retained_index is not None and consensus.retained_index < first_kept:
+            # A member fetches a snapshot. It needs time to install it, or it would have to fetch one after the other.
+            self._log_goal = _LogGoal(goal.seal, self._clock.monotonic())
+            return
+        patience_s = max(self._grace_s / 2, limits.ERASURE_PATIENCE_S_MIN)
+        if self._clock.monotonic() - goal.since_s < patience_s:
+            answers = await self._cluster.ask_all()
+            if any(answer is None or answer.applied_index < first_kept for answer in answers.values()):
+                return
+        consensus.expire_log(first_kept)
+
+    async def _wipe_state(self, sealed: int) -> None:
+        if self._state_index >= sealed or self._clock.monotonic() < self._next_state_s:
+            return
+        steps = await self._consensus.between_entries(wipe_state)
+        try:
+            await self._run(steps)
+        except (StorageFull, CorruptData, OSError) as error:
+            self._problem = f"cannot wipe its database and packs: {error}"
+            _log.warning("erasure of permanently deleted versions: %s", self._problem)
+            if isinstance(error, CorruptData):
+                self._on_damage()
+        else:
+            self._state_index, self._problem = sealed, None
+        self._next_state_s = self._clock.monotonic() + self._grace_s / limits.WIPES_PER_GRACE_MAX
+
+    async def _run(self, steps: Iterator[bool]) -> None:
+        """Run the steps between entries, with pauses."""
+        backoff_s, activity = limits.RECLAIM_RETRY_S, self._status.activity
+        while True:
+            began_s = self._clock.monotonic()
+            result = await self._consensus.between_entries(lambda _: next(steps, None))
+            if result is None:
+                return
+            if result:
+                backoff_s, self._status.activity = limits.RECLAIM_RETRY_S, activity
+                await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - began_s))
+            else:
+                self._status.activity = (
+                    "waiting for a long read of its state database to finish, or for disk space to checkpoint it"
+                )
+                await asyncio.sleep(backoff_s)
+                backoff_s = min(2 * backoff_s, limits.SPACE_POLL_S)
+
+    async def _delete_chunks(self) -> None:
+        """Once the garbage collector has deleted the chunks of a seal, delete their other copies."""
+        index = max((seal for seal in self._covered if seal <= self._collector.collected_index), default=0)
+        if index > self._chunks_index:
+            await self._housekeeping.call(lambda reader: self._store.delete_set_aside(reader.is_referenced))
+            self._chunks_index = index
+
+    async def _finish(self) -> None:
+        reached = min(self._consensus.log_start, self._state_index, self._chunks_index)
+        index = max((seal for seal in self._covered if seal <= reached), default=0)
+        if index <= self._finished or self._kept_folders():
+            return
+        try:
+            await self._workers.run(fsync.write_durably, self._data_dir / WIPED, b"%d\n" % index)
+        except OSError as error:
+            if not no_room(error):
+                raise
+        self._finished, self._status.erased_index = index, self._covered[index]
+        self._covered = {seal: covered for seal, covered in self._covered.items() if seal > index}
+        _log.info("erased the versions that were permanently deleted up to log index %d", self._status.erased_index)
+
+    def _kept_folders(self) -> list[str]:
+        """Return the folders that repairs and recoveries left. They may hold the last copy of something, so only the
+        operator deletes them."""
+        return sorted(str(path) for name in ("damaged-*", "former-*", "survey") for path in self._data_dir.glob(name))
+
+    def _update(self, progress: ErasureProgress) -> None:
+        status, sealed = self._status, progress.sealed
+        status.in_snapshots, status.wipe_problem = progress.in_snapshots, self._problem
+        if sealed <= self._finished:
+            status.erased_index, status.activity = progress.covered, IN_HISTORY
+        elif self._state_index < sealed:
+            status.activity = "wiping its database and packs"
+        elif self._consensus.log_start < sealed:
+            status.activity = (
+                "waiting to compact its Raft log until the other members have the entries or a state snapshot"
+            )
+        elif self._chunks_index < sealed:
+            status.activity = "waiting for the grace period of unreferenced chunks (chunk_grace_s)"
+        elif folders := self._kept_folders():
+            status.wipe_problem = (
+                f"{', '.join(folders)} may still contain permanently deleted data: delete it manually to finish the "
+                "erasure"
+            )

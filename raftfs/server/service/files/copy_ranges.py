@@ -1,0 +1,145 @@
+"""Filling an upload with ranges of contents that the cluster has, and with new bytes.
+
+Chunks that lie completely in a range, with no patch over them, are not copied; the upload refers to them, too. The
+bytes between them (where a range begins or ends within a chunk, patched chunks, and bytes that are stored in the
+database) are read and become new chunks. If they are few, they become one chunk with a neighbour, so that a file that
+is changed again and again does not end up in tiny chunks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from functools import partial
+
+import msgspec
+
+from raftfs import limits
+from raftfs.errors import TooLarge
+from raftfs.server.service.chunk_replication.replicas import Replicas
+from raftfs.server.service.files.chunk_writer import ChunkSender
+from raftfs.server.service.files.reads import OpenFile, ReadMemory
+from raftfs.server.service.options import ReadInfo, WriteOptions
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.repair.content_repair import ContentRepair
+from raftfs.server.state import ChunkRef, ContentRange, FileVersion, Reader, Result, Stat, UploadChunk, UploadCopy
+
+
+class Range(msgspec.Struct, frozen=True):
+    """Bytes [start, stop) of a version, an upload, or new bytes."""
+
+    version: FileVersion
+    start: int
+    stop: int
+
+    @classmethod
+    def whole(cls, content: int, size: int, data: bytes | None = None) -> Range:
+        """Return all bytes of a content that is not read as a file. New bytes are ``data``, with the content 0."""
+        return cls(FileVersion(Stat("", False, 0, size, 0, 0, 0), content, data), 0, size)
+
+
+class Filling:
+    """Reads ranges, and fills uploads with them, on the leader."""
+
+    def __init__(
+        self, reader: Reader, proposer: Proposer, replicas: Replicas, sender: ChunkSender, repair: ContentRepair
+    ) -> None:
+        self.reader, self.proposer, self.sender = reader, proposer, sender
+        self._replicas, self._memory, self._repair = replicas, ReadMemory(), repair
+
+    def read(self, one: Range, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+        info = ReadInfo(0, False, None)
+        return OpenFile(one.version, info, self.reader, self._replicas, self._memory, self._repair).read(start, stop)
+
+    async def fill(self, upload: int, ranges: Sequence[Range], write: WriteOptions, written_max: int) -> None:
+        """Put ranges into an empty upload. It takes the memory of three chunks. Raises TooLarge if more than
+        ``written_max`` bytes have to be written anew, and Conflict if a range has lost its chunks meanwhile."""
+        await _Filler(self, upload, write, written_max).run(ranges)
+
+
+class _Filler:
+    """Puts ranges into an empty upload, one behind the other. Not in the upload yet are the chunks in ``_references``,
+    which it will refer to, and behind them ``_buffer``, which will become chunks."""
+
+    def __init__(self, filling: Filling, upload: int, write: WriteOptions, written_max: int) -> None:
+        self._reader, self._proposer, self._sender = filling.reader, filling.proposer, filling.sender
+        self._upload, self._write, self._read, self._written_max = upload, write, filling.read, written_max
+        self._offset = self._written = 0  # length of the upload; bytes that were written anew for it
+        self._references: list[ContentRange] = []
+        self._buffer = bytearray()
+
+    async def run(self, ranges: Sequence[Range]) -> None:
+        for one in ranges:
+            await self._add_range(one)
+        await self._flush_buffer()
+        await self._flush_references()
+
+    async def _add_range(self, one: Range) -> None:
+        """Add a range: refer to its chunks, and buffer the bytes between them."""
+        at = looked = one.start
+        while looked < one.stop:
+            chunks, looked = self._reader.whole_chunks(one.version.content, looked, one.stop, limits.COMPOSE_CHUNKS_MAX)
+            for content, offset, chunk in chunks:
+                await self._buffer_range(one, at, offset)
+                at = offset + chunk.length
+                if chunk.length < limits.SEALED_BYTES_MIN or 0 < len(self._buffer) < limits.SEALED_BYTES_MIN:
+                    await self._buffer_range(one, offset, at)
+                else:
+                    await self._flush_buffer()
+                    self._refer_to(ContentRange(content, offset, chunk.length))
+            if looked < one.stop:
+                await self._flush_references()
+        await self._buffer_range(one, at, one.stop)
+
+    async def _buffer_range(self, one: Range, start: int, stop: int) -> None:
+        """Read bytes of a range into the buffer, and write a chunk when it has enough."""
+        if start == stop:
+            return
+        async with aclosing(self._read(one, start, stop)) as pieces:
+            async for piece in pieces:
+                self._buffer += piece
+                if len(self._buffer) >= 2 * limits.CHUNK_BYTES:  # the rest is enough for a neighbour
+                    await self._write_chunk(bytes(self._buffer[: limits.CHUNK_BYTES]))
+                    del self._buffer[: limits.CHUNK_BYTES]
+
+    async def _flush_buffer(self) -> None:
+        """Make chunks of about equal length of the waiting bytes."""
+        while self._buffer:
+            length = -(-len(self._buffer) // -(-len(self._buffer) // limits.CHUNK_BYTES))
+            await self._write_chunk(bytes(self._buffer[:length]))
+            del self._buffer[:length]
+
+    async def _write_chunk(self, data: bytes) -> None:
+        """Make new bytes durable as a chunk, and add that to the upload."""
+        await self._flush_references()
+        self._written += len(data)
+        if self._written > self._written_max:
+            raise TooLarge(
+                "cannot compose the file: "
+                f"more than {self._written_max} bytes of the sources are in small pieces that would have to be "
+                "rewritten: compose fewer files at once",
+                outcome="not_applied",
+            )
+        sender = self._sender
+        (digest,) = await sender.digests(data)
+        with sender.pinned(digest):
+            again = partial(sender.send, {digest: data}, self._write)
+            command = UploadChunk(self._upload, self._offset, ChunkRef(digest, len(data)))
+            self._note_extended(await sender.refer(command, await again(), again, self._write))
+
+    def _refer_to(self, more: ContentRange) -> None:
+        last = self._references[-1] if self._references else None
+        if last is not None and (last.content, last.start + last.length) == (more.content, more.start):
+            self._references[-1] = ContentRange(last.content, last.start, last.length + more.length)
+        else:
+            self._references.append(more)
+
+    async def _flush_references(self) -> None:
+        if self._references:
+            ranges, self._references = self._references, []
+            command = UploadCopy(self._upload, self._offset, ranges)
+            self._note_extended(await self._proposer.propose(command, timeout_s=self._write.timeout_s))
+
+    def _note_extended(self, result: Result) -> None:
+        assert result.upload is not None, "the state machine answers these commands with the upload"
+        self._offset = result.upload.offset

@@ -1,0 +1,66 @@
+"""Limits the ZIP downloads that a node serves at a time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from raftfs.errors import Overloaded
+from raftfs.limits import ARCHIVE_STALL_S, ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX
+from raftfs.server.service.authorization import Caller
+
+
+@dataclass(eq=False, slots=True)
+class Slot:
+    """A download in progress. ``waiting_since_s``: since when its client has not taken the next piece, by the clock of
+    the event loop; None while the node produces that piece."""
+
+    owner: str | None
+    task: asyncio.Task[Any]
+    waiting_since_s: float | None = None
+
+
+class DownloadSlots:
+    """Each token gets only a part of the slots, and so do the visitors of shares together. A stalled download loses its
+    slot when another one needs it. So nobody can lock out the others."""
+
+    def __init__(self) -> None:
+        self.stall_s = ARCHIVE_STALL_S
+        self._slots: set[Slot] = set()
+
+    def __repr__(self) -> str:
+        return f"<DownloadSlots, {len(self._slots)} in use>"
+
+    @contextmanager
+    def take(self, caller: Caller | None) -> Iterator[Slot]:
+        """Hold a slot for the current task, which is cancelled if it loses the slot. Raises Overloaded."""
+        owner = None if caller is None else "visitors of shares" if caller.share is not None else repr(caller.name)
+        if owner is not None:
+            own = [slot for slot in self._slots if slot.owner == owner]
+            self._make_room(own, ARCHIVES_PER_CALLER_MAX, f" to {owner}")
+        self._make_room(list(self._slots), ARCHIVES_MAX, "")
+        task = asyncio.current_task()
+        assert task is not None
+        slot = Slot(owner, task)
+        self._slots.add(slot)
+        try:
+            yield slot
+        finally:
+            self._slots.discard(slot)
+
+    def _make_room(self, rivals: list[Slot], limit: int, which: str) -> None:
+        if len(rivals) < limit:
+            return
+        now_s = asyncio.get_running_loop().time()
+        waited_s = {slot: now_s - slot.waiting_since_s for slot in rivals if slot.waiting_since_s is not None}
+        slowest = max(waited_s, key=waited_s.__getitem__, default=None)
+        if slowest is None or waited_s[slowest] < self.stall_s:
+            raise Overloaded(
+                f"this node is sending {limit} ZIP files{which}, which is the limit: try again later, or download "
+                "single files", retry_after_s=self.stall_s,
+            )  # fmt: skip
+        self._slots.remove(slowest)
+        slowest.task.cancel()

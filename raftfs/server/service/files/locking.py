@@ -1,0 +1,131 @@
+"""Locks on files, and the recall of their delegations.
+
+A request about the locks of a delegated file waits until the delegate has given them back, or its lease has ended. The
+leader keeps such *recalls* in memory, and the delegate asks for them while it has a delegation. A recall is only a
+hint: the state refuses the lock in any case, and a request that waits repeats its recall, also to the next leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from raftfs import limits, paths
+from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
+from raftfs.net.decoding import UNDECODABLE
+from raftfs.server.service.authorization import current_caller, may, require
+from raftfs.server.service.context import Context
+from raftfs.server.service.options import WriteOptions
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.state import Claim, Delegate, Delegation, Lock, LockSet, Result
+
+_KIND: Final = "locks.recalls"
+_ASKED: Final = msgspec.msgpack.Decoder(tuple[int, int | None])
+_RECALLED: Final = msgspec.msgpack.Decoder(list[int])
+
+
+class Locking:
+    """Takes and lists locks, and tells delegates which files other clients ask for."""
+
+    def __init__(self, context: Context, proposer: Proposer) -> None:
+        self._reader, self._consensus, self._transport = context.reader, context.consensus, context.transport
+        self._proposer, self._access = proposer, proposer.access
+        self._recalls: dict[tuple[int, int], float] = {}  # (token, number) → until when (time of the event loop)
+        self._transport.handle(_KIND, self._answer)
+
+    async def set(self, command: LockSet, write: WriteOptions, revision: int | None = None) -> Result:
+        """Take or release a lock, on the leader. ``revision``: as in ``_check_inode``. Raises as ``Proposer.write``,
+        NotFound and DeadlineExceeded."""
+        self._proposer.require_leader()
+        self._access.allow(command)
+        if command.kind != "none":
+            self._check_inode("writer" if command.kind == "write" else "reader", command.path, command.inode, revision)
+            await self._recall(command.path, command.inode, self._proposer.timeout_s(write.timeout_s))
+        return await self._proposer.write(command, write)
+
+    async def delegate(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
+        """Delegate the locks of a file, on the leader. Raises as ``Proposer.write``, and NotFound."""
+        self._proposer.require_leader()
+        self._access.allow(command)
+        self._check_inode("writer", command.path, command.inode, revision)
+        return await self._proposer.write(command, write)
+
+    async def locks(
+        self, path: str, timeout_s: float, inode: int | None = None, revision: int | None = None
+    ) -> list[Lock]:
+        """Return the locks on a file. Raises Forbidden, NotFound, and as a linearizable read."""
+        require("reader", path)
+        await self._access.require_valid_caller(timeout_s)
+        self._check_inode("reader", path, inode, revision)
+        while True:
+            await self._recall(path, inode, timeout_s)
+            with self._reader.snapshot():
+                now_ms = self._access.lease_time_ms()
+                if self._reader.delegation(path, now_ms, inode) is None:
+                    return self._reader.locks(path, now_ms, inode)
+
+    def _check_inode(self, role: str, path: str, inode: int | None, revision: int | None) -> None:
+        """Raise NotFound unless the file is at ``path``, or was at ``revision``. Permissions apply to paths, so without
+        this check a caller could lock files outside its scope by their numbers."""
+        if inode is None or may(role, paths.ROOT):
+            return
+        for at in {None, revision}:
+            with suppress(Pruned, InvalidRequest):
+                if (found := self._reader.stat(path, at)) is not None and found.inode == inode:
+                    return
+        raise NotFound(f"the file with inode {inode} is not at {path}: look up its current path and try again")
+
+    async def delegations(self, lease: Claim, timeout_s: float) -> list[tuple[Delegation, bool]]:
+        """Return the delegations of a lease, each with whether it is recalled. Raises Forbidden, and as a linearizable
+        read."""
+        require("writer", lease.name)
+        await self._access.require_valid_caller(timeout_s)
+        recalled, caller = await self._ask_leader(lease.token, None), current_caller()
+        return [
+            (one, one.number in recalled) for one in self._reader.delegations(lease, self._access.lease_time_ms())
+            if caller is None or one.inode is not None or caller.may("reader", one.path)
+        ]  # fmt: skip
+
+    async def _recall(self, path: str, inode: int | None, timeout_s: float) -> None:
+        """Return when this node knows of no delegation of the file. Raises DeadlineExceeded (not applied)."""
+        loop, pause_s = asyncio.get_running_loop(), limits.RECALL_LOOK_S_MIN
+        ends_s = loop.time() + timeout_s
+        while (found := self._reader.delegation(path, self._access.lease_time_ms(), inode)) is not None:
+            if loop.time() >= ends_s:
+                holder = found.holder if may("reader", paths.ROOT) else "another client"
+                raise DeadlineExceeded(
+                    f"the locks of {path} are delegated to {holder}, which has not returned the delegation yet: try "
+                    "again",
+                    outcome="not_applied",
+                )
+            with suppress(RaftfsError):
+                await self._ask_leader(found.token, found.number)
+            await asyncio.sleep(pause_s)
+            pause_s = min(1.2 * pause_s, limits.RECALL_LOOK_S_MAX)
+
+    async def _ask_leader(self, token: int, number: int | None) -> list[int]:
+        """Recall a delegation of a lease (None: none), and return the numbers of all its recalled ones."""
+        leader = self._consensus.leader_id
+        if leader is None or self._consensus.is_leader:
+            return self._note(token, number)
+        asked = msgspec.msgpack.encode((token, number))
+        with suppress(InvalidRequest, *UNDECODABLE):  # a leader of an older release has no delegations
+            return _RECALLED.decode(await self._transport.request(leader, _KIND, asked, timeout_s=limits.RECALL_S))
+        return []
+
+    async def _answer(self, _peer: str, payload: memoryview) -> bytes:
+        try:
+            token, number = _ASKED.decode(payload)
+        except UNDECODABLE:
+            raise InvalidRequest("invalid request for delegation recalls") from None
+        return msgspec.msgpack.encode(self._note(token, number))
+
+    def _note(self, token: int, number: int | None) -> list[int]:
+        now_s = asyncio.get_running_loop().time()
+        self._recalls = {recall: until_s for recall, until_s in self._recalls.items() if until_s > now_s}
+        if number is not None:
+            self._recalls[token, number] = now_s + limits.RECALL_S
+        return [number for whose, number in self._recalls if whose == token]

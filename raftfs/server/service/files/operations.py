@@ -1,0 +1,175 @@
+"""Use cases of files and directories, except for receiving their bytes (``uploads``)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeVar
+
+import msgspec
+
+from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound
+from raftfs.paths import normalize
+from raftfs.server.chunks import hash_chunk
+from raftfs.server.service.authorization import refuse_past, require_present, tops_below
+from raftfs.server.service.chunk_replication.replicas import Replicas
+from raftfs.server.service.context import Context
+from raftfs.server.service.files.download_limit import DownloadSlots
+from raftfs.server.service.files.reads import Freshness, OpenFile, ReadMemory
+from raftfs.server.service.lru import remember
+from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.repair.content_repair import ContentRepair
+from raftfs.server.service.workers import ReaderThread
+from raftfs.server.state import ChunkRef, Exported, ExportPage, Page, Reader, cursor_revision
+from raftfs.server.state.commands import FileVersion, Remove, Result, Stat
+
+T = TypeVar("T")
+_DIGESTS_CACHED: Final = 16_384
+_READ_ATTEMPTS_MIN: Final = 3  # requests, about a second apart, that fail before an export lists bytes as unreadable
+
+
+class Files:
+    """Reads and removes files and directories. Paths are normalized here (InvalidPath).
+
+    Reads work on any node and raise Unavailable or DeadlineExceeded when they cannot be as current as was asked. Writes
+    work on the leader and raise NotLeader elsewhere; an error says with ``outcome`` whether the write happened.
+    """
+
+    def __init__(
+        self, context: Context, lists: ReaderThread, freshness: Freshness, proposer: Proposer, replicas: Replicas,
+        repair: ContentRepair,
+    ) -> None:  # fmt: skip
+        self._reader, self._lists, self._freshness = context.reader, lists, freshness
+        self._proposer, self._replicas, self._repair = proposer, replicas, repair
+        self._read_memory, self._workers = ReadMemory(), context.workers
+        self.holds, self.archive_slots = context.holds, DownloadSlots()
+        self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``Exported``) → its digest
+        self._failed_reads: dict[bytes, int] = {}  # recipe → how often its bytes were unavailable
+
+    async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
+        """Return what is at the path. A directory above the paths that the caller may read is shown without its
+        metadata. Raises NotFound."""
+        found, info = await self._find(path, read, self._reader.stat)
+        return msgspec.structs.replace(found, metadata={}) if tops_below(found.path) else found, info
+
+    async def open(self, path: str, read: ReadOptions) -> OpenFile:
+        """Return the file's version, ready to be read. Raises NotFound, IsADirectory."""
+        version, info = await self._find(path, read, self._reader.open)
+        return self._opened(version, info, read.revision)
+
+    def open_now(self, path: str, info: ReadInfo) -> OpenFile:
+        """Open the file that is at a normal path in the present state, which ``info`` describes. Raises as ``open``.
+        The caller's right to read the path must have been checked."""
+        version = self._reader.open(path)
+        if version is None:
+            raise NotFound(f"{path} does not exist")
+        return self._opened(version, info, None)
+
+    def _opened(self, version: FileVersion, info: ReadInfo, revision: int | None) -> OpenFile:
+        hold = partial(self.holds.download, info.revision if revision is None else revision, "file")
+        return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair, hold)
+
+    async def _find(
+        self, path: str, read: ReadOptions, get: Callable[[str, int | None], T | None]
+    ) -> tuple[T, ReadInfo]:
+        path = normalize(path)
+        only_leads = bool(tops_below(path))
+        age_ms = await self._freshness.authorize_and_sync(None if only_leads else path, read)
+        with self._reader.snapshot():
+            info = self._freshness.info(self._reader, read, age_ms)
+            if read.revision is not None:
+                require_present(self._reader, path, read.revision)
+            found = get(path, read.revision)
+        if found is None or (only_leads and not (isinstance(found, Stat) and found.is_directory)):
+            raise NotFound(f"{path} does not exist")
+        return found, info
+
+    async def query(
+        self, path: str | None, read: ReadOptions, get: Callable[[Reader], T], *, cursor: str | None = None
+    ) -> tuple[T, ReadInfo]:
+        """Return what ``get`` finds about the normal path or what is below it, read in a thread for long reads.
+        ``path`` None: ``get`` itself leaves out what the caller may not read. ``cursor``: the one of the page before.
+        Raises as ``get``, and DeadlineExceeded."""
+        # A cursor stands for the revision of its first page, which this node may not have reached.
+        begun = None if cursor is None else cursor_revision(cursor)
+        shown = read if begun is None else msgspec.structs.replace(read, revision=begun)
+        if shown.revision is not None:
+            refuse_past()
+        ends_s = asyncio.get_running_loop().time() + self._freshness.timeout_s(read)
+        age_ms = await self._freshness.authorize_and_sync(path, read)
+
+        def work(reader: Reader) -> tuple[T, ReadInfo]:
+            with reader.snapshot():
+                info = self._freshness.info(reader, shown, age_ms)
+                return get(reader), info
+
+        try:
+            async with asyncio.timeout_at(ends_s):
+                found, info = await self._lists.call(work)
+        except TimeoutError:
+            raise DeadlineExceeded(
+                f"listing {path or 'all files'} timed out, because other listings are queued before it"
+            ) from None
+        if begun is not None and isinstance(found, Page | ExportPage):
+            self.holds.note_page(begun, is_last=found.next is None)
+        return found, info
+
+    async def export(
+        self, path: str, read: ReadOptions, *, limit: int, cursor: str | None, since: int | None
+    ) -> tuple[ExportPage, ReadInfo]:
+        """Return one page of a path and all below it, with the digests of the files' chunks, as ``Reader.export`` does.
+        Raises as ``query``, and ChunkUnavailable."""
+        path, lost = normalize(path), set[int]()
+
+        def get(reader: Reader) -> ExportPage:
+            return reader.export(path, limit=limit, cursor=cursor, revision=read.revision, since=since, lost=lost)
+
+        query = partial(self.query, path, read, get, cursor=cursor)
+        page, info = await self._repair.retrying(query, f"a file in {path}", lost)
+        waiting = list[ChunkUnavailable]()
+        entries = [
+            await self._with_digests(entry, page.revision, info, waiting) if entry.recipes else entry
+            for entry in page.entries
+        ]
+        if waiting:
+            raise waiting[0]
+        return msgspec.structs.replace(page, entries=entries), info
+
+    async def _with_digests(
+        self, entry: Exported, revision: int, info: ReadInfo, waiting: list[ChunkUnavailable]
+    ) -> Exported:
+        """Compute the digests that an entry lacks: where a file has only the beginning of a chunk, or patches over it,
+        no digest of these bytes is stored.
+
+        Bytes that stay unreadable get a digest that no bytes have, so that only the transfer of their file fails. Until
+        then their errors are added to ``waiting``, as their holders may return."""
+        version = self._reader.open(entry.stat.path, revision)
+        if version is None:
+            raise NotFound(f"{entry.stat.path} does not exist")
+        opened, recipes = self._opened(version, info, revision), iter(entry.recipes)
+        chunks, at = [], entry.offset
+        for chunk in entry.chunks:
+            if not chunk.digest:
+                recipe = next(recipes)
+                try:
+                    if (digest := self._digests.get(recipe)) is None:
+                        data = b"".join([piece async for piece in opened.read(at, at + chunk.length)])
+                        digest = await self._workers.run(hash_chunk, data)
+                    remember(self._digests, recipe, digest, _DIGESTS_CACHED)
+                except ChunkUnavailable as error:
+                    failures, digest = self._failed_reads.get(recipe, 0) + 1, hash_chunk(b"unreadable" + recipe)
+                    remember(self._failed_reads, recipe, failures, _DIGESTS_CACHED)
+                    waiting += [error] * (failures < _READ_ATTEMPTS_MIN)
+                chunk = ChunkRef(digest, chunk.length)
+            chunks.append(chunk)
+            at += chunk.length
+        return msgspec.structs.replace(entry, chunks=tuple(chunks), recipes=())
+
+    async def remove(
+        self, path: str, *, kind: str, recursive: bool, if_match: int | None, write: WriteOptions
+    ) -> Result:
+        """Remove a "file", a "directory" or "any" of them (``kind``). Raises NotFound, IsADirectory, NotADirectory,
+        DirectoryNotEmpty, PreconditionFailed."""
+        return await self._proposer.write(Remove(normalize(path), kind, recursive, if_match), write)

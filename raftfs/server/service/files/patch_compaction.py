@@ -1,0 +1,108 @@
+"""Folding: the leader makes chunks of a file's patches, in the background. Readers see no difference.
+
+A fold writes each patched chunk anew, so it pays to collect patches first. But every member stores them, whichever hold
+the chunks, and each download has to read them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sys
+
+from raftfs import limits, paths
+from raftfs.errors import Conflict, DeadlineExceeded, NotFound, Pruned, RaftfsError, Unavailable, UnknownOutcome
+from raftfs.server.service.context import Context
+from raftfs.server.service.files.copy_ranges import Filling, Range
+from raftfs.server.service.files.uploads import Uploads
+from raftfs.server.service.options import WriteOptions
+from raftfs.server.state import FoldPatches
+from raftfs.server.state.storage.patches import Patched
+
+_log = logging.getLogger(__name__)
+
+
+def fullness(patched: Patched) -> float:
+    """Return how full a series is: at 1 it is folded, and at 2 it takes no more patches."""
+    return max(
+        patched.bytes / limits.FOLD_BYTES_MAX, patched.patches / limits.FOLD_PATCHES_MAX,
+        patched.chunks / limits.FOLD_CHUNKS_MAX,
+    )  # fmt: skip
+
+
+def _is_due(patched: Patched) -> bool:
+    written = min(patched.size, patched.chunks * limits.CHUNK_BYTES)
+    return fullness(patched) >= 1 or patched.bytes >= max(limits.SEALED_BYTES_MIN, written / limits.FOLD_COST_TIMES)
+
+
+class Folder:
+    """Folds patched contents, on the leader. What one leader leaves undone, the next one does."""
+
+    def __init__(self, context: Context, filling: Filling, uploads: Uploads) -> None:
+        self._reader, self._consensus, self._background = context.reader, context.consensus, context.background
+        self._filling, self._proposer, self._sender, self._uploads = filling, filling.proposer, filling.sender, uploads
+        self._folding: dict[int, asyncio.Task[None]] = {}  # by series
+        self._places = asyncio.Semaphore(limits.FOLDS_AT_ONCE_MAX)
+        self._clock, self._failed_s = context.clock, float("-inf")
+        self._seen = 0  # the last round has seen the series up to this one
+
+    def note_patch(self, path: str) -> None:
+        """Note that the file at this path was just patched."""
+        version = self._reader.open(path)
+        patched = None if version is None else self._reader.patched(version.content)
+        if patched is not None and _is_due(patched) and self._clock.monotonic() > self._failed_s + limits.FOLD_PAUSE_S:
+            self._start(patched)
+
+    async def round(self) -> None:
+        """Fold the series that were there in the round before."""
+        due, after = self._seen, 0
+        while self._consensus.is_leader and (page := self._reader.open_series(after, limits.PAGE_ENTRIES_MAX)):
+            after = self._seen = page[-1][0]
+            for series, newest in page:
+                if series <= due and self._consensus.is_leader and (patched := self._reader.patched(newest)):
+                    await asyncio.wait([self._start(patched)])
+
+    async def fold(self, content: int, timeout_s: float) -> None:
+        """Wait for a fold of this content, or of another one of its series that has begun. Raises DeadlineExceeded,
+        after which the fold goes on, and the errors of writes; all with the outcome "not_applied"."""
+        if (patched := self._reader.patched(content)) is None:
+            return
+        folding = self._start(patched)
+        if not (await asyncio.wait([folding], timeout=timeout_s))[0]:
+            raise DeadlineExceeded(
+                "earlier patches of the file (small writes stored separately) are still being compacted into its "
+                "chunks: try again",
+                outcome="not_applied",
+            )
+        if isinstance(error := folding.exception(), UnknownOutcome):
+            raise Unavailable(error.detail, outcome="not_applied", retry_after_s=limits.FAILOVER_S)
+        if isinstance(error, RaftfsError) and not isinstance(error, NotFound | Pruned | Conflict):
+            raise type(error)(error.detail, outcome="not_applied", retry_after_s=error.retry_after_s)
+
+    def _start(self, patched: Patched) -> asyncio.Task[None]:
+        """Begin to fold a content, unless one of its series is being folded."""
+        if (task := self._folding.get(patched.series)) is None:
+            task = self._background.spawn(self._fold(patched), f"folding of content {patched.content}")
+            self._folding[patched.series] = task
+        return task
+
+    async def _fold(self, patched: Patched) -> None:
+        write, upload = WriteOptions(), None
+        try:
+            async with self._places, self._sender.memory.take(3 * limits.CHUNK_BYTES):
+                upload = await self._uploads.begin(paths.ROOT, write)
+                await self._filling.fill(upload, [Range.whole(patched.content, patched.size)], write, sys.maxsize)
+                await self._sender.wait_for_copies([upload])
+                await self._proposer.propose(FoldPatches(patched.content, upload))
+        except RaftfsError as error:
+            _log.info(
+                "could not compact %d bytes of patches (small writes stored separately) yet: %s",
+                patched.bytes,
+                error.detail,
+            )
+            self._failed_s = self._clock.monotonic()
+            if upload is not None:
+                self._uploads.abort(upload)
+            raise
+        finally:
+            del self._folding[patched.series]

@@ -1,0 +1,69 @@
+"""Verification of uploads that another process began, before they are resumed or committed.
+
+After a recovery, the log can refer to chunks that only the lost members had. A client that resumed such an upload would
+replace a readable file with an unreadable one, and be told that its write is durable. So the upload is aborted, and the
+client sends it again.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+
+from raftfs import limits
+from raftfs.errors import Unavailable
+from raftfs.server.service.authorization import require_upload
+from raftfs.server.service.chunk_replication.replicas import Replicas
+from raftfs.server.service.context import Context
+from raftfs.server.service.lru import remember
+from raftfs.server.service.options import WriteOptions
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.state.commands import UploadAbort, UploadState
+
+_log = logging.getLogger(__name__)
+_PAGE_BYTES = limits.BACKFILL_PAGE_CHUNKS * limits.CHUNK_BYTES
+
+
+class ResumedUploads:
+    """Verifies each upload at most once per process, because a recovery needs a restart."""
+
+    def __init__(self, context: Context, proposer: Proposer, replicas: Replicas) -> None:
+        self._reader, self._workers = context.reader, context.workers
+        self._proposer, self._replicas = proposer, replicas
+        self._intact: dict[int, None] = {}
+
+    def note_intact(self, upload: int) -> None:
+        """Record that an upload needs no verification."""
+        remember(self._intact, upload, None, limits.UPLOADS_VERIFIED_MAX)
+
+    async def verify(self, names: Iterable[str], write: WriteOptions) -> None:
+        """Abort those of the named uploads that have lost a chunk. The state must be current. Raises Unavailable if
+        only an unreachable member could have a chunk, and Forbidden."""
+        for name in names:
+            upload = self._reader.find_upload(name)
+            if upload is None or upload.id in self._intact:
+                continue
+            require_upload(upload.path)
+            if await self._has_all_chunks(upload):
+                self.note_intact(upload.id)
+            else:
+                _log.warning(
+                    "aborting the upload to %s, because some of its chunks are missing on all members", upload.path
+                )
+                await self._proposer.propose(UploadAbort(upload.id), timeout_s=write.timeout_s)
+
+    async def _has_all_chunks(self, upload: UploadState) -> bool:
+        for start in range(0, upload.offset, _PAGE_BYTES):
+            digests = [ref.digest for _, ref in self._reader.pieces(upload.id, start, start + _PAGE_BYTES)]
+            here = await self._workers.run(self._replicas.have, digests)
+            if elsewhere := [digest for digest, is_here in zip(digests, here, strict=True) if not is_here]:
+                holders, all_answered = await self._replicas.who_has(elsewhere)
+                if all(holders.values()):
+                    continue
+                if all_answered:
+                    return False
+                raise Unavailable(
+                    f"no reachable member has all chunks of the upload to {upload.path}; start the members that are "
+                    "down, or abort the upload", outcome="not_applied", retry_after_s=1.0,
+                )  # fmt: skip
+        return True

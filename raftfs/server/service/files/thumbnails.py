@@ -1,0 +1,112 @@
+"""Thumbnails: small pictures of stored pictures, made on request and kept in memory.
+
+A process of its own decodes each picture (``drawthumbnail``), so that no stored file can harm the node. Such a process
+starts quickly, so none is kept alive between two images.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from asyncio.subprocess import PIPE, Process
+from collections import OrderedDict
+from contextlib import aclosing, suppress
+from pathlib import Path
+from typing import Final
+
+from raftfs import limits
+from raftfs.errors import NoThumbnail, Overloaded
+from raftfs.server.service.files.reads import OpenFile
+
+_PROGRAM: Final = str(Path(__file__).with_name("thumbnail_worker.py"))
+_NO_PILLOW: Final = 3  # exit code of the program
+_ARGUMENTS: Final = (
+    limits.THUMBNAIL_SIDE_PIXELS, limits.THUMBNAIL_PIXELS_MAX, limits.THUMBNAIL_MEMORY_BYTES_MAX,
+    round(limits.THUMBNAIL_S_MAX),
+)  # fmt: skip
+
+
+class Thumbnails:
+    """Makes thumbnails, few at a time, and keeps those that were asked for last."""
+
+    def __init__(self) -> None:
+        # (inode, revision of its contents) → the thumbnail, or the reason why there is none
+        self._kept: OrderedDict[tuple[int, int], bytes | str] = OrderedDict()
+        self._kept_bytes = 0
+        self._turns = asyncio.Semaphore(limits.THUMBNAILS_AT_ONCE_MAX)
+        self._waiting = 0
+
+    async def get(self, opened: OpenFile, timeout_s: float) -> bytes:
+        """Return the thumbnail of a picture, in WebP. Raises NoThumbnail, Overloaded, and the errors of reading."""
+        stat = opened.stat
+        key = stat.inode, stat.contents_revision
+        found = self._find(key)
+        if found is None:
+            if self._waiting >= limits.THUMBNAILS_WAITING_MAX:
+                raise Overloaded("too many thumbnails were requested at once", retry_after_s=1.0)
+            self._waiting += 1
+            try:
+                async with asyncio.timeout(timeout_s), self._turns:
+                    found = self._find(key)  # another request may have had it made meanwhile
+                    if found is None:
+                        found = await _make(opened)
+                        self._keep(key, found)
+            except TimeoutError:
+                raise Overloaded("timed out waiting for other thumbnails to be generated", retry_after_s=1.0) from None
+            finally:
+                self._waiting -= 1
+        if isinstance(found, str):
+            raise NoThumbnail(f"cannot create a thumbnail of {stat.path}: {found}")
+        return found
+
+    def _find(self, key: tuple[int, int]) -> bytes | str | None:
+        if key in self._kept:
+            self._kept.move_to_end(key)
+        return self._kept.get(key)
+
+    def _keep(self, key: tuple[int, int], found: bytes | str) -> None:
+        self._kept[key] = found
+        self._kept_bytes += _size(found)
+        while self._kept_bytes > limits.THUMBNAILS_KEPT_BYTES_MAX:
+            self._kept_bytes -= _size(self._kept.popitem(last=False)[1])
+
+
+def _size(found: bytes | str) -> int:
+    return len(found) + 200  # with its place in the table, approximately
+
+
+async def _make(opened: OpenFile) -> bytes | str:
+    """Return the thumbnail, or the reason why there will never be one. Raises NoThumbnail for other reasons, and
+    Overloaded."""
+    if opened.stat.size > limits.THUMBNAIL_PICTURE_BYTES_MAX:
+        return f"it has {opened.stat.size:,} bytes, and the limit is {limits.THUMBNAIL_PICTURE_BYTES_MAX:,}"
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-I", _PROGRAM, *map(str, _ARGUMENTS), stdin=PIPE, stdout=PIPE, stderr=PIPE
+    )
+    try:
+        # The process measures its own work; this is for a machine that is busy, or data that come slowly.
+        async with asyncio.timeout(2 * limits.THUMBNAIL_S_MAX):
+            await _send(opened, process)
+            picture, problem = await process.communicate()
+    except TimeoutError:
+        raise Overloaded(f"the thumbnail of {opened.stat.path} was not ready in time", retry_after_s=1.0) from None
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
+    if process.returncode == _NO_PILLOW:
+        raise NoThumbnail("this node cannot create thumbnails, because Pillow is not installed")
+    if process.returncode == 0 and picture:
+        return picture
+    return problem.decode("utf-8", "replace").strip()[-300:] or "it needs too much memory or time"
+
+
+async def _send(opened: OpenFile, process: Process) -> None:
+    """Send the picture to the process, which may end before it has all."""
+    assert process.stdin is not None
+    async with aclosing(opened.read(0, opened.stat.size)) as pieces:
+        with suppress(ConnectionError):
+            async for piece in pieces:
+                process.stdin.write(piece)
+                await process.stdin.drain()
+    process.stdin.close()

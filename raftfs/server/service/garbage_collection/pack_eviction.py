@@ -1,0 +1,112 @@
+"""Makes space for a state snapshot by deleting this member's packs.
+
+A member whose reserve is exhausted cannot apply the log, and so never reaches the entries that delete files. A snapshot
+skips them, but does not fit beside the old state. The packs are replicas: they may be deleted when a majority without
+this member is ahead of it, and the leader has a verified snapshot ready. Log, term and vote are kept. After a crash,
+the missing packs are repaired like other damage.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from raftfs.errors import RaftfsError, StorageFull, Unavailable
+from raftfs.net.decoding import UNDECODABLE
+from raftfs.server.service.context import Context
+from raftfs.server.state import StateMachine
+from raftfs.server.state.database_copies import estimate_copy
+from raftfs.server.state.storage.packs import Packs, delete_pack
+
+_log = logging.getLogger(__name__)
+
+
+class _StateSize(NamedTuple):
+    """The response to ``snapshot.size``: an estimate for a snapshot, which costs much less than making one."""
+
+    applied_index: int
+    size: int
+
+
+_decode = msgspec.msgpack.Decoder(_StateSize).decode
+
+
+def serve_sizes(context: Context) -> None:
+    """Answer the request ``snapshot.size``."""
+
+    async def on_size(_peer: str, _payload: memoryview) -> bytes:
+        if context.consensus.rejoining is not None:
+            raise Unavailable(context.consensus.rejoining)
+        index = context.consensus.applied_index
+        size = await context.workers.run(estimate_copy, context.config.data_dir / "state.db")
+        return msgspec.msgpack.encode(_StateSize(index, size))
+
+    context.transport.handle("snapshot.size", on_size)
+
+
+class PackEviction:
+    """Decides whether a snapshot can fit on this member's disk, and deletes the packs for it."""
+
+    def __init__(self, context: Context) -> None:
+        self._me, self._database = context.config.id, context.config.data_dir / "state.db"
+        self._consensus, self._transport, self._space = context.consensus, context.transport, context.space
+        self._workers, self._timeout_s = context.workers, context.config.request_deadline_s
+        self._ratio = 1.0  # of the size of the last snapshot to its estimate
+        self.has_evicted = False
+
+    async def may_fit(self, leader: str) -> bool:
+        """Return False if the leader's snapshot is known not to fit, even without the packs."""
+        estimate = await self._request(leader)
+        size = 0 if estimate is None else round(estimate.size * self._ratio)
+        return size <= self._space.free_bytes or await self._would_help(size)
+
+    async def would_help(self, leader: str) -> bool:
+        """Return True if the leader's snapshot would fit in place of the packs, and restore the reserve."""
+        estimate = await self._request(leader)
+        return estimate is not None and await self._would_help(round(estimate.size * self._ratio))
+
+    async def _would_help(self, size: int) -> bool:
+        packed = await self._workers.run(lambda: sum(path.stat().st_size for path in self._packs()))
+        available = self._space.free_bytes + packed
+        if not packed or size > available or size + self._space.reserve_bytes > available + self._database_bytes():
+            return False
+        voters = self._consensus.configuration.voters
+        responses = await asyncio.gather(*map(self._request, sorted(voters - {self._me})))
+        needed = max(self._consensus.commit_index, self._consensus.applied_index + 1)
+        return sum(one is not None and one.applied_index >= needed for one in responses) > len(voters) // 2
+
+    async def make_space(self, leader: str, size: int) -> None:
+        """Delete the packs for the leader's snapshot of ``size`` bytes, which is ready. From then on, this member
+        serves no reads until it has restarted on a snapshot. Raises StorageFull if that is useless or unsafe."""
+        if not await self._would_help(size):
+            if (estimate := await self._request(leader)) is not None:
+                self._ratio = size / max(estimate.size, 1)
+            raise StorageFull(f"the state snapshot needs {size} bytes. {self._space.describe()}")
+        _log.warning("deleting the local replicas of small files, to make space for a state snapshot from %s", leader)
+        self.has_evicted = True
+        self._consensus.withdraw("its disk was full; it is fetching a state snapshot")
+        await self._consensus.between_entries(self._delete_packs)
+        await self._workers.run(self._space.measure)
+
+    def _delete_packs(self, machine: StateMachine) -> None:
+        machine.empty_log()  # so that the next start does not take the missing bytes for a power cut
+        for path in self._packs():
+            delete_pack(path)
+        with machine.local_transaction() as (_, packs):
+            packs.leave_incomplete_pack()
+
+    def _packs(self) -> list[Path]:
+        return [*Packs(self._database).folder.glob("*.pack")]
+
+    def _database_bytes(self) -> int:
+        return self._database.stat().st_size
+
+    async def _request(self, peer: str) -> _StateSize | None:
+        try:
+            return _decode(await self._transport.request(peer, "snapshot.size", b"", timeout_s=self._timeout_s))
+        except (RaftfsError, *UNDECODABLE):  # InvalidRequest from a release that lacks the request
+            return None

@@ -1,0 +1,127 @@
+"""The check before a member is removed: does it hold the last copy of a referenced chunk?
+
+What the other members report about themselves is not enough, as they do not know that a file has vanished until they
+scrub. So the leader asks for each chunk. That takes minutes in a large store, and continues between requests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence, Set
+from contextlib import suppress
+from functools import partial
+from typing import Final, NamedTuple
+
+from raftfs import limits
+from raftfs.errors import RaftfsError
+from raftfs.server.consensus import MemberRecord
+from raftfs.server.service.chunk_replication.backfill import Backfill
+from raftfs.server.service.chunk_replication.replicas import Replicas
+from raftfs.server.service.context import Context
+from raftfs.server.state import Reader
+from raftfs.wording import plural
+
+_RESULT_VALID_S: Final = 60.0  # for a request that is repeated after its check has ended
+
+
+class _Audit(NamedTuple):
+    """A check of one member. ``basis``: what must not change for its result to hold. The task returns the objection to
+    the removal, and when it ended."""
+
+    basis: object
+    task: asyncio.Task[tuple[str, float]]
+
+
+class LastCopies:
+    """Runs these checks on the leader."""
+
+    def __init__(self, context: Context, replicas: Replicas, backfill: Backfill) -> None:
+        self._me, self._transport, self._consensus = context.config.id, context.transport, context.consensus
+        self._workers, self._thread, self._background = context.workers, context.housekeeping, context.background
+        self._clock, self._replicas, self._backfill = context.clock, replicas, backfill
+        self._audits: dict[str, _Audit] = {}
+        self._checked_percents: dict[str, int] = {}
+        self._objections: dict[str, str] = {}  # member → result of its last check
+
+    def __repr__(self) -> str:
+        return f"<LastCopies, checking {sorted(self._audits)}>"
+
+    async def objection(self, member: str, others: Set[MemberRecord], wait_s: float) -> str:
+        """Return why a member cannot be removed yet; empty if ``others`` have every referenced chunk that it has. Waits
+        for the check for at most ``wait_s``. Each result is used once."""
+        basis, audit = (self._consensus.term, self._consensus.configuration, others), self._audits.get(member)
+        if audit is None or audit.basis != basis or self._is_outdated(audit):
+            if audit is not None:
+                audit.task.cancel()
+            self._checked_percents[member] = 0
+            work = self._audit(member, sorted(one.id for one in others))
+            audit = self._audits[member] = _Audit(basis, self._background.spawn(work, f"last copies on {member}"))
+        await asyncio.wait((audit.task,), timeout=wait_s)
+        if not audit.task.done() or audit.task.cancelled():
+            running = (
+                f"checking whether {member} holds the last replica of a chunk ({self._checked_percents[member]}% done)"
+            )
+            earlier = self._objections.get(member)
+            return f"{running}; the last check found: {earlier}" if earlier else running
+        if self._audits.get(member) is audit:
+            del self._audits[member]
+        self._objections[member] = audit.task.result()[0]
+        return self._objections[member]
+
+    def _is_outdated(self, audit: _Audit) -> bool:
+        if not audit.task.done():
+            return False
+        if audit.task.cancelled() or audit.task.exception() is not None:
+            return True
+        return self._clock.monotonic() - audit.task.result()[1] > _RESULT_VALID_S
+
+    async def _audit(self, member: str, others: list[str]) -> tuple[str, float]:
+        after, count, objection = b"", 0, ""
+        asked = sorted(others, key=lambda name: name != self._me)  # the local disk is the cheapest to ask
+        try:
+            while page := await self._thread.call(partial(_digests, after)):
+                count += await self._count_held(member, await self._find_lacking(page, asked))
+                after = page[-1]
+                self._checked_percents[member] = after[0] * 100 // 256
+        except RaftfsError as error:
+            objection = f"cannot check whether {member} holds the last replica of a chunk: {error.detail}"
+        if count:
+            objection = (
+                f"{member} holds the only replica of {plural(count, 'chunk')}, which the other members are now fetching"
+            )
+            await asyncio.gather(*map(self._request_search, others))
+        return objection, self._clock.monotonic()
+
+    async def _find_lacking(self, digests: list[bytes], members: Sequence[str]) -> list[bytes]:
+        """Return the chunks that none of these members has. Raises the error of one that does not respond."""
+        for name in members:
+            if not digests:
+                break
+            if name == self._me:
+                found = await self._workers.run(self._replicas.have, digests)
+            else:
+                found = await self._request(name, "chunk.have", digests)
+            digests = [digest for digest, there in zip(digests, found, strict=True) if not there]
+        return digests
+
+    async def _count_held(self, member: str, digests: list[bytes]) -> int:
+        """Return how many of these chunks a member has, including evicted replicas that it can put back."""
+        absent = await self._find_lacking(digests, [member])
+        count = len(digests) - len(absent)
+        for start in range(0, len(absent), limits.BACKFILL_FETCH_CHUNKS):
+            page = absent[start : start + limits.BACKFILL_FETCH_CHUNKS]
+            count += sum(await self._request(member, "chunk.reclaim", page))
+        return count
+
+    async def _request(self, member: str, kind: str, digests: Sequence[bytes]) -> bytes:
+        return await self._transport.request(member, kind, b"".join(digests), timeout_s=limits.CHUNK_GET_S_MAX)
+
+    async def _request_search(self, member: str) -> None:
+        if member == self._me:
+            return self._backfill.search_again()
+        with suppress(RaftfsError):  # an older release finds the chunks with its next scrub or restart
+            await self._request(member, "chunk.search", ())
+
+
+def _digests(after: bytes, reader: Reader) -> list[bytes]:
+    return [ref.digest for ref in reader.chunks(after, limits.BACKFILL_PAGE_CHUNKS)]

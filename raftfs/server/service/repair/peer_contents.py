@@ -1,0 +1,131 @@
+"""The request ``content.get``, by which a member fetches small contents that are damaged on its own disk.
+
+Members with the same history give a content the same id, and its first bytes never change: appends add to it, and
+compaction or pruning only remove them from the database. So the members need not be at the same index. One that is
+behind or ahead may not have the content, and says so. The request carries state hashes, so that a member with another
+history sends nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Annotated, Final, NamedTuple
+
+import msgspec
+from blake3 import blake3
+
+from raftfs import limits
+from raftfs.errors import InvalidRequest, RaftfsError, Unavailable
+from raftfs.net.decoding import UNDECODABLE
+from raftfs.server.service.context import Context
+from raftfs.server.service.workers import ReaderThread
+from raftfs.server.state import Reader
+from raftfs.server.state.storage.packs import PLACE_BYTES_MAX, ContentDamaged
+from raftfs.server.state.storage.schema import INTEGER_MAX
+
+_log = logging.getLogger(__name__)
+
+Hashes = tuple[tuple[int, bytes], ...]
+
+
+class _Request(msgspec.Struct, frozen=True, array_like=True):
+    lengths: dict[
+        Annotated[int, msgspec.Meta(ge=1, le=INTEGER_MAX)], Annotated[int, msgspec.Meta(ge=1, le=PLACE_BYTES_MAX)]
+    ]  # content → how many of its first bytes are wanted
+    hashes: Hashes
+
+
+class _Response(msgspec.Struct, frozen=True, array_like=True):
+    found: dict[int, tuple[bytes, bytes]]  # content → its bytes and their digest
+    damaged: set[int]  # the contents that are damaged on the responding member, too
+
+
+_decode_request: Final = msgspec.msgpack.Decoder(_Request).decode
+_decode_response: Final = msgspec.msgpack.Decoder(_Response).decode
+
+
+class Fetched(NamedTuple):
+    """``found``: content → its bytes, and the member that sent them. ``lost``: the contents that all other members have
+    reported as damaged."""
+
+    found: dict[int, tuple[bytes, str]]
+    lost: set[int]
+
+
+class PeerContents:
+    """Both sides of the request. ``on_damage`` is called with the damage that a peer's request finds here."""
+
+    def __init__(
+        self, context: Context, thread: ReaderThread, hashes: Callable[[], Hashes],
+        on_damage: Callable[[ContentDamaged], None],
+    ) -> None:  # fmt: skip
+        self._me, self._consensus, self._transport = context.config.id, context.consensus, context.transport
+        self._thread, self._hashes, self._on_damage = thread, hashes, on_damage
+        self._transport.handle("content.get", self._on_get)
+
+    async def fetch(self, lengths: Mapping[int, int]) -> Fetched:
+        """Request the first bytes of contents from all other members at once, so that a slow one delays nothing."""
+        request = msgspec.msgpack.encode(_Request(dict(lengths), self._hashes()))
+        peers = sorted(self._consensus.configuration.ids - {self._me})
+        requests = [asyncio.create_task(self._request(peer, request)) for peer in peers]
+        found, damaged = dict[int, tuple[bytes, str]](), Counter[int]()
+        try:
+            for finished in asyncio.as_completed(requests):
+                peer, response = await finished
+                damaged.update(response.damaged)
+                for content, (data, digest) in response.found.items():
+                    if len(data) == lengths.get(content) and digest == _digest(content, data):
+                        found.setdefault(content, (data, peer))
+                if len(found) == len(lengths):
+                    break
+        finally:
+            for task in requests:
+                task.cancel()
+        return Fetched(found, {content for content in lengths.keys() - found.keys() if damaged[content] == len(peers)})
+
+    async def _request(self, peer: str, request: bytes) -> tuple[str, _Response]:
+        try:
+            raw = await self._transport.request(peer, "content.get", request, timeout_s=limits.REPAIR_FETCH_S_MAX)
+            return peer, _decode_response(raw)
+        except (RaftfsError, *UNDECODABLE) as error:  # InvalidRequest from a release that lacks the request
+            _log.debug("%s did not send the requested file contents: %s", peer, error)
+            return peer, _Response({}, set())
+
+    async def _on_get(self, peer: str, payload: memoryview) -> bytes:
+        try:
+            request = _decode_request(payload)
+        except UNDECODABLE as error:
+            raise InvalidRequest(f"invalid request for file contents: {error}") from None
+        if sum(request.lengths.values()) > limits.REPAIR_BATCH_BYTES + PLACE_BYTES_MAX:
+            raise InvalidRequest("cannot send file data for a repair: too many contents were requested at once")
+        here = dict(self._hashes())
+        if any(here.get(index, theirs) != theirs for index, theirs in request.hashes):
+            raise Unavailable(f"the state databases of {self._me} and {peer} differ")
+        # In a damaged database, only contents with a checksum of their own can be trusted.
+        only_packed = self._consensus.rejoining is not None
+        found, damages = await self._thread.call(partial(_read, request.lengths, only_packed))
+        for damage in damages:
+            self._on_damage(damage)
+        return msgspec.msgpack.encode(_Response(found, {damage.content for damage in damages}))
+
+
+def _read(
+    lengths: Mapping[int, int], only_packed: bool, reader: Reader
+) -> tuple[dict[int, tuple[bytes, bytes]], list[ContentDamaged]]:
+    found, damages = {}, []
+    with reader.snapshot():
+        for content, length in lengths.items():
+            try:
+                if (data := reader.first_bytes(content, length, only_packed=only_packed)) is not None:
+                    found[content] = data, _digest(content, data)
+            except ContentDamaged as damage:
+                damages.append(damage)
+    return found, damages
+
+
+def _digest(content: int, data: bytes) -> bytes:
+    return blake3(content.to_bytes(8, "big") + data).digest()

@@ -1,0 +1,177 @@
+"""Shares: what can be read without a token, by everybody who has a link, or by everybody.
+
+Of the secret in a link, only the SHA-256 digest is stored, as of a token. A share is about a path, not about the file
+that was there when it was created. Only a share with a ``revision`` ends as soon as that file has other contents.
+A share expires no later than the token that created it. Expired shares are deleted when the next one is created.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+from raftfs import paths
+from raftfs.server.state.commands import Code, Result, Share, ShareCreate, ShareRevoke
+from raftfs.server.state.formats import COMMANDS_SINCE, OWNERS_SINCE
+from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+
+SHARES_SINCE: Final = COMMANDS_SINCE[ShareCreate]
+"""The data format in which the table was added."""
+
+_COLUMNS: Final = "id, name, path, digest, password, maker, created_ms, expires_at_ms, revision"
+
+
+def find_share(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Share | None:
+    """Return the share whose link has this digest, or the one with this name; None if there is none. It may be over."""
+    column, value = ("digest", digest) if digest is not None else ("name", name)
+    row = db.execute(f"SELECT {_COLUMNS} FROM share WHERE {column} = ?", (value,)).fetchone()
+    return None if row is None else Share(*row)
+
+
+def find_open_share(db: sqlite3.Connection, path: str, now_ms: int) -> Share | None:
+    """Return a share that lets everybody read the normal path without a link, because of the path itself or of a
+    directory above it; None if there is none."""
+    for above in (path, *paths.above(path)):
+        row = db.execute(f"SELECT {_COLUMNS} FROM share WHERE digest IS NULL AND path = ?", (above,)).fetchone()
+        if row is not None and holds(db, found := Share(*row), now_ms):
+            return found
+    return None
+
+
+def list_shares(db: sqlite3.Connection, now_ms: int) -> list[Share]:
+    """Return all shares that hold, by path."""
+    rows = db.execute(f"SELECT {_COLUMNS} FROM share ORDER BY path, id").fetchall()
+    return [share for row in rows if holds(db, share := Share(*row), now_ms)]
+
+
+def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Share]:
+    """Return the shares that the token with this name created, including expired ones, but not those of earlier tokens
+    with the same name. If no token has the name now, return the shares of all that had it. ``version``: the active
+    format."""
+    token = db.execute("SELECT id, created_ms FROM token WHERE name = ?", (name,)).fetchone()
+    if token is None:
+        condition, values = "maker = ? AND maker != ''", [name]
+    elif version >= OWNERS_SINCE:
+        condition, values = "id IN (SELECT key FROM owner WHERE kind = 'share' AND token = ?)", [token[0]]
+    else:
+        condition, values = "maker = ? AND created_ms >= ?", [name, token[1]]
+    return [
+        Share(*row) for row in db.execute(f"SELECT {_COLUMNS} FROM share WHERE {condition} ORDER BY path, id", values)
+    ]
+
+
+def holds(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
+    """Return True if a share of the table has not ended."""
+    if share.expires_at_ms is not None and share.expires_at_ms <= now_ms:
+        return False
+    return share.revision is None or _contents_revision(db, share.path) == share.revision
+
+
+def _contents_revision(db: sqlite3.Connection, path: str) -> int | None:
+    """Return the revision at which the file at a path got its contents; None if no file is there."""
+    found = namespace.find(db, path)
+    return None if found is None or found.is_directory else namespace.to_stat(path, found).contents_revision
+
+
+class Shares:
+    """Carries out the commands for shares, which do not change the tree's revision."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+        self._db, self._meta = db, meta
+
+    def create(self, command: ShareCreate) -> Result:
+        rules, now_ms = self._meta.rules, self._meta.clock_ms
+        _check(command, rules)
+        there = namespace.find(self._db, command.path)
+        if there is None:
+            raise Refused(Code.NOT_FOUND, f"{command.path} does not exist")
+        if command.revision not in (None, _contents_revision(self._db, command.path)):
+            raise Refused(
+                Code.PRECONDITION_FAILED,
+                f"the current contents of {command.path} are not those of revision {command.revision}",
+            )
+        present = self._find_alike(command)
+        for one in present:
+            if not holds(self._db, one, now_ms):
+                continue
+            if _has_same_fields(one, command):
+                return Result(Code.OK, self._meta.revision)
+            if command.digest is not None or one.digest is not None or one.path != command.path:
+                raise Refused(Code.ALREADY_EXISTS, f"share {one.name!r} already exists: revoke it first")
+        if not present:
+            self._make_room(rules)
+        self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in present])
+        self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (now_ms,))
+        ends_ms = self._expiry(command)
+        self._db.execute(
+            "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode)"
+            " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            (command.name, command.path, command.digest, command.password, command.maker, now_ms, ends_ms,
+             command.revision, None if command.revision is None else there.inode),
+        )  # fmt: skip
+        return Result(Code.CREATED, self._meta.revision)
+
+    def revoke(self, command: ShareRevoke) -> Result:
+        if self._db.execute("DELETE FROM share WHERE name = ?", (command.name,)).rowcount == 0:
+            raise Refused(Code.NOT_FOUND, f"there is no share {command.name!r}")
+        return Result(Code.OK, self._meta.revision)
+
+    def _expiry(self, command: ShareCreate) -> int | None:
+        """Return the time at which a new share expires, None for never."""
+        ends = [] if command.expires_ms is None else [self._meta.clock_ms + command.expires_ms]
+        if self._meta.version >= OWNERS_SINCE:
+            query = "SELECT expires_at_ms FROM token WHERE id = ? AND expires_at_ms IS NOT NULL"
+            ends += [end for (end,) in self._db.execute(query, (self._meta.token,))]
+        return min(ends, default=None)
+
+    def _find_alike(self, command: ShareCreate) -> list[Share]:
+        """Return the shares that cannot be in the table beside a new one: those with its name, its link or, without a
+        link, its path."""
+        rows = self._db.execute(
+            f"SELECT {_COLUMNS} FROM share WHERE name = :name OR digest = :digest"
+            " OR (:digest IS NULL AND digest IS NULL AND path = :path) ORDER BY id",
+            {"name": command.name, "digest": command.digest, "path": command.path},
+        ).fetchall()
+        return [Share(*row) for row in rows]
+
+    def _make_room(self, rules: Rules) -> None:
+        """If the table is full, delete shares that are over. Raises Refused if there are none."""
+        if self._db.execute("SELECT count(*) FROM share").fetchone()[0] < rules.shares_max:
+            return
+        over = "expires_at_ms <= ? OR (inode IS NOT NULL AND inode NOT IN (SELECT inode FROM version))"
+        if self._db.execute(f"DELETE FROM share WHERE {over}", (self._meta.clock_ms,)).rowcount == 0:
+            raise Refused(
+                Code.INVALID,
+                f"the limit of {rules.shares_max} shares has been reached: revoke some, or share a directory instead "
+                "of its files",
+            )
+
+
+def _check(command: ShareCreate, rules: Rules) -> None:
+    if not rules.token_name.fullmatch(command.name):
+        raise Refused(Code.INVALID, f"{command.name!r} is not a valid share name")
+    check_path(command.path, rules)
+    for what, data in (("digest", command.digest), ("password hash", command.password)):
+        if data is not None and len(data) != rules.digest_bytes:
+            raise Refused(Code.INVALID, f"a {what} must have {rules.digest_bytes} bytes, not {len(data)}")
+    if command.password is not None and command.digest is None:
+        raise Refused(Code.INVALID, "only a share link can have a password")
+    if command.expires_ms is not None:
+        check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
+    if command.revision is not None:
+        check_range("revision", command.revision, 0, INTEGER_MAX)
+    check_range("length of the creator's name", len(command.maker.encode()), 0, rules.lease_holder_bytes_max)
+
+
+def _has_same_fields(present: Share, command: ShareCreate) -> bool:
+    """Return True if a share already is what a command would create. The end of a link is not compared, as a repeated
+    command gives another one."""
+    same = (present.name, present.path, present.digest, present.password, present.revision) == (
+        command.name, command.path, command.digest, command.password, command.revision,
+    )  # fmt: skip
+    if command.digest is None:
+        return same and command.expires_ms is None and present.expires_at_ms is None
+    return same and (command.expires_ms is None) == (present.expires_at_ms is None)

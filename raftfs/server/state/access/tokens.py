@@ -1,0 +1,173 @@
+"""Tokens, of which only the SHA-256 digests are stored, and entries for client certificates, which are found by name.
+
+The grants of a token never change. So code that has them in a cache only needs to check that the token is still valid.
+Expired tokens are deleted when the next one is created.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from raftfs import paths
+from raftfs.server.state.access.shares import shares_of_token
+from raftfs.server.state.commands import Code, Grant, Result, Token, TokenCreate, TokenRevoke
+from raftfs.server.state.formats import FIELDS_SINCE
+from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.rules import ROLES as ROLES  # for modules that check grants
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.schema import Meta
+
+S3_KEYS_SINCE: Final = FIELDS_SINCE[TokenCreate]["s3_secret"]
+_COLUMNS: Final = "id, name, grants, digest, created_ms, expires_at_ms, requests_per_s"
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(list[Grant]).decode
+
+
+def find_token(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Token | None:
+    """Return the token with this digest, or the one with this name; None if there is none."""
+    column, value = ("digest", digest) if digest is not None else ("name", name)
+    row = db.execute(f"SELECT {_COLUMNS} FROM token WHERE {column} = ?", (value,)).fetchone()
+    return None if row is None else _token(row)
+
+
+def find_s3_secret(db: sqlite3.Connection, name: str) -> str | None:
+    """Return the secret with which S3 clients sign requests under the name of a token; None if it has none. Only for
+    format 2 or later."""
+    row = db.execute(
+        "SELECT secret FROM s3_key JOIN token ON token.id = s3_key.token WHERE token.name = ?", (name,)
+    ).fetchone()
+    return None if row is None else str(row[0])
+
+
+def list_tokens(db: sqlite3.Connection) -> list[Token]:
+    """Return all tokens, by name."""
+    return [_token(row) for row in db.execute(f"SELECT {_COLUMNS} FROM token ORDER BY name")]
+
+
+def is_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
+    """Return True if the token was not revoked, and has not expired."""
+    row = db.execute("SELECT expires_at_ms FROM token WHERE id = ?", (token,)).fetchone()
+    return row is not None and (row[0] is None or now_ms < row[0])
+
+
+def allows(grants: Sequence[Grant], role: str, path: str) -> bool:
+    """Return True if the grants include ``role`` at the normal path and everywhere below it."""
+    needed = ROLES.index(role)
+    return any(ROLES.index(one.role) >= needed and paths.is_inside(path, one.prefix) for one in grants)
+
+
+def grants_of(db: sqlite3.Connection, token: int) -> list[Grant]:
+    """Return the grants of the token with this id; none if it was revoked."""
+    row = db.execute("SELECT grants FROM token WHERE id = ?", (token,)).fetchone()
+    return [] if row is None else _decode(row[0])
+
+
+def is_permitted(db: sqlite3.Connection, token: int, role: str, path: str) -> bool:
+    """Return True if the token with this id has ``role`` at the path. 0 stands for callers that may do everything: root
+    tokens, members, and clients of a cluster without access control."""
+    return not token or allows(grants_of(db, token), role, path)
+
+
+def _token(row: tuple[int, str, bytes, bytes | None, int, int | None, int]) -> Token:
+    token, name, grants, digest, created_ms, expires_at_ms, requests_per_s = row
+    return Token(token, name, _decode(grants), digest, created_ms, expires_at_ms, requests_per_s)
+
+
+class Tokens:
+    """Carries out the commands for tokens, which do not change the tree's revision."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+        self._db = db
+        self._meta = meta
+
+    def check(self, token: int) -> None:
+        """Refuse a command whose client's token is not valid any more. 0: the client has none in the state."""
+        if token and not is_valid(self._db, token, self._meta.clock_ms):
+            raise Refused(Code.NOT_ALLOWED, "the token or certificate was revoked, or has expired")
+
+    def create(self, command: TokenCreate) -> Result:
+        rules = self._meta.rules
+        _check(command, rules)
+        present = find_token(self._db, name=command.name)
+        if present is not None and self._is_unexpired(present):
+            if _has_same_fields(present, command) and command.s3_secret == self._find_s3_secret(command.name):
+                return Result(Code.OK, self._meta.revision)
+            raise Refused(Code.ALREADY_EXISTS, f"token {command.name!r} already exists: revoke it first")
+        if command.digest is not None:
+            other = find_token(self._db, digest=command.digest)
+            if other is not None and self._is_unexpired(other):
+                raise Refused(Code.ALREADY_EXISTS, "this token is already registered under another name")
+        count, expired = self._db.execute(
+            "SELECT count(*), count(*) FILTER (WHERE expires_at_ms <= ?) FROM token", (self._meta.clock_ms,)
+        ).fetchone()
+        if count - expired >= rules.tokens_max:
+            raise Refused(Code.INVALID, f"the limit of {rules.tokens_max} tokens has been reached: revoke some")
+        self._db.execute("DELETE FROM token WHERE expires_at_ms <= ?", (self._meta.clock_ms,))
+        self._forget_s3_keys()
+        ends_ms = None if command.expires_ms is None else self._meta.clock_ms + command.expires_ms
+        self._db.execute(
+            "INSERT INTO token (name, grants, digest, created_ms, expires_at_ms, requests_per_s)"
+            " VALUES (?, ?, ?, ?, ?, ?)",
+            (command.name, _encode(command.grants), command.digest, self._meta.clock_ms, ends_ms,
+             command.requests_per_s),
+        )  # fmt: skip
+        if command.s3_secret is not None:
+            self._db.execute("INSERT INTO s3_key VALUES (last_insert_rowid(), ?)", (command.s3_secret,))
+        return Result(Code.CREATED, self._meta.revision)
+
+    def revoke(self, command: TokenRevoke) -> Result:
+        shares = shares_of_token(self._db, command.name, self._meta.version) if command.shares else []
+        grants = grants_of(self._db, self._meta.token)
+        ended = [(one.id,) for one in shares if not self._meta.token or allows(grants, "writer", one.path)]
+        if self._db.execute("DELETE FROM token WHERE name = ?", (command.name,)).rowcount == 0 and not ended:
+            raise Refused(Code.NOT_FOUND, f"there is no token {command.name!r}")
+        if ended:
+            self._db.executemany("DELETE FROM share WHERE id = ?", ended)
+        self._forget_s3_keys()
+        return Result(Code.OK, self._meta.revision)
+
+    def _find_s3_secret(self, name: str) -> str | None:
+        return None if self._meta.version < S3_KEYS_SINCE else find_s3_secret(self._db, name)
+
+    def _forget_s3_keys(self) -> None:
+        if self._meta.version >= S3_KEYS_SINCE:
+            self._db.execute("DELETE FROM s3_key WHERE token NOT IN (SELECT id FROM token)")
+
+    def _is_unexpired(self, token: Token) -> bool:
+        return token.expires_at_ms is None or self._meta.clock_ms < token.expires_at_ms
+
+
+def _check(command: TokenCreate, rules: Rules) -> None:
+    if not rules.token_name.fullmatch(command.name):
+        raise Refused(
+            Code.INVALID,
+            f"invalid token name {command.name!r}: use 1 to 63 characters from A-Z, a-z, 0-9 and . _ @ -, starting "
+            "with a letter or a digit",
+        )
+    if len(command.grants) > rules.token_grants_max:
+        raise Refused(
+            Code.INVALID, f"a token can have at most {rules.token_grants_max} grants, not {len(command.grants)}"
+        )
+    for grant in command.grants:
+        check_path(grant.prefix, rules)
+        if grant.role not in rules.token_roles:
+            raise Refused(Code.INVALID, f"role {grant.role!r} is not one of {', '.join(rules.token_roles)}")
+    if command.digest is not None and len(command.digest) != rules.digest_bytes:
+        raise Refused(Code.INVALID, f"a SHA-256 digest has {rules.digest_bytes} bytes, not {len(command.digest)}")
+    if command.expires_ms is not None:
+        check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
+    if command.s3_secret is not None and not rules.s3_secret.fullmatch(command.s3_secret):
+        raise Refused(Code.INVALID, "the secret of an S3 key must consist of 40 letters and digits")
+    check_range("requests_per_s", command.requests_per_s, 0, rules.requests_per_s_max)
+
+
+def _has_same_fields(present: Token, command: TokenCreate) -> bool:
+    """Return True if a token already has the fields that a command gives it. The time at which it expires is not
+    compared, as a repeated command gives another one."""
+    return (present.grants, present.digest, present.requests_per_s, present.expires_at_ms is None) == (
+        command.grants, command.digest, command.requests_per_s, command.expires_ms is None,
+    )  # fmt: skip

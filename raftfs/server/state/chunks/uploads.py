@@ -1,0 +1,247 @@
+"""The commands for uploads, and the count of references to each chunk.
+
+An upload has a row with its size so far, and its chunks belong to a content with the same id as the upload. When the
+upload is finished, its row is deleted and the content is given to a file's version: O(1), and no count changes. When it
+is aborted or expires, its references to chunks are deleted. A chunk without references is deleted from the table, and
+the chunk store may delete its bytes after a grace period.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import NoReturn
+
+from raftfs import paths
+from raftfs.server.state.chunks.placement import Places
+from raftfs.server.state.commands import (
+    ChunkRef,
+    Code,
+    ContentRange,
+    Result,
+    UploadAbort,
+    UploadBegin,
+    UploadChunk,
+    UploadCopy,
+    UploadExpire,
+    UploadPlan,
+    UploadState,
+    decode_plan,
+    encode,
+)
+from raftfs.server.state.rejections import Refused, check_content_type, check_metadata, check_path, check_range
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.contents import drop_chunks
+from raftfs.server.state.storage.pieces import whole_chunks
+from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+
+_COLUMNS = "SELECT id, path, offset, expires_at_ms, name, plan FROM upload"
+
+
+def load_upload(db: sqlite3.Connection, upload_id: int) -> UploadState | None:
+    if not 0 < upload_id <= INTEGER_MAX:
+        return None
+    return _state(db.execute(f"{_COLUMNS} WHERE id = ?", (upload_id,)).fetchone())
+
+
+def find_upload(db: sqlite3.Connection, name: str) -> UploadState | None:
+    return _state(db.execute(f"{_COLUMNS} WHERE name = ?", (name,)).fetchone())
+
+
+def list_uploads(db: sqlite3.Connection, path: str, beginning: str, after: str, limit: int) -> list[UploadState]:
+    """Return up to ``limit`` uploads for ``path`` or below it whose names start with ``beginning``, sorted by name,
+    from after the name ``after``."""
+    above = "" if path == paths.ROOT else path
+    found = db.execute(
+        f"{_COLUMNS} WHERE name > ? AND name >= ? AND name < ? AND (path = ? OR substr(path, 1, ?) = ?)"
+        " ORDER BY name LIMIT ?",
+        (after, beginning, beginning + "\x7f", path, len(above) + 1, f"{above}/", limit),
+    )
+    return [state for row in found.fetchall() if (state := _state(row)) is not None]
+
+
+def _state(row: tuple[int, str, int, int, str | None, bytes | None] | None) -> UploadState | None:
+    return None if row is None else UploadState(*row[:-1], None if row[-1] is None else decode_plan(row[-1]))
+
+
+def load_pieces(
+    db: sqlite3.Connection, upload_id: int, offset: int, stop: int | None = None
+) -> list[tuple[int, ChunkRef]]:
+    """Return the chunks of an upload that begin at ``offset`` or later, and before ``stop``, each with its offset."""
+    rows = db.execute(
+        "SELECT offset, digest, length FROM content_chunk WHERE content = ? AND offset >= ? AND offset < ?"
+        " ORDER BY offset",
+        (upload_id, offset, INTEGER_MAX if stop is None else stop),
+    )
+    return [(at, ChunkRef(digest, length)) for at, digest, length in rows]
+
+
+def require_upload(db: sqlite3.Connection, upload_id: int) -> UploadState:
+    upload = load_upload(db, upload_id)
+    if upload is None:
+        raise Refused(
+            Code.UPLOAD_NOT_FOUND, f"there is no upload {upload_id}: it was committed, aborted or has expired"
+        )
+    return upload
+
+
+class Uploads:
+    """Carries out the commands for uploads, which do not change the tree's revision."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta, places: Places) -> None:
+        self._db = db
+        self._meta = meta
+        self.places = places
+
+    def begin(self, command: UploadBegin) -> Result:
+        rules = self._meta.rules
+        check_path(command.path, rules)
+        check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
+        name, plan = command.name, command.plan
+        if name is not None:
+            check_range("length of an upload's name", len(name.encode()), 1, rules.upload_name_bytes_max)
+            if (present := find_upload(self._db, name)) is not None:
+                return Result(Code.OK, self._meta.revision, upload=present)
+        if plan is not None:
+            _check_plan(plan, rules)
+        expires_at_ms = self._meta.clock_ms + command.expires_ms
+        upload = UploadState(self._meta.next_content(), command.path, 0, expires_at_ms, name, plan)
+        encoded = None if plan is None else encode(plan)
+        self._db.execute(
+            "INSERT INTO upload VALUES (?, ?, ?, ?, ?, ?, ?)",
+            (upload.id, upload.path, 0, command.expires_ms, expires_at_ms, name, encoded),
+        )
+        return Result(Code.CREATED, self._meta.revision, upload=upload)
+
+    def chunk(self, command: UploadChunk) -> Result:
+        upload = require_upload(self._db, command.upload)
+        chunk, offset = command.chunk, command.offset
+        self.check_chunk(chunk)
+        self.places.check_copies(command.held_by)
+        end = offset + chunk.length
+        grows = 0 <= offset < upload.offset < end and self._has_chunk_at(upload, offset)
+        if offset != upload.offset and not grows:
+            self._check_repeated(upload, offset, chunk)
+            return Result(Code.OK, self._meta.revision, upload=upload)
+        most = self._meta.rules.file_bytes_max
+        if end > most:
+            raise Refused(Code.INVALID, f"a file can have at most {most} bytes", upload)
+        if grows:
+            drop_chunks(self._db, upload.id, start=offset)
+        self._db.execute(
+            "INSERT INTO content_chunk VALUES (?, ?, ?, ?)", (upload.id, offset, chunk.digest, chunk.length)
+        )
+        self.refer_to_chunk(chunk)
+        return self._set_size(upload, end)
+
+    def _set_size(self, upload: UploadState, end: int) -> Result:
+        """Store the new size of an upload, and extend its lifetime."""
+        self._db.execute(
+            "UPDATE upload SET offset = ?, expires_at_ms = ? + expires_ms WHERE id = ?",
+            (end, self._meta.clock_ms, upload.id),
+        )
+        return Result(Code.OK, self._meta.revision, upload=load_upload(self._db, upload.id))
+
+    def copy(self, command: UploadCopy) -> Result:
+        upload, rules = require_upload(self._db, command.upload), self._meta.rules
+        if command.offset != upload.offset:
+            self._refuse_offset(upload, command.offset)
+        rows, end = [], upload.offset
+        for part in command.ranges:
+            check_range("length of the copied range", part.length, 1, rules.file_bytes_max - end)
+            for offset, chunk in self._whole_chunks(part):
+                rows.append((upload.id, end + offset - part.start, chunk.digest, chunk.length))
+            if len(rows) > rules.copy_entries_max:
+                raise Refused(Code.INVALID, f"at most {rules.copy_entries_max} chunks can be copied at once", upload)
+            end += part.length
+        self._db.executemany("INSERT INTO content_chunk VALUES (?, ?, ?, ?)", rows)
+        self._db.executemany("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", [(row[2],) for row in rows])
+        return self._set_size(upload, end)
+
+    def _whole_chunks(self, part: ContentRange) -> list[tuple[int, ChunkRef]]:
+        """Return the chunks of a range. Refuses a range that does not consist of whole chunks."""
+        check_range("start of the copied range", part.start, 0, self._meta.rules.file_bytes_max)
+        check_range("content", part.content, 1, self._meta.last_content)
+        found = whole_chunks(self._db, part.content, part.start, part.start + part.length)
+        if sum(chunk.length for _, chunk in found) != part.length:
+            raise Refused(
+                Code.SOURCE_CHANGED,
+                f"the bytes of content {part.content} from {part.start} to {part.start + part.length} are not, or are "
+                "no longer, stored as whole chunks",
+            )
+        return found
+
+    def abort(self, command: UploadAbort) -> Result:
+        upload = require_upload(self._db, command.upload)
+        self._drop(upload.id)
+        return Result(Code.OK, self._meta.revision)
+
+    def expire(self, command: UploadExpire) -> Result:
+        expired = self._db.execute(
+            "SELECT id FROM upload WHERE expires_at_ms <= ? ORDER BY id", (self._meta.clock_ms,)
+        ).fetchall()
+        for (upload_id,) in expired:
+            self._drop(upload_id)
+        return Result(Code.OK, self._meta.revision)
+
+    def check_complete(self, upload_id: int, size: int) -> None:
+        """Refuse unless the upload has exactly ``size`` bytes."""
+        upload = require_upload(self._db, upload_id)
+        if upload.offset != size:
+            raise Refused(
+                Code.OFFSET_MISMATCH,
+                f"upload {upload_id} has {upload.offset} bytes, but the file size is {size}",
+                upload,
+            )
+
+    def finish(self, upload_id: int) -> int:
+        """End an upload that was checked; return the id of its content, which the caller gives to a file."""
+        self._db.execute("DELETE FROM upload WHERE id = ?", (upload_id,))
+        return upload_id
+
+    def check_chunk(self, chunk: ChunkRef) -> None:
+        """Refuse a digest or length that a chunk cannot have."""
+        rules = self._meta.rules
+        if len(chunk.digest) != rules.digest_bytes:
+            raise Refused(Code.INVALID, f"a chunk's digest has {rules.digest_bytes} bytes, not {len(chunk.digest)}")
+        check_range("chunk length", chunk.length, 1, rules.chunk_bytes)
+        row = self._db.execute("SELECT length FROM chunk WHERE digest = ?", (chunk.digest,)).fetchone()
+        if row and row[0] != chunk.length:
+            raise Refused(Code.INVALID, f"chunk {chunk.digest.hex()} has {row[0]} bytes, not {chunk.length}")
+
+    def _check_repeated(self, upload: UploadState, offset: int, chunk: ChunkRef) -> None:
+        """Refuse a chunk that does not begin at the upload's end, unless it is already there, at this offset."""
+        row = None
+        if 0 <= offset < upload.offset:
+            row = self._db.execute(
+                "SELECT digest, length FROM content_chunk WHERE content = ? AND offset = ?", (upload.id, offset)
+            ).fetchone()
+        if row != (chunk.digest, chunk.length):
+            self._refuse_offset(upload, offset)
+
+    def _refuse_offset(self, upload: UploadState, offset: int) -> NoReturn:
+        raise Refused(Code.OFFSET_MISMATCH, f"upload {upload.id} is at offset {upload.offset}, not {offset}", upload)
+
+    def _has_chunk_at(self, upload: UploadState, offset: int) -> bool:
+        """Return True if one of the upload's chunks begins at ``offset``."""
+        found = self._db.execute("SELECT 1 FROM content_chunk WHERE content = ? AND offset = ?", (upload.id, offset))
+        return found.fetchone() is not None
+
+    def refer_to_chunk(self, chunk: ChunkRef) -> None:
+        """Count one more reference to a chunk, and add the chunk to the table if it is the first."""
+        held = self._db.execute("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", (chunk.digest,))
+        if held.rowcount == 0:
+            self._meta.last_chunk += 1
+            self._db.execute(
+                "INSERT INTO chunk VALUES (?, ?, 1, ?)", (chunk.digest, chunk.length, self._meta.last_chunk)
+            )
+
+    def _drop(self, upload_id: int) -> None:
+        drop_chunks(self._db, upload_id)
+        self._db.execute("DELETE FROM upload WHERE id = ?", (upload_id,))
+
+
+def _check_plan(plan: UploadPlan, rules: Rules) -> None:
+    check_range("size", plan.size, 0, rules.file_bytes_max)
+    check_content_type(plan.content_type, rules)
+    check_metadata(plan.metadata, rules)
+    check_range("length of an upload's note", len(plan.note.encode()), 0, rules.upload_note_bytes_max)

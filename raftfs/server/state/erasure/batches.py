@@ -1,0 +1,173 @@
+"""The replicated part of erasure: after a version was forgotten, no row may keep its bytes or its metadata.
+
+``Forget`` adds each version to the table ``erasure_queue``. When pruning has deleted the version's row, the leader
+looks for what other rows still have of it (see ``remnants``), removes that with the commands of this module, and
+*seals* the batch with ``Erase``. From the index of that entry on, only unused space and the log can have the bytes, and
+each member wipes them there.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftfs.server.state.chunks.uploads import Uploads
+from raftfs.server.state.commands import Code, Erase, ReplaceChunk, Result, TruncateContent, decode_result, encode
+from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.rejections import Refused, check_range
+from raftfs.server.state.storage.contents import Contents, drop_chunks
+from raftfs.server.state.storage.namespace import Version, decode_metadata
+from raftfs.server.state.storage.patches import find_patched
+from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+
+ERASURE_SINCE: Final = COMMANDS_SINCE[Erase]
+"""The data format in which the tables were added."""
+
+_IN_SNAPSHOT: Final = (
+    "EXISTS (SELECT 1 FROM snapshot s WHERE s.revision >= q.revision AND s.revision < q.until AND s.name NOT LIKE '/%')"
+)
+
+
+class ErasureIndexes(NamedTuple):
+    """Log indexes: of the last ``Forget`` that queued a version, and of the last seal. 0 if there was none."""
+
+    requested: int = 0
+    sealed: int = 0
+
+
+class ErasureProgress(NamedTuple):
+    """The queue as of the log index ``applied``. All versions that were forgotten up to the index ``covered`` were
+    sealed by the index ``sealed``, except for ``in_snapshots`` versions that snapshots of clients still show."""
+
+    applied: int
+    sealed: int
+    covered: int
+    in_snapshots: int
+
+
+def load_indexes(db: sqlite3.Connection) -> ErasureIndexes:
+    if db.execute("PRAGMA user_version").fetchone()[0] < ERASURE_SINCE:
+        return ErasureIndexes()
+    return ErasureIndexes(*db.execute("SELECT requested, sealed FROM erasure").fetchone())
+
+
+def load_progress(db: sqlite3.Connection) -> ErasureProgress:
+    """Read the whole queue, which has to exist."""
+    applied, sealed = db.execute("SELECT applied_index, sealed FROM meta, erasure").fetchone()
+    first, in_snapshots = db.execute(
+        "SELECT min(CASE WHEN NOT is_shown THEN log_index END), count(CASE WHEN is_shown THEN 1 END)"
+        f" FROM (SELECT log_index, {_IN_SNAPSHOT} AS is_shown FROM erasure_queue q)"
+    ).fetchone()
+    return ErasureProgress(applied, sealed, applied if first is None else first - 1, in_snapshots)
+
+
+def enqueue(db: sqlite3.Connection, meta: Meta, version: Version, until: int) -> None:
+    """Queue a forgotten version, which a read can show up to the revision ``until``. Its content must still exist."""
+    if meta.version < ERASURE_SINCE or version.content is None:
+        return
+    patched = find_patched(db, version.content)
+    # A content that was folded is in no series any more. If it had patches, the last one got the id before its own.
+    last_patch = version.content - 1 if patched is None else patched.last
+    has_metadata = bool(decode_metadata(version.metadata)[0])
+    _add(db, meta, (version.inode, version.rev_from, until, version.content, last_patch, has_metadata))
+
+
+def enqueue_earlier(db: sqlite3.Connection, meta: Meta) -> None:
+    """At the switch to ERASURE_SINCE, queue the versions that were forgotten before. Those that are deleted already
+    have left no trace, so if any version was deleted, a row without a version has the members wipe once."""
+    rows = db.execute(
+        "SELECT p.* FROM forgotten f JOIN version_past p ON p.inode = f.inode AND p.rev_from = f.revision"
+        " ORDER BY p.inode, p.rev_from"
+    ).fetchall()
+    for *columns, until, _ in rows:
+        enqueue(db, meta, Version(*columns), until)
+    if db.execute("SELECT whole FROM pruning").fetchone()[0]:
+        _add(db, meta, (0, 0, 0, 0, 0, False))
+
+
+def _add(db: sqlite3.Connection, meta: Meta, row: tuple[int, ...]) -> None:
+    index = meta.applied_index + 1
+    db.execute("INSERT INTO erasure_queue VALUES (NULL, ?, ?, ?, ?, ?, ?, ?)", (index, *row))
+    db.execute("UPDATE erasure SET requested = ?", (index,))
+
+
+def is_truncated(db: sqlite3.Connection, meta: Meta, content: int) -> bool:
+    """Return True if a content has lost its end. It must not grow again: a slow read of the forgotten version would get
+    the new bytes."""
+    if meta.version < ERASURE_SINCE:
+        return False
+    return db.execute("SELECT 1 FROM content_truncated WHERE content = ?", (content,)).fetchone() is not None
+
+
+def without_metadata(result: Result) -> Result:
+    """Return a stored result without the metadata of its file or upload."""
+    replace, stat, upload = msgspec.structs.replace, result.stat, result.upload
+    if upload is not None and upload.plan is not None:
+        upload = replace(upload, plan=replace(upload.plan, metadata={}, note=""))
+    return replace(result, stat=stat and replace(stat, metadata={}), upload=upload)
+
+
+class Erasure:
+    """Carries out ``TruncateContent``, ``ReplaceChunk`` and ``Erase``."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta, contents: Contents, uploads: Uploads) -> None:
+        self._db, self._meta, self._contents, self._uploads = db, meta, contents, uploads
+
+    def truncate(self, command: TruncateContent) -> Result:
+        content = command.content
+        check_range("content", content, 1, self._meta.last_content)
+        check_range("size", command.size, 1, self._meta.rules.file_bytes_max)
+        if not self._db.execute("SELECT 1 FROM erasure_queue WHERE content = ?", (content,)).fetchone():
+            raise Refused(Code.NOT_FOUND, f"content {content} does not belong to a permanently deleted version")
+        beyond = self._db.execute(
+            "SELECT offset FROM content_chunk WHERE content = :id AND offset >= :size UNION ALL"
+            " SELECT offset FROM content_appended WHERE content = :id AND offset >= :size"
+            " ORDER BY 1 DESC LIMIT 1 OFFSET :most",
+            {"id": content, "size": command.size, "most": self._meta.rules.prune_rows_max},
+        ).fetchone()
+        end = {"id": content, "size": command.size if beyond is None else beyond[0]}
+        drop_chunks(self._db, content, start=end["size"])
+        for statement in (
+            "DELETE FROM content_appended WHERE content = :id AND offset >= :size",
+            "UPDATE content_appended SET data = substr(data, 1, :size - offset) WHERE content = :id"
+            " AND offset = (SELECT max(offset) FROM content_appended WHERE content = :id)"
+            " AND offset + length(data) > :size",
+            "UPDATE content_chunk SET length = :size - offset WHERE content = :id"
+            " AND offset = (SELECT max(offset) FROM content_chunk WHERE content = :id) AND offset + length > :size",
+            "INSERT OR IGNORE INTO content_truncated VALUES (:id)",
+        ):
+            self._db.execute(statement, end)
+        return Result(Code.OK, self._meta.revision, pruned=int(beyond is not None))
+
+    def replace_chunk(self, command: ReplaceChunk) -> Result:
+        check_range("content", command.content, 1, self._meta.last_content)
+        check_range("offset", command.offset, 0, self._meta.rules.file_bytes_max)
+        found = self._db.execute(
+            "SELECT length FROM content_chunk WHERE content = ? AND offset = ?", (command.content, command.offset)
+        ).fetchone()
+        if found is None:
+            raise Refused(Code.NOT_FOUND, f"content {command.content} has no chunk at offset {command.offset}")
+        self._uploads.check_complete(command.upload, found[0])
+        drop_chunks(self._db, command.content, start=command.offset, limit=1)
+        self._db.execute(
+            "UPDATE content_chunk SET content = ?, offset = offset + ? WHERE content = ?",
+            (command.content, command.offset, self._uploads.finish(command.upload)),
+        )
+        return Result(Code.OK, self._meta.revision)
+
+    def erase(self, command: Erase) -> Result:
+        most = self._meta.rules.prune_rows_max
+        check_range("number of rows", len(command.outcomes) + len(command.versions), 0, most)
+        for number in (*command.outcomes, *command.versions):
+            check_range("row number", number, 1, INTEGER_MAX)
+        for seq in command.outcomes:
+            if (row := self._db.execute("SELECT result FROM outcome WHERE seq = ?", (seq,)).fetchone()) is not None:
+                stored = encode(without_metadata(decode_result(row[0])))
+                self._db.execute("UPDATE outcome SET result = ? WHERE seq = ?", (stored, seq))
+        freed = self._contents.free(most)
+        if command.seal:
+            self._db.executemany("DELETE FROM erasure_queue WHERE id = ?", [(one,) for one in command.versions])
+            self._db.execute("UPDATE erasure SET sealed = ?", (self._meta.applied_index + 1,))
+        return Result(Code.OK, self._meta.revision, pruned=freed)

@@ -1,0 +1,119 @@
+"""Overwrites the dead bytes of packs with zeros, in place: that needs no free space, and moves no live content.
+
+All bytes to which no row refers are wiped, not only those of forgotten versions, as a content may have left copies
+behind when it was moved, repaired or turned into a chunk. A range that is dead stays dead: bytes are only added at the
+end of the newest pack, and that one is never truncated.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sqlite3
+from array import array
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from raftfs import limits
+from raftfs.disk import fsync
+from raftfs.server.state.storage.packs import NUMBER, Packs, Place, record_bytes
+
+_OFFSET_BITS: Final = 32
+_PLACES: Final = (
+    f"SELECT data FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'integer'"
+    f" AND {NUMBER} IN (SELECT value FROM json_each(?))"
+)
+
+
+class _LiveRanges:
+    """The ranges of a pack to which rows refer. Adjacent ones are joined, so their number follows that of the gaps."""
+
+    def __init__(self, size: int, live: int) -> None:
+        self.size, self.live = size, live
+        self._ranges = array("Q")  # start and stop in one number
+
+    def add(self, start: int, stop: int) -> None:
+        if self._ranges and self._ranges[-1] % 2**_OFFSET_BITS == start:
+            self._ranges[-1] += stop - start
+        else:
+            self._ranges.append(start << _OFFSET_BITS | stop)
+
+    def gaps(self) -> Iterator[tuple[int, int]]:
+        """Yield start and stop of the dead ranges, in pieces that fit into a step."""
+        at = 0
+        for both in (*sorted(self._ranges), self.size << _OFFSET_BITS):
+            start, stop = divmod(both, 2**_OFFSET_BITS)
+            end = min(start, self.size)
+            for first in range(at, end, limits.WIPED_BYTES_MAX):
+                yield first, min(first + limits.WIPED_BYTES_MAX, end)
+            at = max(at, stop)
+
+
+class PackWiper:
+    """Wipes the packs of one database. Both generators do one bounded step for each item, and entries may be applied
+    between the steps. Packs that have not changed since they were wiped are skipped."""
+
+    def __init__(self, db: sqlite3.Connection, packs: Packs) -> None:
+        self._db, self._packs = db, packs
+        self._wiped: dict[int, tuple[int, int]] = {}  # number → size and live bytes when it was wiped
+        self._found: dict[int, _LiveRanges] = {}
+
+    def scan(self) -> Iterator[None]:
+        """Find the dead ranges, up to where the table says that the packs are synced: it has a checksum of the rest."""
+        rows = self._db.execute("SELECT number, synced, live FROM pack WHERE live != size").fetchall()
+        self._found = {number: _LiveRanges(*rest) for number, *rest in rows if self._wiped.get(number) != tuple(rest)}
+        self._wiped = {number: self._wiped[number] for number, _, _ in rows if number in self._wiped}
+        after, last = 0, self._db.execute("SELECT last_content FROM meta").fetchone()[0]
+        while self._found and after < last:
+            query = "SELECT id FROM content WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
+            (stop,) = self._db.execute(query, (after, limits.ERASURE_SCAN_ROWS)).fetchone() or (last,)
+            for (stored,) in self._db.execute(_PLACES, (after, stop, json.dumps([*self._found]))).fetchall():
+                number, offset, length = Place.decode(stored)
+                self._found[number].add(offset, offset + record_bytes(length))
+            after = stop
+            yield
+
+    def wipe(self) -> Iterator[None]:
+        """Overwrite what ``scan`` found. Since its end, the write-ahead log must have been emptied, so that neither a
+        reader nor the state after a power cut refers to those bytes. Raises OSError."""
+        while self._found:
+            number, ranges = self._found.popitem()
+            gaps = ranges.gaps()
+            while _wipe_some(self._packs.path(number), gaps):
+                yield
+            self._wiped[number] = ranges.size, ranges.live
+            yield
+
+
+def _wipe_some(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
+    """Durably overwrite the next gaps of a pack, which may have been truncated or deleted. Return False at the end."""
+    try:
+        file = os.open(path, os.O_RDWR)
+    except FileNotFoundError:
+        return False
+    try:
+        size, budget, has_written = os.fstat(file).st_size, limits.WIPED_BYTES_MAX, False
+        for start, stop in gaps:
+            if length := _dirty_bytes(file, start, min(stop, size)):
+                has_written = True
+                with fsync.writing(path):
+                    fsync.write_all(file, bytes(length), start)
+            budget -= max(stop - start, limits.WIPED_BYTES_MAX // limits.WIPED_PAGES_MAX)
+            if budget <= 0:
+                break
+        if has_written:
+            fsync.sync_data(file, path)
+        return budget <= 0
+    finally:
+        os.close(file)
+
+
+def _dirty_bytes(file: int, start: int, stop: int) -> int:
+    """Return the length of a range, or 0 if it has only zeros. One that cannot be read is overwritten, too."""
+    length = max(stop - start, 0)
+    with suppress(OSError):
+        if os.pread(file, length, start).count(0) == length:
+            return 0
+    return length

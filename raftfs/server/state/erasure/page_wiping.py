@@ -1,0 +1,148 @@
+"""Overwrites the unused space in the database's file, in place.
+
+``secure_delete`` clears a row where it is deleted, but not the copies that SQLite leaves behind when it moves rows
+between pages, nor what older releases deleted without it. VACUUM would need free space for a whole copy. So this module
+clears free pages and the unused parts of B-tree pages itself (https://www.sqlite.org/fileformat2.html).
+
+Each range is cleared sector by sector, and ends with four bytes that keep the CRC32C as it was. So the stored checksum
+of a page stays valid whichever of its sectors reach the disk, and a crash needs no recovery.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+from array import array
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import google_crc32c
+
+from raftfs import limits
+from raftfs.disk import fsync
+from raftfs.errors import CorruptData
+from raftfs.server.state.storage.page_checksums import LOCK_PAGE, PAGE_BYTES, PageSums, page_checksum
+
+_SECTOR_BYTES: Final = 512
+_CRC_BYTES: Final = 4
+_FILE_HEADER: Final = struct.Struct(">20xB7xII16xI")  # reserved bytes, pages, first free-list trunk, largest root page
+_FILE_HEADER_BYTES: Final = 100
+_TREE_HEADER: Final = struct.Struct(">BHHH")  # type, first free block, number of cells, offset of the cells
+_TREE_HEADER_BYTES: Final = {2: 12, 5: 12, 10: 8, 13: 8}  # by type
+_FREE_BLOCK: Final = struct.Struct(">HH")  # next block, size
+_TRUNK: Final = struct.Struct(">II")  # next trunk, number of leaves
+_MAP_ENTRY_BYTES: Final = 5
+_ROOT, _FREE, _TREE = 1, 2, 5  # kinds of pages in a pointer map
+_COMPARED_PAGES: Final = 65536
+
+
+class PageWiper:
+    """Wipes one database, whose file is open as ``fd``. It skips pages that have not changed since it wiped them."""
+
+    def __init__(self, database: Path, fd: int) -> None:
+        self._database, self._fd = database, fd
+        self._wiped = array("I")  # for each page, its checksum when it was last wiped
+
+    def step(self, last: int | None) -> int:
+        """Wipe a limited number of pages, downwards from page ``last`` (None: from the end), as SQLite moves pages
+        towards the beginning. Return the page at which to continue, 0 at the end; what was written is durable.
+
+        The write-ahead log has to be empty, and the writer must drop its cached pages afterwards. Raises CorruptData,
+        OSError."""
+        file = _File(self._database, self._fd)
+        last = file.pages if last is None else min(last, file.pages)
+        first = max(1, last - _COMPARED_PAGES + 1)
+        sums = PageSums(self._database).read(first, last - first + 1)
+        self._wiped.extend([0] * (last - len(self._wiped)))
+        changed = [page for page in range(last, first - 1, -1) if sums[page - first] != self._wiped[page - 1]]
+        if len(changed) > limits.WIPED_PAGES_MAX:
+            del changed[limits.WIPED_PAGES_MAX :]
+            first = changed[-1]
+        written = [page for page in changed if file.wipe(page)]
+        if written:
+            fsync.sync_data(self._fd, self._database)
+        for page in changed:
+            self._wiped[page - 1] = sums[page - last - 1]
+        return first - 1
+
+
+class _File:
+    """The database's file during one step, in which SQLite does not change it."""
+
+    def __init__(self, database: Path, fd: int) -> None:
+        self._database, self._fd, self._sums = database, fd, PageSums(database)
+        reserved, self.pages, self._first_trunk, largest_root = _FILE_HEADER.unpack_from(self._read(1))
+        assert largest_root, "every state database has pointer maps, for incremental vacuum"
+        self._usable = PAGE_BYTES - reserved
+        self._map = (0, b"")  # the pointer map that was read last
+        self._trunks: dict[int, int] | None = None
+
+    def wipe(self, page: int) -> bool:
+        """Clear the unused parts of a page. Return False if they were clear."""
+        kind = self._kind(page)
+        if kind not in (_ROOT, _TREE, _FREE):
+            return False
+        data = self._read(page)
+        cleared = bytearray(data)
+        for start, stop in self._unused_of_free(page) if kind == _FREE else self._unused_of_tree(page, data):
+            _clear(cleared, start, stop)
+        if cleared == data:
+            return False
+        assert page_checksum(page, bytes(cleared)) == page_checksum(page, data)
+        with fsync.writing(self._database):
+            fsync.write_all(self._fd, bytes(cleared), (page - 1) * PAGE_BYTES)
+        return True
+
+    def _read(self, page: int) -> bytes:
+        """Return a page that matches its checksum: damage must not make used bytes look unused."""
+        offset = (page - 1) * PAGE_BYTES
+        with fsync.reading(self._database, offset):
+            data = os.pread(self._fd, PAGE_BYTES, offset)
+        if page_checksum(page, data) != self._sums.read(page, 1)[0]:
+            raise CorruptData(f"{self._database}: page {page}, at offset {offset}, is corrupt")
+        return data
+
+    def _kind(self, page: int) -> int | None:
+        """Return the kind of a page according to its pointer map; None for pages that have no entry."""
+        if page == 1:
+            return _ROOT
+        span = self._usable // _MAP_ENTRY_BYTES + 1
+        number = (page - 2) // span * span + 2
+        number += number == LOCK_PAGE
+        if page <= number or page == LOCK_PAGE:
+            return None
+        if self._map[0] != number:
+            self._map = number, self._read(number)
+        return int(self._map[1][(page - number - 1) * _MAP_ENTRY_BYTES])
+
+    def _unused_of_free(self, page: int) -> Iterator[tuple[int, int]]:
+        if self._trunks is None:
+            self._trunks, trunk = {}, self._first_trunk
+            while trunk:
+                following, leaves = _TRUNK.unpack_from(self._read(trunk))
+                self._trunks[trunk], trunk = _TRUNK.size + 4 * leaves, following
+        yield self._trunks.get(page, 0), self._usable
+
+    def _unused_of_tree(self, page: int, data: bytes) -> Iterator[tuple[int, int]]:
+        header = _FILE_HEADER_BYTES if page == 1 else 0
+        kind, block, cells, cells_start = _TREE_HEADER.unpack_from(data, header)
+        yield header + _TREE_HEADER_BYTES[kind] + 2 * cells, cells_start
+        while block:
+            following, size = _FREE_BLOCK.unpack_from(data, block)
+            yield block + _FREE_BLOCK.size, block + size
+            block = following
+
+
+def _clear(page: bytearray, start: int, stop: int) -> None:
+    """Overwrite the bytes [start, stop) without changing the CRC32C of any sector."""
+    if page.count(0, start, stop) >= stop - start:
+        return
+    for sector in range(start - start % _SECTOR_BYTES, stop, _SECTOR_BYTES):
+        first, end = max(start, sector), min(stop, sector + _SECTOR_BYTES) - _CRC_BYTES
+        if first < end:
+            # A CRC's register is XORed with the next four bytes, so these can make up for what was cleared.
+            zeros = bytes(end - first)
+            difference = google_crc32c.value(bytes(page[first:end])) ^ google_crc32c.value(zeros)
+            last = int.from_bytes(page[end : end + _CRC_BYTES], "little") ^ difference
+            page[first : end + _CRC_BYTES] = zeros + last.to_bytes(_CRC_BYTES, "little")

@@ -1,0 +1,180 @@
+"""The commands ``Append`` and ``CompactAppends``. ``pieces`` describes how the versions of a growing file share their
+bytes."""
+
+from __future__ import annotations
+
+from blake3 import blake3
+
+from raftfs import paths
+from raftfs.server.state.chunks.uploads import Uploads
+from raftfs.server.state.commands import Append, Code, CompactAppends, Result
+from raftfs.server.state.erasure.batches import is_truncated
+from raftfs.server.state.files.attributes import after_append
+from raftfs.server.state.files.quotas import Amount
+from raftfs.server.state.files.tree import ResolvedPath, Tree, check_match
+from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.corrupt_contents import add_placeholder
+from raftfs.server.state.storage.namespace import Version
+from raftfs.server.state.storage.patches import find_patched
+from raftfs.server.state.storage.pieces import append_inline, content_size, read_pieces
+
+
+class Appends:
+    """Carries out the two commands. The cost of an append does not depend on the size of the file."""
+
+    def __init__(self, tree: Tree, uploads: Uploads) -> None:
+        self._tree = tree
+        self._db = tree.db
+        self._meta = tree.meta
+        self._uploads = uploads
+
+    def append(self, command: Append) -> Result:
+        resolved = self._check(command)
+        old = resolved.present
+        if old is not None and command.size == 0:
+            if command.upload is not None:
+                self._uploads.finish(command.upload)
+            return Result(Code.OK, self._meta.revision, namespace.to_stat(command.path, old))
+        revision = self._meta.next_revision()
+        now = self._meta.clock_ms
+        if old is None:
+            content = self._tree.take_content(command)
+            new = Version(
+                self._meta.next_inode(), revision, command.size, now, now, content, command.content_type, None
+            )
+        else:
+            new = old._replace(
+                rev_from=revision, size=old.size + command.size, modified_ms=now, content=self._grow(old, command),
+                metadata=namespace.encode_metadata(
+                    after_append(namespace.decode_metadata(old.metadata)[0], self._meta.version)
+                ),
+            )  # fmt: skip
+        self._tree.put_version(resolved, new, revision)
+        return Result(Code.CREATED if old is None else Code.OK, revision, namespace.to_stat(command.path, new))
+
+    def _check(self, command: Append) -> ResolvedPath:
+        """Refuse an append that may not be made; return where its file is or will be."""
+        rules = self._meta.rules
+        check_path(command.path, rules)
+        self._tree.check_content(command)
+        check_range("size of the appended data", command.size, 0, rules.append_bytes_max)
+        if command.path == paths.ROOT:
+            raise Refused(Code.IS_A_DIRECTORY, "/ is a directory")
+        resolved = self._tree.resolve(command.path, command.parents)
+        old = resolved.present
+        if old is not None and old.is_directory:
+            raise Refused(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
+        if command.if_match is not None:
+            check_match(command.path, old, command.if_match)
+        if old is None and not command.create:
+            raise Refused(Code.NOT_FOUND, f"{command.path} does not exist")
+        size = 0 if old is None else old.size
+        if command.offset not in (None, size):
+            raise Refused(
+                Code.PRECONDITION_FAILED, f"{command.path} has {size} bytes, but {command.offset} were expected"
+            )
+        check_range("size of the file", size + command.size, 0, rules.file_bytes_max)
+        self._tree.quotas.check(command.path, resolved.chain, Amount(old is None, command.size))
+        if command.upload is not None:
+            self._uploads.check_complete(command.upload, command.size)
+        if old is not None and command.size and self._is_outgrown(old):
+            self._check_fork(old)
+        return resolved
+
+    def _is_outgrown(self, old: Version) -> bool:
+        """Return True if the content has or had more bytes than this version shows, by appends to another version."""
+        assert old.content is not None
+        return old.size > 0 and (
+            content_size(self._db, old.content) > old.size or is_truncated(self._db, self._meta, old.content)
+        )
+
+    def _check_fork(self, old: Version) -> None:
+        """Refuse to make a content of its own for this version (see ``_fork``) if it has too many pieces."""
+        most = self._meta.rules.copy_entries_max
+        pieces = self._db.execute(
+            "SELECT count(*) FROM (SELECT 1 FROM content_chunk WHERE content = ? AND offset < ? LIMIT ?)",
+            (old.content, old.size, most + 1),
+        ).fetchone()[0]
+        self._tree.count_copied(
+            pieces,
+            f"the file has more than {most} chunks and shares them with a copy that has since been appended to: "
+            "rewrite the file instead of appending to it",
+        )
+
+    def _grow(self, old: Version, command: Append) -> int:
+        """Return a content that has the old bytes and the new ones after them."""
+        content = old.content
+        assert content is not None
+        if old.size == 0:
+            return self._tree.take_content(command)
+        if self._is_outgrown(old):
+            content = self._fork(old)
+        else:
+            self._tree.contents.share(content)
+        if command.data is not None:
+            self._append_inline(content, old.size, command.data)
+        else:
+            assert command.upload is not None
+            self._db.execute(
+                "UPDATE content_chunk SET content = ?, offset = offset + ? WHERE content = ?",
+                (content, old.size, self._uploads.finish(command.upload)),
+            )
+        return content
+
+    def _append_inline(self, content: int, offset: int, data: bytes) -> None:
+        append_inline(self._db, content, offset, data, self._meta.rules.appended_row_bytes_max)
+
+    def _fork(self, old: Version) -> int:
+        """Make a new content with the bytes of a version whose content has grown beyond it. It shares the chunks; of
+        the last one it may use only the beginning."""
+        assert old.content is not None
+        content = self._meta.next_content()
+        if (patched := find_patched(self._db, old.content)) is not None:
+            row = (content, patched.series, patched.last, patched.size)
+            self._db.execute("INSERT INTO patched VALUES (?, ?, ?, ?)", row)
+        with self._db.packs.tolerating_damage() as damages:
+            pieces = read_pieces(self._db, old.content, 0, old.size)
+        if damages:
+            add_placeholder(self._db, content, min(damages[0].length, old.size))
+        for piece in pieces:
+            length = min(piece.length, old.size - piece.offset)
+            if piece.data is not None:
+                self._append_inline(content, piece.offset, piece.data[:length])
+            else:
+                self._db.execute(
+                    "INSERT INTO content_chunk VALUES (?, ?, ?, ?)", (content, piece.offset, piece.digest, length)
+                )
+                self._uploads.refer_to_chunk(piece.chunk)
+        return content
+
+    def compact(self, command: CompactAppends) -> Result:
+        """Replace inline bytes of a content by a chunk that holds the same bytes."""
+        chunk, start, stop = command.chunk, command.offset, command.offset + command.chunk.length
+        self._uploads.check_chunk(chunk)
+        self._uploads.places.check_copies(command.held_by)
+        check_range("offset", start, 0, self._meta.rules.file_bytes_max)
+        check_range("content", command.content, 1, self._meta.last_content)
+        with self._db.packs.tolerating_damage() as damages:
+            pieces = read_pieces(self._db, command.content, start, stop)
+        data = pieces[0].data if pieces and pieces[0].offset == start else None
+        if data is None or len(data) < chunk.length:
+            raise Refused(Code.NOT_FOUND, f"content {command.content} has no inline bytes from {start} to {stop}")
+        # Damaged bytes cannot be compared. The leader has hashed its own copy, so the other members find them equal.
+        if not damages and blake3(data[: chunk.length]).digest() != chunk.digest:
+            raise Refused(Code.INVALID, f"chunk {chunk.digest.hex()} does not match the bytes that it would replace")
+        if start == 0:
+            self._tree.contents.drop_first(command.content)
+            if damages and damages[0].length > stop:
+                add_placeholder(self._db, command.content, damages[0].length)
+        self._db.execute(
+            "DELETE FROM content_appended WHERE content = ? AND offset >= ? AND offset < ?",
+            (command.content, start, stop),
+        )
+        self._db.execute(
+            "INSERT INTO content_chunk VALUES (?, ?, ?, ?)", (command.content, start, chunk.digest, chunk.length)
+        )
+        self._uploads.refer_to_chunk(chunk)
+        if rest := data[chunk.length :]:
+            self._db.execute("INSERT INTO content_appended VALUES (?, ?, ?)", (command.content, stop, rest))
+        return Result(Code.OK, self._meta.revision)

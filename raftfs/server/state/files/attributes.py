@@ -1,0 +1,57 @@
+"""Which of a file's attributes follow its contents, and which stay with the file (docs/reference/attributes.md).
+
+The attributes are stored as metadata (``raftfs.disk.file_attributes``). The rules are applied here, so they hold for
+every interface. They belong to the data format, and so do the functions that parse and convert the values.
+"""
+
+from __future__ import annotations
+
+import stat
+from collections.abc import Mapping
+from typing import Final
+
+from raftfs.disk import file_attributes as attributes
+from raftfs.disk.file_attributes import CTIME, GID, MODE, MTIME, SYMLINK_TYPE, UID
+from raftfs.server.state.commands import LockSet
+from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.namespace import Version
+
+TIMES_END_SINCE: Final = COMMANDS_SINCE[LockSet]
+"""The first data format in which an append or a change of metadata removes outdated times."""
+OWNERSHIP_SINCE: Final = 5
+"""The first data format in which a file that is overwritten keeps its mode, owner and group."""
+
+
+def after_metadata_change(metadata: Mapping[str, str], version: int) -> dict[str, str]:
+    """Return the metadata without the outdated ctime. ``version``: the active format."""
+    return {name: value for name, value in metadata.items() if name != CTIME or version < TIMES_END_SINCE}
+
+
+def after_append(metadata: Mapping[str, str], version: int) -> dict[str, str]:
+    """Return the metadata of a file after bytes were appended. ``version``: the active format."""
+    if version >= OWNERSHIP_SINCE:
+        return attributes.for_new_contents(metadata)
+    outdated = (CTIME, MTIME) if version >= TIMES_END_SINCE else ()
+    return {name: value for name, value in metadata.items() if name not in outdated}
+
+
+def after_write(given: dict[str, str], content_type: str | None, old: Version | None) -> dict[str, str]:
+    """Return the metadata of a file that is written with the metadata ``given``, over the file ``old`` if there is one.
+    Only valid values are inherited, so an application's own use of these names does not outlive a write."""
+    wants_execution = given.get(MODE) == attributes.EXECUTABLE
+    metadata = given | {MODE: attributes.mode_text(attributes.EXECUTABLE_MODE)} if wants_execution else given
+    if old is None or old.metadata is None:
+        return metadata
+    before = namespace.decode_metadata(old.metadata)[0]
+    found = attributes.read_attributes(before)
+    owners = ((UID, found.uid), (GID, found.gid))
+    inherited = {name: before[name] for name, number in owners if number is not None and name not in given}
+    is_regular = SYMLINK_TYPE not in (content_type, old.content_type)
+    if found.mode is not None and is_regular and stat.S_IFMT(found.mode) in (0, stat.S_IFREG):
+        if wants_execution:
+            inherited |= attributes.executable_mode(before)
+        elif MODE not in given:
+            inherited[MODE] = before[MODE]
+    # New bytes must not run as an owner whom the writer has not named.
+    return attributes.without_privileges(metadata | inherited) if inherited else metadata

@@ -1,0 +1,80 @@
+"""The list of all quotas, page by page.
+
+There is no index from a directory to its path, so this walks through the tree in path order, a limited number of names
+for each page. A page may have few entries, or none, although there is a next one.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from raftfs import limits, paths
+from raftfs.server.state.commands import Quota
+from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.storage import namespace
+
+
+def list_quotas(db: sqlite3.Connection, tops: Sequence[str], after: str, limit: int) -> tuple[list[Quota], str | None]:
+    """Return up to ``limit`` quotas of the paths ``tops`` and below them, from after the path ``after`` ("": all), and
+    the value of ``after`` for the next page (None: there is none). None of ``tops`` is inside another."""
+    found = list[Quota]()
+    if db.execute("SELECT 1 FROM quota LIMIT 1").fetchone() is None:
+        return found, None
+    for scanned, (path, may_have) in enumerate(_walk(db, tops, after)):
+        if len(found) >= limit or scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
+            return found, after
+        after = path
+        quota = load_quota(db, path) if may_have else None
+        if quota is not None and (quota.files_max, quota.bytes_max) != (None, None):
+            found.append(quota)
+    return found, None
+
+
+def _walk(db: sqlite3.Connection, tops: Sequence[str], after: str) -> Iterator[tuple[str, bool]]:
+    """Yield all paths at and below ``tops`` after the path ``after``, which need not exist, and whether each may have a
+    quota."""
+    last = after.split("/") if after else []
+    for top in sorted(tops, key=lambda path: path.split("/")):
+        is_begun = after != "" and paths.is_inside(after, top)
+        found = namespace.find(db, top) if is_begun or top.split("/") > last else None
+        if found is None:
+            continue
+        if not is_begun:
+            yield top, True
+        begun = paths.components(after)[len(paths.components(top)) :] if is_begun else []
+        stack = _resume(db, found.inode, top.rstrip("/"), begun)
+        while stack:
+            above, names = stack[-1]
+            row = next(names, None)
+            if row is None:
+                stack.pop()
+                continue
+            name, inode, has_quota, has_names = row
+            yield f"{above}/{name}", has_quota
+            if has_names:
+                stack.append((f"{above}/{name}", _names(db, inode, "")))
+
+
+def _resume(db: sqlite3.Connection, inode: int, above: str, begun: list[str]) -> list[tuple[str, Iterator[Any]]]:
+    """Return the stack of a walk that has reached the path ``begun`` below ``inode``: each directory on the way, with
+    the entries that are left of it."""
+    stack = []
+    for name in begun:
+        stack.append((above, _names(db, inode, name)))
+        following = namespace.lookup(db, inode, name)
+        if following is None:
+            return stack
+        inode, above = following, f"{above}/{name}"
+    return [*stack, (above, _names(db, inode, ""))]
+
+
+def _names(db: sqlite3.Connection, directory: int, after: str) -> Iterator[Any]:
+    """Return (name, inode, whether it has a quota, whether it has entries) of all entries after the name ``after``."""
+    return db.execute(
+        "SELECT name, inode, EXISTS (SELECT 1 FROM quota WHERE inode = d.inode),"
+        " EXISTS (SELECT 1 FROM dirent WHERE parent = d.inode)"
+        " FROM dirent d WHERE parent = ? AND name > ? ORDER BY name",
+        (directory, after),
+    )

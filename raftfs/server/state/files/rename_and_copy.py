@@ -1,0 +1,165 @@
+"""The commands ``Rename`` and ``Copy``.
+
+A rename ends one name and adds another: O(1) for a directory of any size, and no version changes. A copy adds names and
+versions that share the content of their sources, so no bytes are copied. Each copied file gets a revision of its own:
+a revision belongs to one version of one file in the whole store, so that an ETag made of it is strong, even if copied
+files are exchanged. So copying a directory with n files moves the tree's revision by n. The name of the new directory
+begins at the last of these revisions, so that no reader sees half a copy.
+"""
+
+from __future__ import annotations
+
+from raftfs import paths
+from raftfs.server.state.commands import Code, Copy, Rename, Result
+from raftfs.server.state.files.quotas import NOTHING, Amount
+from raftfs.server.state.files.tree import ResolvedPath, Tree, check_match, require
+from raftfs.server.state.rejections import Refused, check_path
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.namespace import Version
+
+
+class Moves:
+    """Carries out the two commands."""
+
+    def __init__(self, tree: Tree) -> None:
+        self._tree = tree
+        self._db = tree.db
+        self._meta = tree.meta
+
+    def rename(self, command: Rename) -> Result:
+        source, target = self._check(command)
+        moved = require(command.source, source.present)
+        if command.source == command.target:
+            return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, moved))
+        self._tree.check_room(command.target, target, self._tree.quotas.of(moved), source)
+        revision = self._meta.next_revision()
+        if target.present is not None:
+            self._tree.end_name(target, revision)
+        self._tree.end_name(source, revision, moved=True)
+        self._tree.add_name(target, moved, revision)
+        return Result(target.done, revision, namespace.to_stat(command.target, moved))
+
+    def copy(self, command: Copy) -> Result:
+        source, target = self._check(command)
+        original = require(command.source, source.present)
+        if command.source == command.target:
+            return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, original))
+        merged = self._tree.copied_over(original, target.present)
+        made = self.add_copy(command.target, merged, target)
+        code = target.done if merged is original else Code.OK  # see ``events.describe``
+        return Result(code, self._meta.revision, namespace.to_stat(command.target, made))
+
+    def add_copy(self, path: str, original: Version, target: ResolvedPath, at: int | None = None) -> Version:
+        """Copy a file or directory as it was ``at`` a revision (None: now) to ``path``. ``target``: the resolved path,
+        which has been checked."""
+        if not original.is_directory:
+            self._tree.check_room(path, target, Amount(1, original.size))
+            return self._copy_file(original, target)
+        amount = self._count(original.inode, at)
+        self._tree.check_room(path, target, amount)
+        return self._copy_directory(original, target, at, amount)
+
+    def _check(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:
+        """Refuse a source or target that is not allowed. Return both paths resolved."""
+        check_path(command.source, self._meta.rules)
+        check_path(command.target, self._meta.rules)
+        if command.source == paths.ROOT:
+            raise Refused(Code.INTO_ITSELF, "/ cannot be moved or copied, because every destination is inside it")
+        source = self._tree.resolve(command.source, parents=False)
+        moved = require(command.source, source.present)
+        if command.if_match is not None:
+            check_match(command.source, moved, command.if_match)
+        if command.target == paths.ROOT:
+            raise Refused(Code.INTO_ITSELF, "/ cannot be replaced, because it contains the source")
+        target = self._tree.resolve(command.target, command.parents)
+        if moved.inode in target.chain:
+            raise Refused(Code.INTO_ITSELF, f"{command.target} is inside {command.source}")
+        check_target(command.source, moved, command.target, target.present, replace=command.replace)
+        if target.present is not None and target.present.inode in source.chain:
+            raise Refused(Code.INTO_ITSELF, f"{command.source} is inside {command.target}, which would be replaced")
+        return source, target
+
+    def _copy_file(self, original: Version, target: ResolvedPath) -> Version:
+        revision, old = self._meta.next_revision(), target.present
+        made = self._copy(original, self._meta.next_inode() if old is None else old.inode, revision)
+        if old is not None:
+            made = made._replace(created_ms=old.created_ms)
+        self._tree.contents.share(made.content)
+        self._tree.put_version(target, made, revision)
+        return made
+
+    def _copy_directory(self, original: Version, target: ResolvedPath, at: int | None, amount: Amount) -> Version:
+        next_file = self._meta.revision + 1
+        revision = self._meta.revision = self._meta.revision + max(1, amount.files)
+        if target.present is not None:
+            self._tree.end_name(target, revision)
+        chain = self._tree.make_parents(target, revision)
+        top = self._tree.add_directory(chain[-1], target.name, revision, original.metadata)
+        waiting, made_in = [(original.inode, top.inode)], list[tuple[Version, int]]()
+        while waiting:
+            from_inode, to_inode = waiting.pop()
+            for name, version in self._entries(from_inode, at):
+                if version.is_directory:
+                    made = self._tree.add_directory(to_inode, name, revision, version.metadata)
+                    waiting.append((version.inode, made.inode))
+                    made_in.append((made, to_inode))
+                else:
+                    self._add_copy(to_inode, name, version, revision, next_file)
+                    next_file += 1
+        quotas = self._tree.quotas
+        for made, parent in reversed(made_in):  # what is in a directory comes before it
+            quotas.add((parent,), quotas.of(made))
+        quotas.add(chain, amount)
+        return top
+
+    def _add_copy(self, parent: int, name: str, original: Version, name_revision: int, revision: int) -> None:
+        """Copy a file into a new directory. ``name_revision``: that of the whole copy; ``revision``: the file's own."""
+        made = self._copy(original, self._meta.next_inode(), revision)
+        self._tree.contents.share(made.content)
+        namespace.add_version(self._db, made)
+        namespace.add_name(self._db, parent, name, made.inode, name_revision)
+        self._tree.quotas.add((parent,), Amount(1, made.size))
+
+    def _copy(self, original: Version, inode: int, revision: int) -> Version:
+        """Return a new version with the content and metadata of another file, and the present time as its dates."""
+        now, (metadata, _) = self._meta.clock_ms, namespace.decode_metadata(original.metadata)
+        return original._replace(
+            inode=inode,
+            rev_from=revision,
+            created_ms=now,
+            modified_ms=now,
+            metadata=namespace.encode_metadata(metadata),
+        )
+
+    def _count(self, directory: int, at: int | None) -> Amount:
+        """Count the files and bytes below a directory. Refuses if there are more entries than a command may copy."""
+        amount, waiting, most = NOTHING, [directory], self._meta.rules.copy_entries_max
+        do = "copy" if at is None else "restore"
+        refusal = f"cannot {do} more than {most} entries at once: {do} the subdirectories one by one"
+        while waiting:
+            found = self._entries(waiting.pop(), at)
+            self._tree.count_copied(len(found), refusal)
+            waiting += [version.inode for _, version in found if version.is_directory]
+            sizes = [version.size for _, version in found if not version.is_directory]
+            amount = amount.plus(Amount(len(sizes), sum(sizes)))
+        return amount
+
+    def _entries(self, directory: int, at: int | None) -> list[tuple[str, Version]]:
+        """Return the entries of a directory at a revision (None: now); at most one more than a command may copy."""
+        most = self._meta.rules.copy_entries_max + 1
+        if at is None:
+            return namespace.children(self._db, directory, "", most)
+        return namespace.children_at(self._db, directory, "", most, at)
+
+
+def check_target(source: str, moved: Version, target: str, present: Version | None, *, replace: bool) -> None:
+    """Refuse if there is something at ``target`` (``present``), unless it may be replaced, and both are files or both
+    directories."""
+    if present is None:
+        return
+    if not replace:
+        raise Refused(Code.ALREADY_EXISTS, f"{target} already exists")
+    if present.is_directory and not moved.is_directory:
+        raise Refused(Code.IS_A_DIRECTORY, f"{target} is a directory, but {source} is a file")
+    if not present.is_directory and moved.is_directory:
+        raise Refused(Code.NOT_A_DIRECTORY, f"{target} is a file, but {source} is a directory")

@@ -1,0 +1,222 @@
+"""A store that follows another one: its marker, the paths that only replicators may change, and reports of the lag.
+
+While a replicator makes one change of the source in several transactions, they are *hidden*: a snapshot with a reserved
+name keeps the revision before them, and reads of the present show that one.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from raftfs import paths
+from raftfs.server.state import commands
+from raftfs.server.state.commands import Code, Command, Done, NoteLag, Result
+from raftfs.server.state.files.snapshots import SHOWN, release, shown_revision
+from raftfs.server.state.formats import COMMANDS_SINCE, FAILURES_SINCE, OWNERS_SINCE
+from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.standby_markers import Copied, FailedPath, Lag, LagReport, Marker, MarkerChange, StoredMarker
+from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.timelines import TIMELINES_SINCE
+
+FOLLOWING_SINCE: Final = COMMANDS_SINCE[NoteLag]
+"""The data format in which the tables were added."""
+
+FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
+"""Added to the rejection of ``Forget`` on a standby, as forgetting at the source is not replicated."""
+
+_encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
+
+
+def load_marker(db: sqlite3.Connection) -> StoredMarker | None:
+    """Return the marker; None if this store has never followed another one."""
+    row = db.execute("SELECT version, data, shown FROM marker").fetchone()
+    return None if row is None else StoredMarker(row[0], msgspec.msgpack.decode(row[1], type=Marker), row[2])
+
+
+def load_copied(db: sqlite3.Connection) -> Copied:
+    row = db.execute("SELECT data FROM copied").fetchone()
+    return Copied() if row is None else msgspec.msgpack.decode(row[0], type=Copied)
+
+
+def list_failures(db: sqlite3.Connection, version: int) -> list[FailedPath] | None:
+    """Return the paths that replicators have skipped; None if the format ``version`` cannot store them."""
+    if version < FAILURES_SINCE:
+        return None
+    return [FailedPath(*row) for row in db.execute("SELECT path, reason, files FROM failed_path ORDER BY path")]
+
+
+def list_lags(db: sqlite3.Connection) -> list[LagReport]:
+    """Return the reports, without that about a direction which the marker has ended."""
+    rows = db.execute("SELECT * FROM lag ORDER BY source, target")
+    found = [
+        LagReport(source, target, msgspec.convert((ms, revisions, size, *since_format_5), Lag, strict=False), time_ms)
+        for source, target, ms, revisions, size, time_ms, *since_format_5 in rows
+    ]
+    if (stored := load_marker(db)) is None:
+        return found
+    marker = stored.marker
+    return [one for one in found if (one.source if marker.is_promoted else one.target) != marker.source]
+
+
+def is_read_only(db: sqlite3.Connection, marker: Marker) -> bool:
+    """Return True if only replicators may change the paths of this marker."""
+    return not marker.is_promoted or shown_revision(db) is not None
+
+
+def is_replicated(db: sqlite3.Connection, path: str) -> bool:
+    """Return True if only replicators may change the path, or something below it. Requires FOLLOWING_SINCE."""
+    stored = load_marker(db)
+    return stored is not None and is_read_only(db, stored.marker) and why_read_only(stored.marker, path) is not None
+
+
+def why_read_only(marker: Marker, path: str, *, with_all_below: bool = True) -> str | None:
+    """Return the refusal for a change of a path on a store that is read-only; None if the path is not followed."""
+    for top in marker.paths:
+        if paths.is_inside(path, top) or (with_all_below and paths.is_inside(top, path)):
+            return (
+                f"{top} is read-only, because this cluster is a standby of {marker.source}: write to the source "
+                "cluster. If the source is lost, fail over with `raftfs follow --to URL --promote`"
+            )
+    return None
+
+
+class Following:
+    """Changes the marker, refuses other changes of the followed paths, and carries out ``NoteLag``."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+        self._db, self._meta = db, meta
+        self.reload()
+
+    def reload(self) -> None:
+        """Read the marker again, as commands were undone."""
+        self._stored = load_marker(self._db) if self._meta.version >= FOLLOWING_SINCE else None
+        self.is_read_only = self._stored is not None and is_read_only(self._db, self._stored.marker)
+        self._is_hidden = self.is_read_only and shown_revision(self._db) is not None
+
+    def check(self, command: Command) -> None:
+        """Refuse a command that would change what only replicators may change. Only needed if ``is_read_only``."""
+        for path, with_all_below in _changed(command):
+            self.check_change(path, with_all_below=with_all_below)
+        if isinstance(command, commands.Forget):
+            # The exceptions cover only old versions: ``Forgetting`` calls ``check_change`` before it changes the tree.
+            is_excepted = command.as_replicator or self._meta.version < OWNERS_SINCE
+            if self._is_hidden or not is_excepted:
+                self.check_change(command.path, advice="" if is_excepted else FORGET_ADVICE)
+
+    def check_change(self, path: str, *, with_all_below: bool = True, advice: str = "") -> None:
+        """Refuse a change of this path by another client than a replicator."""
+        if self._stored is None or not self.is_read_only:
+            return
+        marker = self._stored.marker
+        if (refusal := why_read_only(marker, path, with_all_below=with_all_below)) is not None:
+            raise Refused(Code.READ_ONLY, refusal + advice)
+        if self._is_hidden:
+            raise Refused(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
+
+    def check_marker(self, change: MarkerChange, operations: int) -> None:
+        """Refuse the marker of a transaction that has so many operations."""
+        marker, rules = change.marker, self._meta.rules
+        if change.present != (version := 0 if self._stored is None else self._stored.version):
+            raise Refused(
+                Code.PRECONDITION_FAILED,
+                f"the replication marker has version {version}, but {change.present} was expected",
+            )
+        _check_name(marker.source, self._meta)
+        if self._meta.version >= TIMELINES_SINCE:
+            for name in filter(None, (marker.source_identity, marker.timeline)):
+                _check_name(name, self._meta)
+        check_range("number of replicated paths", len(marker.paths), 1, rules.followed_paths_max)
+        for path in marker.paths:
+            check_path(path, rules)
+        for revision in (marker.revision, marker.goal):
+            check_range("revision of the source", revision or 0, 0, rules.followed_revision_max)
+        check_range("number of failed paths", len(change.failures or ()), 0, rules.failed_paths_max)
+        for failed in change.failures or ():
+            check_path(failed.path, rules)
+            check_range("length of a failure reason", len(failed.reason), 0, rules.failure_reason_characters_max)
+            check_range("number of failed files", failed.files, 0, rules.followed_revision_max)
+        for dated in change.dates:
+            check_range("index of a timestamped operation", dated.operation, 0, operations - 1)
+            for date in (dated.created_ms, dated.modified_ms):
+                check_range("date", date, 0, rules.clock_ms_max)
+
+    def change(self, change: MarkerChange, before: int, done: Sequence[Done]) -> None:
+        """Store the marker and the dates of a transaction that was carried out. ``before``: the revision before it."""
+        self._db.executemany(
+            "UPDATE version SET created_ms = ?, modified_ms = ? WHERE inode = ? AND rev_from = ? AND rev_from > ?",
+            [
+                (one.created_ms, one.modified_ms, done[one.operation].inode, done[one.operation].revision, before)
+                for one in change.dates
+            ],
+        )
+        if change.is_hidden:
+            self._db.execute(
+                "INSERT OR IGNORE INTO snapshot VALUES (?, ?, ?, NULL)", (SHOWN, before, self._meta.clock_ms)
+            )
+        elif (kept := shown_revision(self._db)) is not None:
+            release(self._db, SHOWN, kept)
+        shown = shown_revision(self._db)
+        fields = msgspec.structs.astuple(change.marker)
+        if self._meta.version < TIMELINES_SINCE:  # releases that know only format 4 drop the later fields
+            fields = fields[: Marker.__struct_fields__.index("source_identity")]
+        row = (change.present + 1, _encode(fields), self._meta.revision if shown is None else shown)
+        self._db.execute("REPLACE INTO marker VALUES (1, ?, ?, ?)", row)
+        if change.copied is not None:
+            self._db.execute("REPLACE INTO copied VALUES (1, ?)", (_encode(change.copied),))
+        if change.failures is not None:
+            self._db.execute("DELETE FROM failed_path")
+            self._db.executemany(
+                "REPLACE INTO failed_path VALUES (?, ?, ?)", map(msgspec.structs.astuple, change.failures)
+            )
+        self.reload()
+
+    def note_lag(self, command: NoteLag) -> Result:
+        rules, key = self._meta.rules, (command.source, command.target)
+        for name in key:
+            _check_name(name, self._meta)
+        if (lag := command.lag) is None:
+            self._db.execute("DELETE FROM lag WHERE source = ? AND target = ?", key)
+            return Result(Code.OK, self._meta.revision)
+        numbers = (lag.ms, lag.revisions, lag.size)
+        for number in numbers:
+            check_range("lag", number, 0, rules.followed_revision_max)
+        failed_files = max(0, min(lag.failed_files, rules.followed_revision_max))
+        since_format_5 = (lag.is_diverged, failed_files) if self._meta.version >= TIMELINES_SINCE else ()
+        row = (*key, *numbers, self._meta.clock_ms, *since_format_5)
+        self._db.execute(f"REPLACE INTO lag VALUES ({', '.join('?' * len(row))})", row)
+        self._db.execute(
+            "DELETE FROM lag WHERE (source, target) NOT IN"
+            " (SELECT source, target FROM lag ORDER BY time_ms DESC, source, target LIMIT ?)",
+            (rules.lag_reports_max,),
+        )
+        return Result(Code.OK, self._meta.revision)
+
+
+def _check_name(name: str, meta: Meta) -> None:
+    check_range("length of a site name", len(name.encode()), 1, meta.rules.site_name_bytes_max)
+
+
+def _changed(command: Command) -> Iterator[tuple[str, bool]]:
+    """Yield the paths that a command changes, each with whether that may change all below it."""
+    match command:
+        case commands.Transaction(marker=None):
+            for operation in command.operations:
+                yield from _changed(operation)
+        case commands.MakeDirectory() | commands.SetMetadata():
+            yield command.path, False
+        case commands.CommitFile() | commands.Append() | commands.Remove():
+            yield command.path, True
+        case commands.PatchFile():
+            yield command.file.path, True
+        case commands.Rename():
+            yield from ((command.source, True), (command.target, True))
+        case commands.Copy():
+            yield command.target, True
+        case commands.Undelete():
+            yield command.target or command.path, True
+        case commands.UploadBegin() if command.plan is not None:  # before its bytes are sent in vain
+            yield command.path, True

@@ -1,0 +1,377 @@
+"""The commands that change the tree: checks that each may be carried out, and writes its rows.
+
+Every method checks first and writes afterwards: once the first row is written, the command cannot be refused any more.
+It takes its new revision between the two, so a refused command does not change the revision either.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from raftfs import paths
+from raftfs.disk.file_attributes import CTIME
+from raftfs.server.state.chunks.uploads import Uploads
+from raftfs.server.state.commands import (
+    Append,
+    Code,
+    CommitFile,
+    MakeDirectory,
+    Remove,
+    Result,
+    SetMetadata,
+    Source,
+    Stat,
+)
+from raftfs.server.state.files.attributes import OWNERSHIP_SINCE, after_metadata_change, after_write
+from raftfs.server.state.files.quotas import NOTHING, Amount, Quotas
+from raftfs.server.state.queries.deleted_entries import REMOVALS_SINCE, note_removal
+from raftfs.server.state.rejections import Refused, check_content_type, check_metadata, check_path, check_range
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.batch_insert import NewRows
+from raftfs.server.state.storage.contents import Contents
+from raftfs.server.state.storage.namespace import Version
+from raftfs.server.state.storage.packs import Database
+from raftfs.server.state.storage.schema import ROOT_INODE, Meta
+
+_DIRECTORIES_CACHED_MAX = 4096
+
+
+class ResolvedPath(NamedTuple):
+    """A path, as it is in the tree now.
+
+    ``chain``: the inodes from the root to the deepest directory above the path that exists. ``missing``: names of the
+    directories between that one and the path that do not exist. ``name``: the last name of the path. ``present``: the
+    file or directory at the path, None if there is none.
+    """
+
+    chain: tuple[int, ...]
+    missing: list[str]
+    name: str
+    present: Version | None
+
+    @property
+    def done(self) -> Code:
+        """The result code of a command that has put a file or directory at this path."""
+        return Code.CREATED if self.present is None else Code.REPLACED
+
+
+class Tree:
+    """The present tree, which commands read and change. ``meta``: the state machine's counters, shared with all of its
+    parts."""
+
+    def __init__(
+        self, db: Database, meta: Meta, rows: NewRows, uploads: Uploads, contents: Contents, quotas: Quotas
+    ) -> None:
+        self.db = db
+        self.meta = meta
+        self._rows = rows
+        self.contents = contents
+        self.quotas = quotas
+        self._uploads = uploads
+        self.copied = 0  # how many files, directories and pieces of files the present command has copied
+        self.is_replicating = False  # during a replicator's transaction, whose files are exact copies
+        self._directories: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it; a cache
+
+    def clear_cache(self) -> None:
+        """Empty the cache, as a directory was moved or removed, or commands are undone."""
+        self._directories.clear()
+
+    def make_directory(self, command: MakeDirectory) -> Result:
+        check_path(command.path, self.meta.rules)
+        if command.path == paths.ROOT:
+            present: Version | None = namespace.version(self.db, ROOT_INODE)
+        else:
+            resolved = self.resolve(command.path, command.parents)
+            present = resolved.present
+        if present is not None:
+            if not (command.exist_ok and present.is_directory):
+                raise Refused(Code.ALREADY_EXISTS, f"{command.path} already exists")
+            return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
+        revision = self.meta.next_revision()
+        made = self.add_directory(self.make_parents(resolved, revision)[-1], resolved.name, revision)
+        return Result(Code.CREATED, revision, namespace.to_stat(command.path, made))
+
+    def commit_file(self, command: CommitFile) -> Result:
+        check_path(command.path, self.meta.rules)
+        check_metadata(command.metadata, self.meta.rules)
+        self.check_content(command)
+        _refuse_root(command.path)
+        parent, name = paths.split(command.path)
+        chain = self._directories.get(parent)
+        if chain is None or command.sources or (chain[-1], name) in self._rows.names:
+            self._rows.insert()  # the command reads some of those that wait
+        elif self._rows.ahead.lookup(parent, chain[-1], name) is None and self._needs_no_check(command):
+            return self._add_file(command, chain, name)
+        return self.commit(command, self.check_commit(command), self.take_content(command))
+
+    def check_commit(self, command: CommitFile) -> ResolvedPath:
+        """Refuse a new version that the tree does not allow; return where its file is or will be."""
+        _refuse_root(command.path)
+        resolved = self.resolve(command.path, command.parents)
+        old = resolved.present
+        if old is not None and old.is_directory:
+            raise Refused(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
+        if command.if_match is not None:
+            check_match(command.path, old, command.if_match)
+        if command.if_absent and old is not None:
+            raise Refused(Code.PRECONDITION_FAILED, f"{command.path} already exists")
+        self.check_room(command.path, resolved, Amount(1, command.size))
+        self.metadata_after(command.metadata, command.content_type, old)
+        for source in command.sources:
+            self._check_source(source)
+        if command.upload is not None:
+            self._uploads.check_complete(command.upload, command.size)
+        return resolved
+
+    def commit(self, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
+        """Make a new version that was checked, with this content."""
+        old, revision = resolved.present, self.meta.next_revision()
+        metadata = self.metadata_after(command.metadata, command.content_type, old)
+        new = Version(
+            inode=old.inode if old else self.meta.next_inode(),
+            rev_from=revision,
+            size=command.size,
+            created_ms=old.created_ms if old else self.meta.clock_ms,
+            modified_ms=self.meta.clock_ms,
+            content=content,
+            content_type=command.content_type,
+            metadata=namespace.encode_metadata(metadata),
+        )
+        self.put_version(resolved, new, revision)
+        return Result(resolved.done, revision, namespace.to_stat(command.path, new))
+
+    def metadata_after(self, given: dict[str, str], content_type: str | None, old: Version | None) -> dict[str, str]:
+        """Return the metadata of a file that is written over ``old``. Refuses if what it inherits does not fit."""
+        if self.meta.version < OWNERSHIP_SINCE or self.is_replicating:
+            return given
+        metadata = after_write(given, content_type, old)
+        if metadata is not given:
+            try:
+                check_metadata(metadata, self.meta.rules)
+            except Refused as refused:
+                raise Refused(refused.code, f"including the file's mode, owner and group, {refused.detail}") from None
+        return metadata
+
+    def copied_over(self, original: Version, old: Version | None) -> Version:
+        """Return ``original`` with what its copy inherits from the file ``old``; the same object if that is nothing."""
+        if old is None or old.is_directory:
+            return original
+        given = namespace.decode_metadata(original.metadata)[0]
+        metadata = self.metadata_after(given, original.content_type, old)
+        return original if metadata == given else original._replace(metadata=namespace.encode_metadata(metadata))
+
+    def _needs_no_check(self, command: CommitFile) -> bool:
+        """Return True if a new file with right content can be made in any case."""
+        return command.data is not None and command.if_match is None and not self.quotas.exist
+
+    def _add_file(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
+        """Add a new file to an existing directory, as most commands do. The end of ``commit_file`` does the same, and
+        much more slowly."""
+        meta, now, size = self.meta, self.meta.clock_ms, command.size
+        revision, inode, content_type = meta.next_revision(), meta.next_inode(), command.content_type
+        kept = command.metadata and self.metadata_after(command.metadata, content_type, None)
+        content, metadata = self.take_content(command), namespace.encode_metadata(kept)
+        self._rows.add("version", (inode, revision, size, now, now, content, content_type, metadata))
+        self._rows.add("dirent", (chain[-1], name, inode, revision))
+        self._rows.names.add((chain[-1], name))
+        self.quotas.add(chain, Amount(1, size))
+        stat = Stat(command.path, False, inode, size, revision, now, now, content_type, kept)
+        return Result(Code.CREATED, revision, stat)
+
+    def _check_source(self, source: Source) -> None:
+        """Refuse if a file from which the new one was composed has changed."""
+        check_path(source.path, self.meta.rules)
+        present = namespace.find(self.db, source.path)
+        if present is None or present.rev_from != source.revision:
+            raise Refused(
+                Code.SOURCE_CHANGED, f"{source.path} has changed and is no longer at revision {source.revision}"
+            )
+
+    def check_content(self, command: CommitFile | Append) -> None:
+        """Refuse bytes, a size or a content type that a file cannot have."""
+        rules = self.meta.rules
+        check_range("size", command.size, 0, rules.file_bytes_max)
+        check_content_type(command.content_type, rules)
+        if (command.data is None) == (command.upload is None):
+            raise Refused(Code.INVALID, "a file's content must be either inline data or an upload")
+        if command.data is not None:
+            check_range("size of inline content", len(command.data), 0, rules.inline_bytes_max)
+            if len(command.data) != command.size:
+                raise Refused(Code.INVALID, f"inline content has {len(command.data)} bytes, not {command.size}")
+
+    def take_content(self, command: CommitFile | Append) -> int:
+        """Return the id of a content with the command's bytes, which no version has yet. Ends the command's upload."""
+        if command.upload is not None:
+            return self._uploads.finish(command.upload)
+        assert command.data is not None
+        return self.add_content(command.data)
+
+    def add_content(self, data: bytes) -> int:
+        """Return the id of a new small content."""
+        content = self.meta.next_content()
+        self._rows.add("content", (content, self.contents.packs.add(content, data)))
+        return content
+
+    def remove(self, command: Remove) -> Result:
+        check_path(command.path, self.meta.rules)
+        if command.kind not in ("file", "directory", "any"):
+            raise Refused(Code.INVALID, f"kind {command.kind!r} is not file, directory or any")
+        if command.path == paths.ROOT:
+            raise Refused(Code.INVALID, "the root directory cannot be deleted")
+        resolved = self.resolve(command.path, parents=False)
+        present = require(command.path, resolved.present)
+        if present.is_directory and command.kind == "file":
+            raise Refused(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
+        if not present.is_directory and command.kind == "directory":
+            raise Refused(Code.NOT_A_DIRECTORY, f"{command.path} is a file")
+        if command.if_match is not None:
+            check_match(command.path, present, command.if_match)
+        if present.is_directory and not command.recursive and not namespace.is_empty(self.db, present.inode):
+            raise Refused(Code.NOT_EMPTY, f"directory {command.path} is not empty")
+        revision = self.meta.next_revision()
+        self.end_name(resolved, revision)
+        if self.meta.version >= REMOVALS_SINCE:
+            note_removal(self.db, revision, command.path)
+        return Result(Code.OK, revision, namespace.to_stat(command.path, present))
+
+    def set_metadata(self, command: SetMetadata) -> Result:
+        check_path(command.path, self.meta.rules)
+        check_metadata(command.metadata, self.meta.rules)
+        if command.path == paths.ROOT:
+            present = namespace.version(self.db, ROOT_INODE)
+        else:
+            present = require(command.path, self.resolve(command.path, parents=False).present)
+        content_type = present.content_type
+        if command.content_type is not None:
+            if present.is_directory:
+                raise Refused(Code.INVALID, f"{command.path} is a directory and has no content type")
+            check_content_type(command.content_type, self.meta.rules)
+            content_type = command.content_type
+        if command.if_match is not None:
+            check_match(command.path, present, command.if_match)
+        old, contents_rev = namespace.decode_metadata(present.metadata)
+        merged = {**old, **command.metadata}
+        metadata = {key: value for key, value in merged.items() if value is not None}
+        check_metadata(metadata, self.meta.rules)
+        if (content_type, metadata) == (present.content_type, old):
+            return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
+        if CTIME not in command.metadata:
+            metadata = after_metadata_change(metadata, self.meta.version)
+        new = present._replace(rev_from=self.meta.next_revision(), content_type=content_type)
+        if present.is_directory or not self.meta.rules.metadata_leave_contents:
+            new = new._replace(modified_ms=self.meta.clock_ms, metadata=namespace.encode_metadata(metadata))
+        else:
+            new = new._replace(metadata=namespace.encode_metadata(metadata, contents_rev or present.rev_from))
+        self.contents.share(new.content)
+        namespace.replace_version(self.db, new, self.meta.clock_ms)
+        return Result(Code.OK, new.rev_from, namespace.to_stat(command.path, new))
+
+    def resolve(self, path: str, parents: bool) -> ResolvedPath:
+        """Find out where ``path`` (not the root) is or would be. Refuses a path below a file, and without ``parents`` a
+        path below a missing directory."""
+        parent, name = paths.split(path)
+        chain = self._directories.get(parent)
+        missing: list[str] = []
+        if chain is None:
+            chain, missing = self._walk(parent)
+            if missing and not parents:
+                raise Refused(Code.NOT_FOUND, f"there is no directory {parent}")
+        present = None
+        if not missing:
+            inode = namespace.lookup(self.db, chain[-1], name)
+            present = None if inode is None else namespace.version(self.db, inode)
+        return ResolvedPath(chain, missing, name, present)
+
+    def _walk(self, directory: str) -> tuple[tuple[int, ...], list[str]]:
+        """Return the inodes from the root to the deepest existing directory on this path, and the missing names."""
+        names = paths.components(directory)
+        chain = [ROOT_INODE]
+        for name in names:
+            inode = namespace.lookup(self.db, chain[-1], name)
+            if inode is None:
+                break
+            chain.append(inode)
+        missing = names[len(chain) - 1 :]
+        if not namespace.version(self.db, chain[-1]).is_directory:
+            raise Refused(Code.NOT_A_DIRECTORY, f"/{'/'.join(names[: len(chain) - 1])} is a file")
+        if not missing:
+            if len(self._directories) >= _DIRECTORIES_CACHED_MAX:
+                self._directories.clear()
+            self._directories[directory] = tuple(chain)
+        return tuple(chain), missing
+
+    def check_room(self, path: str, resolved: ResolvedPath, amount: Amount, source: ResolvedPath | None = None) -> None:
+        """Refuse if a quota does not allow to put ``amount`` at a path, in place of what is there. ``source``: the path
+        from which it is moved, None if it is new."""
+        replaced = NOTHING if resolved.present is None else self.quotas.of(resolved.present)
+        self.quotas.check(path, resolved.chain, amount.minus(replaced), () if source is None else source.chain)
+
+    def make_parents(self, resolved: ResolvedPath, revision: int) -> tuple[int, ...]:
+        """Make the missing directories above a path; return the inodes from the root to its parent."""
+        chain = resolved.chain
+        for name in resolved.missing:
+            chain = (*chain, self.add_directory(chain[-1], name, revision).inode)
+        return chain
+
+    def add_directory(self, parent: int, name: str, revision: int, metadata: bytes | None = None) -> Version:
+        """Add a new directory to the directory ``parent``."""
+        now = self.meta.clock_ms
+        made = Version(self.meta.next_inode(), revision, 0, now, now, None, None, metadata)
+        namespace.add_version(self.db, made)
+        namespace.add_name(self.db, parent, name, made.inode, revision)
+        return made
+
+    def count_copied(self, number: int, refusal: str) -> None:
+        """Count ``number`` more copied entries. Refuses, with the text ``refusal``, if the command copies too many:
+        every node has to do that in a single transaction."""
+        self.copied += number
+        if self.copied > self.meta.rules.copy_entries_max:
+            raise Refused(Code.INVALID, refusal)
+
+    def put_version(self, resolved: ResolvedPath, new: Version, revision: int) -> None:
+        """Give the file at a path its new version, or add a new file."""
+        if resolved.present is not None:
+            self.quotas.add(resolved.chain, Amount(0, new.size - resolved.present.size))
+            namespace.replace_version(self.db, new, self.meta.clock_ms)
+            return
+        chain = self.make_parents(resolved, revision)
+        self.quotas.add(chain, Amount(1, new.size))
+        self._rows.add("version", new)
+        self._rows.add("dirent", (chain[-1], resolved.name, new.inode, revision))
+        self._rows.names.add((chain[-1], resolved.name))
+
+    def add_name(self, resolved: ResolvedPath, new: Version, revision: int) -> None:
+        """Add a name at a path for an inode that has none."""
+        chain = self.make_parents(resolved, revision)
+        self.quotas.add(chain, self.quotas.of(new))
+        namespace.add_name(self.db, chain[-1], resolved.name, new.inode, revision)
+
+    def end_name(self, resolved: ResolvedPath, revision: int, *, moved: bool = False) -> None:
+        """End the name at a path: its file or directory is removed, or ``moved`` to another name."""
+        assert resolved.present is not None
+        self.quotas.add(resolved.chain, NOTHING.minus(self.quotas.of(resolved.present)))
+        namespace.end_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
+        if resolved.present.is_directory:
+            self.clear_cache()
+
+
+def _refuse_root(path: str) -> None:
+    if path == paths.ROOT:
+        raise Refused(Code.IS_A_DIRECTORY, "/ is a directory")
+
+
+def require(path: str, present: Version | None) -> Version:
+    """Refuse if there is nothing at ``path``."""
+    if present is None:
+        raise Refused(Code.NOT_FOUND, f"{path} does not exist")
+    return present
+
+
+def check_match(path: str, present: Version | None, revision: int) -> None:
+    """Refuse unless the file or directory at ``path`` has this ``revision``."""
+    if present is None:
+        raise Refused(Code.PRECONDITION_FAILED, f"{path} does not exist, but revision {revision} was expected")
+    if present.rev_from != revision:
+        raise Refused(
+            Code.PRECONDITION_FAILED, f"{path} has revision {present.rev_from}, but revision {revision} was expected"
+        )

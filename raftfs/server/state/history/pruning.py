@@ -1,0 +1,357 @@
+"""The command ``Prune``: deletes history that the settings do not keep, a limited number of rows each time.
+
+Past rows (old versions and names) are judged twice, each time in the order of the revisions at which they ended:
+
+- *By age*: rows that ended longer ago than history is kept are deleted. Revisions before ``oldest`` cannot be read any
+  more.
+- *By number*: when a version has ended, the file may have one old version too many. The oldest one is then deleted,
+  even if its revisions can still be read otherwise. From the revision ``whole`` on, no row is missing.
+
+Versions with different bytes are counted separately from those that differ only in metadata, so that a file whose
+metadata change often keeps its old contents. Rows that a snapshot shows stay, and are judged again when the snapshot is
+deleted. A forgotten version (see ``forgetting``) is always deleted.
+
+The removal of a directory only ends its name. The rows below it stay live until the name is pruned; then they end, too,
+at the revision at which the directory was removed, and are judged by that.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from raftfs.server.state.commands import Code, Prune, Result
+from raftfs.server.state.files.quotas import Quotas
+from raftfs.server.state.files.snapshots import Snapshots
+from raftfs.server.state.history.settings import load_settings
+from raftfs.server.state.queries.deleted_entries import forget_removals
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.contents import Contents
+from raftfs.server.state.storage.forgotten import (
+    FORGOTTEN_SINCE,
+    delete_unreadable,
+    delete_waiting,
+    has_forgotten,
+    has_unreadable,
+)
+from raftfs.server.state.storage.namespace import PRUNED_INODE
+from raftfs.server.state.storage.revision_spans import forget_revision_spans
+from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+from raftfs.server.state.storage.time_index import MINUTES_SINCE, forget_minutes
+
+_ENDINGS = (
+    "SELECT rev_from, rev_to, ended_ms, inode, NULL, parent, name, gone FROM dirent_past"
+    " WHERE rev_to > :after AND rev_to <= :until UNION ALL"
+    " SELECT rev_from, rev_to, ended_ms, inode, content, NULL, NULL, 0 FROM version_past"
+    " WHERE rev_to > :after AND rev_to <= :until ORDER BY rev_to LIMIT :limit"
+)
+
+# A file whose last version was forgotten does not count as removed: an older version may have replaced it.
+_WHOLE = " AND (gone OR inode = 0 OR EXISTS (SELECT 1 FROM version WHERE inode = d.inode))"
+_UNFORGOTTEN = " AND NOT EXISTS (SELECT 1 FROM forgotten WHERE inode = p.inode AND revision = p.rev_from)"
+
+
+_Past = tuple[int, int, int | None, int]
+"""A past version: ``rev_from``, ``rev_to``, ``content``, ``size``."""
+
+
+class _Ending(NamedTuple):
+    """A past row: a name if ``name`` is set, with ``parent``, and ``gone`` as in the schema; otherwise a version."""
+
+    rev_from: int
+    rev_to: int
+    ended_ms: int
+    inode: int
+    content: int | None
+    parent: int | None
+    name: str | None
+    gone: int
+
+
+class _Cutoffs(NamedTuple):
+    """Times in ms: rows that ended by then are judged by age, or by number."""
+
+    age: int
+    number: int
+
+
+def _cutoffs(db: sqlite3.Connection, now_ms: int, rules: Rules) -> _Cutoffs:
+    kept_s = load_settings(db, rules)["history_age_s"]
+    # A client that reads at a revision can go on for a while, even if the file changes a hundred times a second.
+    read_s = min(kept_s, rules.history_read_s)
+    return _Cutoffs(now_ms - kept_s * 1000, now_ms - read_s * 1000)
+
+
+def is_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
+    """Return True if a Prune at this time would do anything."""
+    waiting = (
+        "SELECT EXISTS (SELECT 1 FROM content_freed) OR EXISTS (SELECT 1 FROM directory_gone)"
+        " OR EXISTS (SELECT 1 FROM snapshot WHERE expires_at_ms <= ?)"
+        " OR COALESCE((SELECT last FROM jump ORDER BY first LIMIT 1) <= (SELECT oldest FROM pruning), 0)"
+    )
+    if db.execute(waiting, (now_ms,)).fetchone()[0] or (has_forgotten(db) and has_unreadable(db)):
+        return True
+    cutoffs = _cutoffs(db, now_ms, rules)
+    oldest, by_age, by_number = db.execute("SELECT oldest, by_age, by_number FROM pruning").fetchone()
+    first = next(_endings(db, by_age, 1), None)
+    if first is not None and (first.ended_ms <= cutoffs.age or first.rev_to <= oldest):
+        return True
+    first = next(_endings(db, by_number, 1), None)
+    return first is not None and first.ended_ms <= cutoffs.number
+
+
+def _endings(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_Ending]:
+    """Return past rows that ended after the revision ``after``, in the order in which they ended: about ``limit``, but
+    all of the last revision among them."""
+    rows = db.execute(_ENDINGS, {"after": after, "until": INTEGER_MAX, "limit": limit}).fetchall()
+    if len(rows) == limit:
+        last = rows[-1][1]
+        whole = db.execute(_ENDINGS, {"after": last - 1, "until": last, "limit": -1}).fetchall()
+        rows = [row for row in rows if row[1] < last] + whole
+    return map(_Ending._make, rows)
+
+
+class Pruning:
+    """Carries out ``Prune``."""
+
+    def __init__(
+        self, db: sqlite3.Connection, meta: Meta, contents: Contents, snapshots: Snapshots, quotas: Quotas
+    ) -> None:
+        self._db, self._meta, self._contents, self._snapshots = db, meta, contents, snapshots
+        self._quotas = quotas
+
+    def prune(self, _command: Prune) -> Result:
+        rules = self._meta.rules
+        expired = self._snapshots.expire()
+        cutoffs = _cutoffs(self._db, self._meta.clock_ms, rules)
+        step = _Step(self._db, self._meta.version, self._contents, self._quotas, rules)
+        step.free_contents()
+        step.empty_directories()
+        step.judge_by_age(cutoffs.age)
+        step.judge_by_number(cutoffs.number, load_settings(self._db, rules)["history_versions"])
+        step.store()
+        step.forget_revision_spans()
+        step.forget_what_was_forgotten()
+        return Result(Code.OK, self._meta.revision, pruned=expired + step.done)
+
+
+class _Step:
+    """The work of one command. ``done`` counts the rows that it has processed."""
+
+    def __init__(self, db: sqlite3.Connection, version: int, contents: Contents, quotas: Quotas, rules: Rules) -> None:
+        self._db, self._version, self._rules = db, version, rules
+        self._contents, self._quotas = contents, quotas
+        self._snapshot_revisions = sorted(row[0] for row in db.execute("SELECT revision FROM snapshot"))
+        self._oldest, self._whole, self._by_age, self._by_number = db.execute(
+            "SELECT oldest, whole, by_age, by_number FROM pruning"
+        ).fetchone()
+        self._has_forgotten = has_forgotten(db)
+        self.done = 0
+
+    @property
+    def _rows_left(self) -> int:
+        """The number of rows that this command may still process."""
+        return max(0, self._rules.prune_rows_max - self.done)
+
+    def store(self) -> None:
+        self._db.execute(
+            "UPDATE pruning SET oldest = ?, whole = ?, by_age = ?, by_number = ?",
+            (self._oldest, self._whole, self._by_age, self._by_number),
+        )
+        if self._version >= MINUTES_SINCE:
+            forget_minutes(self._db, self._oldest)
+            forget_removals(self._db, self._oldest)
+
+    def forget_revision_spans(self) -> None:
+        self.done += forget_revision_spans(self._db, self._rows_left)
+
+    def forget_what_was_forgotten(self) -> None:
+        if self._has_forgotten:
+            self.done += delete_unreadable(self._db, self._rows_left)
+
+    def free_contents(self) -> None:
+        """Delete chunks and appended bytes of contents that no version refers to."""
+        self.done += self._contents.free(self._rows_left)
+
+    def empty_directories(self) -> None:
+        """End the names and inodes below removed directories whose own names have been pruned."""
+        while self._rows_left:
+            directory = self._db.execute("SELECT * FROM directory_gone ORDER BY inode LIMIT 1").fetchone()
+            if directory is None:
+                return
+            parent, rev_to, ended_ms = directory
+            children = self._db.execute(
+                "SELECT name, inode, rev_from FROM dirent WHERE parent = ? ORDER BY name LIMIT ?",
+                (parent, self._rows_left),
+            ).fetchall()
+            if len(children) < self._rows_left:
+                self._db.execute("DELETE FROM directory_gone WHERE inode = ?", (parent,))
+            for name, inode, rev_from in children:
+                self._db.execute("DELETE FROM dirent WHERE parent = ? AND name = ?", (parent, name))
+                if self._is_in_snapshot(rev_from, rev_to):
+                    row = (parent, name, inode, rev_from, rev_to, ended_ms, 0)
+                    self._db.execute("INSERT INTO dirent_past VALUES (?, ?, ?, ?, ?, ?, ?)", row)
+                self._end_inode(inode, rev_to, ended_ms)
+            self.done += len(children) + 1
+
+    def judge_by_age(self, cutoff_ms: int) -> None:
+        """Delete rows that ended by ``cutoff_ms``, unless a snapshot shows them."""
+        if not self._rows_left:
+            return
+        for ending in _endings(self._db, self._by_age, self._rows_left):
+            if ending.ended_ms > cutoff_ms and ending.rev_to > self._oldest:
+                break
+            self._prune_row(ending)
+            self._by_age = ending.rev_to
+            self._oldest = max(self._oldest, ending.rev_to)
+            self._whole = max(self._whole, self._oldest)
+            self.done += 1
+
+    def judge_by_number(self, cutoff_ms: int, versions: int) -> None:
+        """For each row that ended by ``cutoff_ms``, delete old versions of the same file or name beyond
+        ``versions``."""
+        if not self._rows_left:
+            return
+        for ending in _endings(self._db, self._by_number, self._rows_left):
+            if ending.ended_ms > cutoff_ms:
+                break
+            if ending.name is None:
+                if not self._drop_forgotten(ending):
+                    self._drop_oldest_version(ending, versions)
+            else:
+                self._drop_oldest_name(ending, versions)
+            self._by_number = ending.rev_to
+            self.done += 1
+
+    def _is_in_snapshot(self, rev_from: int, rev_to: int) -> bool:
+        """Return True if there is a snapshot of a revision from ``rev_from`` up to, not including, ``rev_to``."""
+        at = bisect_left(self._snapshot_revisions, rev_from)
+        return at < len(self._snapshot_revisions) and self._snapshot_revisions[at] < rev_to
+
+    def _prune_row(self, ending: _Ending) -> None:
+        """Delete a row that is too old, or keep it only for a snapshot."""
+        kept = self._is_in_snapshot(ending.rev_from, ending.rev_to)
+        if ending.name is None:
+            if not kept:
+                self._drop_version(ending.inode, ending.rev_from, ending.content)
+            return
+        if ending.gone:
+            self._end_inode(ending.inode, ending.rev_to, ending.ended_ms)
+        row = (ending.parent, ending.name, ending.rev_from)
+        if not kept:
+            self._db.execute("DELETE FROM dirent_past WHERE parent = ? AND name = ? AND rev_from = ?", row)
+        elif ending.gone:
+            self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", row)
+
+    def _end_inode(self, inode: int, rev_to: int, ended_ms: int) -> None:
+        """End the last version of a removed inode, which was still live: move it to the past if a snapshot shows it, or
+        delete it."""
+        last = namespace.version(self._db, inode)
+        self._db.execute("DELETE FROM version WHERE inode = ?", (inode,))
+        if self._is_in_snapshot(last.rev_from, rev_to):
+            self._db.execute(
+                "INSERT INTO version_past VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*last, rev_to, ended_ms)
+            )
+        else:
+            self._contents.release(last.content)
+        if last.is_directory:
+            self._quotas.drop(inode)
+            self._db.execute("INSERT INTO directory_gone VALUES (?, ?, ?)", (inode, rev_to, ended_ms))
+
+    def _drop_version(self, inode: int, rev_from: int, content: int | None) -> None:
+        self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, rev_from))
+        self._contents.release(content)
+
+    def _drop_forgotten(self, ending: _Ending) -> bool:
+        """Delete a version that was forgotten, unless a snapshot still shows it. Returns True if it was deleted; then
+        it does not count for the number."""
+        if not self._has_forgotten or self._is_in_snapshot(ending.rev_from, ending.rev_to):
+            return False
+        if not delete_waiting(self._db, ending.inode, ending.rev_from):
+            return False
+        self._drop_version(ending.inode, ending.rev_from, ending.content)
+        self._whole = max(self._whole, ending.rev_to)
+        return True
+
+    def _drop_oldest_version(self, newest: _Ending, versions: int) -> None:
+        """Delete past versions of an inode, up to ``newest``, beyond the number ``versions``."""
+        counted = _UNFORGOTTEN if self._has_forgotten else ""
+        query = (
+            f"SELECT rev_from, rev_to, content, size FROM version_past p WHERE inode = ? AND rev_from <= ?{counted}"
+            " ORDER BY rev_from DESC LIMIT ? OFFSET ?"
+        )
+        beyond = self._db.execute(query, (newest.inode, newest.rev_from, 1, versions)).fetchall()
+        if beyond and self._rules.metadata_leave_contents:
+            following = self._db.execute(
+                "SELECT content, size FROM version WHERE inode = :inode AND rev_from = :at UNION ALL"
+                " SELECT content, size FROM version_past WHERE inode = :inode AND rev_from = :at",
+                {"inode": newest.inode, "at": newest.rev_to},
+            ).fetchone()
+            rows = self._db.execute(query, (newest.inode, newest.rev_from, -1, 0)).fetchall()
+            beyond = _too_many(rows, versions, following)
+        for rev_from, rev_to, content, _ in beyond:
+            if not self._is_in_snapshot(rev_from, rev_to):
+                self._drop_version(newest.inode, rev_from, content)
+                self._whole = max(self._whole, rev_to)
+
+    def _drop_oldest_name(self, newest: _Ending, versions: int) -> None:
+        """Delete the oldest file that had this name, up to ``newest``, if there are more than ``versions``. Directories
+        stay until they are too old."""
+        counted = _WHOLE if self._version >= FORGOTTEN_SINCE else ""
+        row = self._db.execute(
+            "SELECT inode, rev_from, rev_to, ended_ms, gone FROM dirent_past d WHERE parent = ? AND name = ?"
+            f" AND rev_from <= ?{counted} ORDER BY rev_from DESC LIMIT 1 OFFSET ?",
+            (newest.parent, newest.name, newest.rev_from, versions),
+        ).fetchone()
+        if row is None or row[0] == PRUNED_INODE or self._is_in_snapshot(row[1], row[2]):
+            return
+        inode, rev_from, rev_to, ended_ms, gone = row
+        if gone:
+            if namespace.version(self._db, inode).is_directory:
+                return
+            self._end_inode(inode, rev_to, ended_ms)
+            older = self._db.execute("SELECT rev_from, rev_to, content FROM version_past WHERE inode = ?", (inode,))
+            for version in older.fetchall():
+                if not self._is_in_snapshot(version[0], version[1]):
+                    self._drop_version(inode, version[0], version[2])
+        self._mark_pruned(newest, rev_from, rev_to, ended_ms)
+        self._whole = max(self._whole, rev_to)
+
+    def _mark_pruned(self, slot: _Ending, rev_from: int, rev_to: int, ended_ms: int) -> None:
+        """Replace a past name by one that means PRUNED_INODE, so that reads at its revisions raise Pruned. If the name
+        before it is such a one already, extend that instead, unless a snapshot lies between them, which must stay
+        readable."""
+        place = (slot.parent, slot.name)
+        self._db.execute("DELETE FROM dirent_past WHERE parent = ? AND name = ? AND rev_from = ?", (*place, rev_from))
+        before = self._db.execute(
+            "SELECT rev_from, inode FROM dirent_past WHERE parent = ? AND name = ? AND rev_from < ?"
+            " ORDER BY rev_from DESC LIMIT 1",
+            (*place, rev_from),
+        ).fetchone()
+        if before is not None and before[1] == PRUNED_INODE and not self._is_in_snapshot(before[0], rev_to):
+            self._db.execute(
+                "UPDATE dirent_past SET rev_to = ?, ended_ms = ? WHERE parent = ? AND name = ? AND rev_from = ?",
+                (rev_to, ended_ms, *place, before[0]),
+            )
+        else:
+            row = (*place, PRUNED_INODE, rev_from, rev_to, ended_ms, 0)
+            self._db.execute("INSERT INTO dirent_past VALUES (?, ?, ?, ?, ?, ?, ?)", row)
+
+
+def _too_many(rows: list[_Past], versions: int, following: tuple[int | None, int] | None) -> list[_Past]:
+    """Return the past versions of a file that are too many: beyond ``versions`` with the same bytes, and those whose
+    bytes come after ``versions`` other contents. ``rows``: all of them, the newest first. ``following``: content and
+    size of the version after them, whose bytes do not count as old."""
+    found, beyond = Counter[tuple[int | None, int]](), []
+    for row in rows:
+        contents = row[2:]
+        is_old = contents != following and contents not in found
+        if found[contents] >= versions or (is_old and len(found.keys() - {following}) >= versions):
+            beyond.append(row)
+        else:
+            found[contents] += 1
+    return beyond

@@ -1,0 +1,113 @@
+"""The command ``Undelete``: brings back a removed file or directory, or an older version.
+
+The rows of a file or directory that was removed stay live until they are pruned, so it only gets a name again, whatever
+its size, and is the same as before. Everything else is copied from history, as ``Copy`` does: an older revision, a part
+of a directory that was removed as a whole, or a file that was moved away or has already been brought back. So is
+a file that the client may not change at its old path, as forgetting its versions at the new path would otherwise remove
+them from the history of the old one.
+"""
+
+from __future__ import annotations
+
+from raftfs import paths
+from raftfs.errors import Pruned
+from raftfs.server.state.access.tokens import is_permitted
+from raftfs.server.state.commands import Code, Result, Undelete
+from raftfs.server.state.files.rename_and_copy import Moves, check_target
+from raftfs.server.state.files.snapshots import check_kept
+from raftfs.server.state.files.standby import is_replicated
+from raftfs.server.state.files.tree import ResolvedPath, Tree, require
+from raftfs.server.state.formats import OWNERS_SINCE
+from raftfs.server.state.queries.path_history import name_bindings
+from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE, has_forgotten, load_forgotten
+from raftfs.server.state.storage.namespace import PRUNED_INODE, Version
+from raftfs.server.state.storage.revision_spans import last_shown_before, visible_revision
+from raftfs.server.state.storage.schema import INTEGER_MAX
+
+
+class Restoring:
+    """Carries out ``Undelete``."""
+
+    def __init__(self, tree: Tree, moves: Moves) -> None:
+        self._tree, self._moves = tree, moves
+        self._db, self._meta = tree.db, tree.meta
+
+    def undelete(self, command: Undelete) -> Result:
+        target = command.path if command.target is None else command.target
+        check_path(command.path, self._meta.rules)
+        check_path(target, self._meta.rules)
+        if paths.ROOT in (command.path, target):
+            raise Refused(Code.INVALID, "the root directory cannot be undeleted or replaced")
+        try:
+            return self._restore(command, target)
+        except Pruned as error:
+            raise Refused(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
+
+    def _restore(self, command: Undelete, target: str) -> Result:
+        if command.revision is None:
+            revision = self._last_revision(command.path)
+        else:
+            check_range("revision", command.revision, 0, self._meta.revision)
+            revision = visible_revision(self._db, command.revision)
+        check_kept(self._db, revision)
+        found = require(f"{command.path} at revision {revision}", namespace.find(self._db, command.path, revision))
+        resolved = self._tree.resolve(target, command.parents)
+        check_target(command.path, found, target, resolved.present, replace=command.replace)
+        place = self._place_of_removed(command.path, revision) if self._may_change(command.path) else None
+        if place is None:
+            restored = self._moves.add_copy(target, found, resolved, revision)
+        else:
+            self._tree.check_room(target, resolved, self._tree.quotas.of(found))
+            restored = self._restore_name(found, place, resolved)
+        return Result(resolved.done, self._meta.revision, namespace.to_stat(target, restored))
+
+    def _may_change(self, path: str) -> bool:
+        if self._meta.version < OWNERS_SINCE:
+            return True
+        return is_permitted(self._db, self._meta.token, "writer", path) and not is_replicated(self._db, path)
+
+    def _last_revision(self, path: str) -> int:
+        """Return the last revision at which the path had a file or directory that was removed or replaced since. Raises
+        Pruned, Refused."""
+        oldest = self._db.execute("SELECT oldest FROM pruning").fetchone()[0]
+        forgotten = load_forgotten(self._db, path) if has_forgotten(self._db) else {}
+        is_exact = self._meta.version >= FORGOTTEN_SINCE
+        for looked_at, stay in enumerate(name_bindings(self._db, path, all_pruned=is_exact)):
+            if looked_at >= self._meta.rules.undelete_rows_max:
+                raise Refused(
+                    Code.INVALID, f"the history of {path} is too long to search: specify the revision to restore"
+                )
+            if stay is not None and stay.until != INTEGER_MAX:
+                if is_exact and last_shown_before(self._db, stay.until) < stay.since:
+                    continue  # the same command made and removed it, so no read ever showed it
+                last = namespace.version_at(self._db, stay.inode, stay.until - 1) if forgotten else None
+                if last is not None and last.rev_from in forgotten and stay.until <= forgotten[last.rev_from].until:
+                    raise Pruned("its last version was permanently deleted; specify the revision to restore")
+                # A stay that only a snapshot keeps need not be the last one.
+                if stay.inode == PRUNED_INODE or stay.until <= oldest:
+                    raise Pruned("its last version was pruned from the history; specify the revision to restore")
+                return stay.until - 1
+        raise Refused(Code.NOT_FOUND, f"the history contains no deleted file or directory at {path}")
+
+    def _place_of_removed(self, path: str, revision: int) -> tuple[int, str, int] | None:
+        """Return the past name (parent, name, rev_from) of a file or directory that was removed right after
+        ``revision``, and whose rows are still live. None if there is none."""
+        parent, name = paths.split(path)
+        directory = namespace.find(self._db, parent, revision)
+        assert directory is not None, "something was found in it"
+        row: tuple[int, str, int] | None = self._db.execute(
+            "SELECT parent, name, rev_from FROM dirent_past WHERE parent = ? AND name = ? AND rev_to = ? AND gone",
+            (directory.inode, name, revision + 1),
+        ).fetchone()
+        return row
+
+    def _restore_name(self, found: Version, place: tuple[int, str, int], resolved: ResolvedPath) -> Version:
+        """Give a removed file or directory a name again."""
+        revision = self._meta.next_revision()
+        if resolved.present is not None:
+            self._tree.end_name(resolved, revision)
+        self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", place)
+        self._tree.add_name(resolved, found, revision)
+        return found

@@ -1,0 +1,128 @@
+"""Leases: locks with a time limit and a fencing token, each held by one client at a time.
+
+Each time a lease is acquired, its holder gets a fencing token, a number greater than all earlier ones (Kleppmann, "How
+to do distributed locking", 2016). A command that names a lease is carried out only if its token is that of the present
+holder and the lease has not expired, by the state's time. So a client that was suspended, and does not know that it has
+lost its lease, cannot change anything.
+
+A lease that has expired cannot be renewed, even if no other client has acquired it since.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+from raftfs import paths
+from raftfs.server.state.access.tokens import is_permitted
+from raftfs.server.state.commands import Code, LeaseAcquire, LeaseRelease, LeaseRenew, Result
+from raftfs.server.state.lease_claims import Claim, Lease
+from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.schema import Meta
+
+ANOTHER_CLIENT: Final = "another client"
+"""Replaces the holder of a lease for callers that may not read the lease's name."""
+
+_COLUMNS: Final = "name, token, holder, acquired_ms, expires_at_ms"
+
+
+def find_lease(db: sqlite3.Connection, name: str, now_ms: int) -> Lease | None:
+    """Return the lease ``name``; None if it has no holder at the time ``now_ms``."""
+    row = db.execute(f"SELECT {_COLUMNS} FROM lease WHERE name = ? AND expires_at_ms > ?", (name, now_ms)).fetchone()
+    return None if row is None else Lease(*row)
+
+
+def list_leases(db: sqlite3.Connection, now_ms: int) -> list[Lease]:
+    """Return all leases that have a holder at the time ``now_ms``, by name."""
+    rows = db.execute(f"SELECT {_COLUMNS} FROM lease WHERE expires_at_ms > ? ORDER BY name", (now_ms,))
+    return [Lease(*row) for row in rows]
+
+
+class Leases:
+    """Carries out the commands for leases, which do not change the tree's revision."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+        self._db = db
+        self._meta = meta
+
+    def extend(self, ms: int) -> None:
+        """Extend all leases that have not expired."""
+        self._db.execute(
+            "UPDATE lease SET expires_at_ms = expires_at_ms + ? WHERE expires_at_ms > ?", (ms, self._meta.clock_ms)
+        )
+
+    def check(self, claim: Claim) -> Lease:
+        """Refuse a command whose client does not hold the lease any more; return the lease."""
+        found = find_lease(self._db, claim.name, self._meta.clock_ms)
+        if found is None or found.token != claim.token:
+            now = (
+                "nobody holds it now"
+                if found is None
+                else f"{found.holder} holds it now, with fencing token {found.token}"
+            )
+            raise Refused(
+                Code.LEASE_LOST,
+                f"lease {claim.name} with fencing token {claim.token} has expired or was released; {now}",
+            )
+        return found
+
+    def holder_of(self, token: int) -> str:
+        """Return the holder of the lease with this fencing token, as an error message may show it to the caller."""
+        name, holder = self._db.execute("SELECT name, holder FROM lease WHERE token = ?", (token,)).fetchone()
+        return str(holder) if is_permitted(self._db, self._meta.token, "reader", name) else ANOTHER_CLIENT
+
+    def acquire(self, command: LeaseAcquire) -> Result:
+        now_ms, rules = self._meta.clock_ms, self._meta.rules
+        _check(command, rules)
+        present = find_lease(self._db, command.name, now_ms)
+        if present is not None:
+            left_s = (present.expires_at_ms - now_ms) / 1000
+            raise Refused(
+                Code.LEASE_HELD,
+                f"{present.holder} holds the lease {command.name}, which expires in {left_s:.1f} s unless it is "
+                "renewed",
+            )
+        (count,) = self._db.execute("SELECT count(*) FROM lease WHERE expires_at_ms > ?", (now_ms,)).fetchone()
+        if count >= rules.leases_max:
+            raise Refused(Code.INVALID, f"the limit of {rules.leases_max} leases has been reached: release some")
+        self._db.execute("DELETE FROM lease WHERE expires_at_ms <= ?", (now_ms,))
+        self._db.execute(
+            "INSERT INTO lease (name, holder, acquired_ms, expires_at_ms) VALUES (?, ?, ?, ?)",
+            (command.name, command.holder, now_ms, now_ms + command.ttl_ms),
+        )
+        taken = find_lease(self._db, command.name, now_ms)
+        return Result(Code.CREATED, self._meta.revision, lease=taken)
+
+    def renew(self, command: LeaseRenew) -> Result:
+        _check_ttl(command.ttl_ms, self._meta.rules)
+        present = self.check(Claim(command.name, command.token))
+        ends_ms = self._meta.clock_ms + command.ttl_ms
+        self._db.execute("UPDATE lease SET expires_at_ms = ? WHERE token = ?", (ends_ms, present.token))
+        return Result(Code.OK, self._meta.revision, lease=find_lease(self._db, command.name, self._meta.clock_ms))
+
+    def release(self, command: LeaseRelease) -> Result:
+        if command.token is not None:
+            self.check(Claim(command.name, command.token))
+        elif find_lease(self._db, command.name, self._meta.clock_ms) is None:
+            raise Refused(Code.NOT_FOUND, f"there is no lease {command.name}")
+        self._db.execute("DELETE FROM lease WHERE name = ?", (command.name,))
+        return Result(Code.OK, self._meta.revision)
+
+
+def _check(command: LeaseAcquire, rules: Rules) -> None:
+    check_path(command.name, rules)
+    if command.name == paths.ROOT:
+        raise Refused(Code.INVALID, "a lease needs a name")
+    _check_ttl(command.ttl_ms, rules)
+    size = len(command.holder.encode())
+    if not 0 < size <= rules.lease_holder_bytes_max or rules.control.search(command.holder):
+        raise Refused(
+            Code.INVALID,
+            f"the name of a lease holder must be 1 to {rules.lease_holder_bytes_max} bytes long, without control "
+            "characters",
+        )
+
+
+def _check_ttl(ttl_ms: int, rules: Rules) -> None:
+    check_range("ttl_ms", ttl_ms, rules.lease_ms_min, rules.lease_ms_max)

@@ -1,0 +1,38 @@
+"""The keys under which locks and delegations are stored, in the column ``path`` of their tables.
+
+A lock on a path has that path as its key. Since format 5, a lock can be on a file instead. Its key is ``#INODE``, so it
+follows the file through renames and outlives its name. Both kinds exclude each other while the file is at the path.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+from raftfs.server.state.commands import LockSet
+from raftfs.server.state.formats import FIELDS_SINCE
+from raftfs.server.state.storage import namespace
+
+INODE_LOCKS_SINCE: Final = FIELDS_SINCE[LockSet]["inode"]
+
+_INODE: Final = "#"
+
+
+def lock_key(path: str, inode: int | None) -> str:
+    return path if inode is None else f"{_INODE}{inode}"
+
+
+def parse_lock_key(key: str) -> tuple[str, int | None]:
+    """Return (path, None) or ("", inode)."""
+    return ("", int(key.removeprefix(_INODE))) if key.startswith(_INODE) else (key, None)
+
+
+def conflicting_keys(db: sqlite3.Connection, version: int, path: str, inode: int | None) -> list[str]:
+    """Return the keys whose locks can conflict with a request, its own first. ``version``: the active format."""
+    keys = [lock_key(path, inode)]
+    if version >= INODE_LOCKS_SINCE and (present := namespace.find(db, path)) is not None:
+        if inode is None:
+            keys.append(lock_key(path, present.inode))
+        elif inode == present.inode:
+            keys.append(path)
+    return keys

@@ -1,0 +1,264 @@
+"""Ownership: which token created each lease, share, token, quota and snapshot, and the rules that depend on it.
+
+- A token cannot end or change the locks of another token's lease unless it may write to the locked files, nor another
+  token's snapshot unless it administers the whole tree.
+- Cluster-wide limits are shared fairly: an *account* gets another lease, lock, share, token, quota or snapshot only
+  while it has fewer than remain free. So one account gets at most half of a limit. An account is a token together with
+  the tokens that it created as the administrator of a subtree.
+
+Objects created before format 5 have no owner, except shares, whose owners are found by name when the format switches.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final
+
+from raftfs import paths
+from raftfs.server.state.access.shares import find_share
+from raftfs.server.state.access.tokens import allows, find_token, grants_of, is_permitted
+from raftfs.server.state.commands import (
+    Code,
+    Delegate,
+    GiveBack,
+    LeaseAcquire,
+    LeaseRelease,
+    LeaseRenew,
+    LockSet,
+    Result,
+    SetQuota,
+    ShareCreate,
+    SnapshotCreate,
+    SnapshotDelete,
+    TokenCreate,
+    TokenRevoke,
+)
+from raftfs.server.state.files.snapshots import HELD
+from raftfs.server.state.formats import OWNERS_SINCE
+from raftfs.server.state.locking.leases import Leases, find_lease
+from raftfs.server.state.locking.lock_keys import lock_key, parse_lock_key
+from raftfs.server.state.rejections import Refused, check_range
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+
+Handler = Callable[[Any], Result]
+
+_KEYS: Final = {
+    "lease": "SELECT token AS key FROM lease WHERE expires_at_ms > :now",
+    "share": "SELECT id AS key FROM share WHERE coalesce(expires_at_ms > :now, 1)"
+    " AND (inode IS NULL OR inode IN (SELECT inode FROM version))",
+    "token": "SELECT id AS key FROM token WHERE coalesce(expires_at_ms > :now, 1)",
+    "quota": "SELECT inode AS key FROM quota",
+    "snapshot": f"SELECT name AS key FROM snapshot WHERE name NOT GLOB '{HELD}*'",
+}
+"""Kind of object, which is also its table → a query for the keys of those that count towards its limit."""
+_KEY_COLUMNS: Final = {"lease": "token", "share": "id", "token": "id", "quota": "inode", "snapshot": "name"}
+_LOCKS: Final = (
+    "SELECT token AS key FROM (SELECT token FROM lock UNION ALL SELECT token FROM delegation)"
+    " JOIN lease USING (token) WHERE expires_at_ms > :now"
+)
+
+
+class Owners:
+    """Checks commands against the owners of what they change, and records the owners of new objects."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta, leases: Leases) -> None:
+        self._db, self._meta, self._leases = db, meta, leases
+
+    def guard(self, handlers: Mapping[type, Handler]) -> dict[type, Handler]:
+        """Return the handlers of commands, with the checks of this module around those that need them."""
+        guards: dict[type, Callable[[Any, Handler], Result]] = {
+            LeaseAcquire: self._acquire_lease, LeaseRenew: self._change_lease, LeaseRelease: self._change_lease,
+            LockSet: self._set_lock, Delegate: self._delegate, GiveBack: self._give_back,
+            ShareCreate: self._create_share, TokenCreate: self._create_token, TokenRevoke: self._revoke_token,
+            SetQuota: self._set_quota, SnapshotCreate: self._change_snapshot, SnapshotDelete: self._change_snapshot,
+        }  # fmt: skip
+        return {**handlers, **{kind: partial(self._run, guard, handlers[kind]) for kind, guard in guards.items()}}
+
+    def _run(self, guard: Callable[[Any, Handler], Result], handler: Handler, command: object) -> Result:
+        return guard(command, handler) if self._meta.version >= OWNERS_SINCE else handler(command)
+
+    # Leases and locks
+
+    def _acquire_lease(self, command: LeaseAcquire, handler: Handler) -> Result:
+        if self._is_limited() and find_lease(self._db, command.name, self._meta.clock_ms) is None:
+            self._require_room("lease", self._meta.rules.leases_max)
+        result = handler(command)
+        assert result.lease is not None, "the handler returns the new lease"
+        self._record("lease", result.lease.token)
+        return result
+
+    def _change_lease(self, command: LeaseRenew | LeaseRelease, handler: Handler) -> Result:
+        """The locks of a lease end with it, and a renewal can shorten it."""
+        found = find_lease(self._db, command.name, self._meta.clock_ms)
+        if found is not None and command.token in (None, found.token):
+            self._protect_locks(found.token)
+        return handler(command)
+
+    def _set_lock(self, command: LockSet, handler: Handler) -> Result:
+        self._protect_file(command)
+        for number in (command.owner, command.start, command.stop):
+            check_range("owner, start or stop of a lock", number, 0, INTEGER_MAX)
+        if self._is_limited() and (command.kind != "none" or self._splits_a_lock(command)):
+            self._require_room("lock", self._meta.rules.leases_max, command.lease.token)
+        return handler(command)
+
+    def _delegate(self, command: Delegate, handler: Handler) -> Result:
+        self._protect_file(command)
+        if self._is_limited():
+            self._require_room("lock", self._meta.rules.leases_max, command.lease.token)
+        return handler(command)
+
+    def _give_back(self, command: GiveBack, handler: Handler) -> Result:
+        """The delegate has granted these locks already, so they may exceed its fair share, by a quarter of the
+        limit."""
+        self._protect_file(command)
+        if command.locks and self._is_limited():
+            most = self._meta.rules.leases_max
+            self._require_room("lock", most + most // 2 - len(command.locks), command.lease.token)
+        return handler(command)
+
+    def _protect_file(self, command: LockSet | Delegate | GiveBack) -> None:
+        lease = self._leases.check(command.lease)
+        self._protect_locks(lease.token, lock_key(command.path, command.inode))
+
+    def _protect_locks(self, lease: int, key: str | None = None) -> None:
+        """Refuse unless the lease is the caller's own, or the caller may write to the files that it has locked (with
+        ``key``: to that file, see ``lock_keys``)."""
+        owner = self._owner("lease", lease)
+        if not self._meta.token or owner == self._meta.token:
+            return
+        # A lease without an owner may be the caller's, so only its write locks are protected.
+        rows = self._db.execute(
+            "SELECT path FROM lock WHERE token = :lease AND (is_write OR :owned) AND coalesce(path = :key, 1)"
+            " UNION SELECT path FROM delegation WHERE token = :lease AND :key IS NULL",
+            {"lease": lease, "owned": owner is not None, "key": key},
+        ).fetchall()
+        keys = [key] if key is not None and owner is not None else [each for (each,) in rows]
+        needed = {parse_lock_key(each)[0] for each in keys}
+        if "" in needed:  # the path of an inode is not stored: it may be anywhere in the owner's scope
+            needed.remove("")
+            if owner is not None:
+                needed |= {grant.prefix for grant in grants_of(self._db, owner)} if owner else {paths.ROOT}
+        grants = grants_of(self._db, self._meta.token)
+        if not all(allows(grants, "writer", path) for path in needed):
+            raise Refused(
+                Code.FORBIDDEN,
+                "another client acquired this lease: changing its locks requires the writer role for all files that "
+                "it may have locked",
+            )
+
+    def _splits_a_lock(self, command: LockSet) -> bool:
+        """Return True if unlocking the range turns one lock into two."""
+        found = self._db.execute(
+            "SELECT 1 FROM lock WHERE path = ? AND token = ? AND owner = ? AND start < ? AND stop > ?",
+            (lock_key(command.path, command.inode), command.lease.token, command.owner, command.start, command.stop),
+        )
+        return found.fetchone() is not None
+
+    # Shares, tokens, quotas and snapshots
+
+    def _create_share(self, command: ShareCreate, handler: Handler) -> Result:
+        """The limit also applies to administrators. Only clients of a cluster without access control have no name."""
+        if (self._meta.token or command.maker) and find_share(self._db, name=command.name) is None:
+            self._require_room("share", self._meta.rules.shares_max)
+        result = handler(command)
+        if result.code is Code.CREATED and (share := find_share(self._db, name=command.name)) is not None:
+            self._record("share", share.id)
+        return result
+
+    def _create_token(self, command: TokenCreate, handler: Handler) -> Result:
+        is_limited = self._is_limited()
+        if is_limited and find_token(self._db, name=command.name) is None:
+            self._require_room("token", self._meta.rules.tokens_max)
+        result = handler(command)
+        if is_limited and result.code is Code.CREATED and (token := find_token(self._db, name=command.name)):
+            self._record("token", token.id)
+        return result
+
+    def _revoke_token(self, command: TokenRevoke, handler: Handler) -> Result:
+        """The name may have been given to another token since the leader checked the caller's permissions."""
+        if (found := find_token(self._db, name=command.name)) is not None:
+            prefixes = [grant.prefix for grant in found.grants] or [paths.ROOT]
+            if not all(is_permitted(self._db, self._meta.token, "admin", prefix) for prefix in prefixes):
+                raise Refused(Code.FORBIDDEN, "revoking a token requires the admin role for all of its paths")
+        return handler(command)
+
+    def _set_quota(self, command: SetQuota, handler: Handler) -> Result:
+        found = namespace.find(self._db, command.path)
+        if found is None or (command.files, command.bytes) == (None, None):
+            return handler(command)
+        is_new = self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (found.inode,)).fetchone() is None
+        if is_new and self._is_limited():
+            self._require_room("quota", self._meta.rules.quotas_max)
+        result = handler(command)
+        if is_new:
+            self._record("quota", found.inode)
+        return result
+
+    def _change_snapshot(self, command: SnapshotCreate | SnapshotDelete, handler: Handler) -> Result:
+        """Besides administrators, readers of the whole tree get here, with the snapshots that protect their backups."""
+        if self._is_limited():
+            if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
+                if isinstance(command, SnapshotCreate):
+                    self._require_room("snapshot", self._meta.rules.snapshots_max)
+            elif self._owner("snapshot", command.name) not in (None, self._meta.token):
+                raise Refused(
+                    Code.FORBIDDEN, f"another client created snapshot {command.name!r}: changing it requires admin:/"
+                )
+        result = handler(command)
+        if result.code is Code.CREATED:
+            self._record("snapshot", command.name)
+        return result
+
+    # The table
+
+    def _is_limited(self) -> bool:
+        return not is_permitted(self._db, self._meta.token, "admin", paths.ROOT)
+
+    def _owner(self, kind: str, key: int | str) -> int | None:
+        row = self._db.execute("SELECT token FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
+        return None if row is None else int(row[0])
+
+    def _account_of(self, kind: str, key: int) -> int | None:
+        row = self._db.execute("SELECT account FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
+        return None if row is None else int(row[0])
+
+    def _account(self) -> int:
+        """Return the caller's account."""
+        return self._account_of("token", self._meta.token) or self._meta.token
+
+    def _record(self, kind: str, key: int | str) -> None:
+        """Record that the caller owns a new object, and delete the rows of objects of this kind that are gone."""
+        self._db.execute("REPLACE INTO owner VALUES (?, ?, ?, ?)", (kind, key, self._meta.token, self._account()))
+        self._db.execute(
+            f"DELETE FROM owner WHERE kind = ? AND key NOT IN (SELECT {_KEY_COLUMNS[kind]} FROM {kind})", (kind,)
+        )
+
+    def _require_room(self, kind: str, most: int, lease: int | None = None) -> None:
+        """Refuse unless the caller's account has fewer objects of this kind than remain free of ``most``. Locks and
+        delegations count for the account of their ``lease``."""
+        if 2 * self._count_rows(kind) < most:
+            return
+        keys, owned, account = (
+            (_KEYS[kind], kind, self._account())
+            if lease is None
+            else (_LOCKS, "lease", self._account_of("lease", lease))
+        )
+        total, held = self._db.execute(
+            f"SELECT count(*), count(*) FILTER (WHERE account IS :account) FROM ({keys}) AS live"
+            " LEFT JOIN owner ON kind = :kind AND owner.key = +live.key",
+            {"now": self._meta.clock_ms, "kind": owned, "account": account},
+        ).fetchone()
+        if held and held >= most - total:
+            raise Refused(
+                Code.INVALID, f"this token has {held} {kind}s, and the rest of the cluster's limit is reserved for "
+                f"other tokens: remove {kind}s that are no longer needed",
+            )  # fmt: skip
+
+    def _count_rows(self, kind: str) -> int:
+        """Return an upper bound of the number of objects, which is much cheaper than the number."""
+        tables = ("lock", "delegation") if kind == "lock" else (kind,)
+        return sum(self._db.execute(f"SELECT count(*) FROM {table}").fetchone()[0] for table in tables)

@@ -1,0 +1,144 @@
+"""Finds the files, old versions and uploads that use given chunks or contents, so that an operator learns
+what is lost with them.
+
+The tables have indexes from paths to chunks, but not back. So this reads them as a whole, once for each level of
+directories; it is meant for a node that is not running.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Iterable, Set
+from typing import Literal, NamedTuple
+
+from raftfs.server.state.storage.patches import has_patches
+from raftfs.server.state.storage.schema import ROOT_INODE
+
+_VERSIONS = (
+    "SELECT inode, rev_from, size, content, 1 FROM version WHERE content IS NOT NULL UNION ALL"
+    " SELECT inode, rev_from, size, content, 0 FROM version_past WHERE content IS NOT NULL"
+)
+_NAMES = (
+    "SELECT inode, parent, name, rev_from, NULL FROM dirent UNION ALL"
+    " SELECT inode, parent, name, rev_from, rev_to FROM dirent_past"
+)
+
+
+class ChunkUse(NamedTuple):
+    """A file, an old version or an unfinished upload that uses some of the given chunks.
+
+    ``path``: where the file is, or was. ``size``: its length in bytes. ``revision``: that of its last change, 0 for an
+    upload. ``chunks``: how many of its chunks are among the given ones; ``chunk_bytes``: the sum of their lengths.
+    """
+
+    kind: Literal["file", "version", "upload"]
+    path: str
+    size: int
+    revision: int
+    chunks: int
+    chunk_bytes: int
+
+
+class _Name(NamedTuple):
+    """A name that an inode has or had: from revision ``rev_from`` up to, not including, ``rev_to`` (None: still)."""
+
+    parent: int
+    name: str
+    rev_from: int
+    rev_to: int | None
+
+
+def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUse]:
+    """Return all uses of the chunks with these digests, sorted by kind and path. Versions that differ only in metadata
+    are listed each."""
+    places: dict[int, list[tuple[int, int]]] = {}
+    for content, offset, digest, length in db.execute("SELECT content, offset, digest, length FROM content_chunk"):
+        if digest in digests:
+            places.setdefault(content, []).append((offset, length))
+    return sorted(use for _, use in _find_uses(db, places))
+
+
+def find_content_uses(db: sqlite3.Connection, contents: Iterable[int]) -> dict[int, list[ChunkUse]]:
+    """Return the uses of each of these small contents: the first bytes of files, or patches."""
+    wanted = set(contents)
+    users = {content: {content} for content in wanted}  # content of a version → the wanted ones that it shows
+    if has_patches(db):
+        shown = (
+            "SELECT patched.content, base FROM patched JOIN series ON id = series UNION ALL"
+            " SELECT patched.content, patch.content FROM patch JOIN patched USING (series)"
+            " WHERE patch.content IN (SELECT value FROM json_each(?)) AND patch.content <= last"
+        )
+        for user, content in db.execute(shown, (json.dumps([*wanted]),)):
+            if content in wanted:
+                users.setdefault(user, set()).add(content)
+    found: dict[int, list[ChunkUse]] = {}
+    for user, use in sorted(_find_uses(db, {user: [(0, 1)] for user in users}), key=lambda pair: pair[1]):
+        for content in users.get(user, ()):
+            found.setdefault(content, []).append(use)
+    return found
+
+
+def _find_uses(db: sqlite3.Connection, places: dict[int, list[tuple[int, int]]]) -> list[tuple[int, ChunkUse]]:
+    """Return the uses of some bytes, each with its content. ``places``: content → (offset, length) of these bytes."""
+    if has_patches(db):
+        for content, base, size in db.execute("SELECT content, base, size FROM patched JOIN series ON id = series"):
+            if base in places:
+                shown = [(offset, length) for offset, length in places[base] if offset < size]
+                places[content] = shown + places.get(content, [])
+    found = []
+    for inode, revision, size, content, live in db.execute(_VERSIONS):
+        # After appends, an old version shows only the beginning of the content.
+        lengths = [min(length, size - offset) for offset, length in places.get(content, ()) if offset < size]
+        if lengths:
+            found.append((inode, content, revision, size, live, lengths))
+    names = _names(db, {row[0] for row in found})
+    holders = []
+    for inode, content, revision, size, live, lengths in found:
+        path = _path(names, inode, None) if live else None
+        # An old version is listed under the path at which it was made, as it certainly had that one.
+        kind: Literal["file", "version"] = "version" if path is None else "file"
+        path = path or _path(names, inode, _first_named(names, inode, revision)) or f"inode {inode}"
+        holders.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
+    for upload, path, offset in db.execute("SELECT id, path, offset FROM upload"):
+        if upload in places:
+            lengths = [length for _, length in places[upload]]
+            holders.append((upload, ChunkUse("upload", path, offset, 0, len(lengths), sum(lengths))))
+    return holders
+
+
+def _names(db: sqlite3.Connection, inodes: Iterable[int]) -> dict[int, list[_Name]]:
+    """Return all names that these inodes and the directories above them have or had, by inode."""
+    names: dict[int, list[_Name]] = {}
+    wanted = set(inodes)
+    while wanted:
+        for inode, *name in db.execute(_NAMES):
+            if inode in wanted:
+                names.setdefault(inode, []).append(_Name(*name))
+        above = {name.parent for inode in wanted for name in names.get(inode, ())}
+        wanted = above - names.keys() - {ROOT_INODE}
+    return names
+
+
+def _path(names: dict[int, list[_Name]], inode: int, revision: int | None) -> str | None:
+    """Return the path of an inode now, or at ``revision``; None if it has none."""
+    parts: list[str] = []
+    while inode != ROOT_INODE:
+        name = next((name for name in names.get(inode, ()) if _is_valid(name, revision)), None)
+        if name is None:
+            return None
+        parts.append(name.name)
+        inode = name.parent
+    return "/" + "/".join(reversed(parts))
+
+
+def _first_named(names: dict[int, list[_Name]], inode: int, revision: int) -> int:
+    """Return the first revision at which the version ``revision`` of an inode had a name. That may be later than
+    ``revision`` if the version was copied or brought back."""
+    return max(revision, min((name.rev_from for name in names.get(inode, ())), default=0))
+
+
+def _is_valid(name: _Name, revision: int | None) -> bool:
+    if revision is None:
+        return name.rev_to is None
+    return name.rev_from <= revision and (name.rev_to is None or revision < name.rev_to)

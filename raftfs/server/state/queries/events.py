@@ -1,0 +1,209 @@
+"""Events, the changes that a watch reports. The table has a row for each command that changed the tree, with all
+changes of that command.
+
+So a client never gets half of a command, and it can continue a watch after any revision, on any node. The oldest rows
+are deleted by number and by age, at the same entries of the log on every node.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftfs import limits, paths
+from raftfs.errors import InvalidRequest, Pruned
+from raftfs.server.state.commands import (
+    Append,
+    Code,
+    Command,
+    CommitFile,
+    Copy,
+    Forget,
+    MakeDirectory,
+    PatchFile,
+    Remove,
+    Rename,
+    Result,
+    SetMetadata,
+    Undelete,
+)
+from raftfs.server.state.storage.batch_insert import NewRows
+from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.time_index import MINUTES_SINCE, note_minute
+
+
+class Change(msgspec.Struct, frozen=True, array_like=True):
+    """A change of the file or directory at ``path``; of a directory, with all that is in it.
+
+    ``kind``:
+
+    - "created": a file or an empty directory
+    - "modified": the content of a file
+    - "metadata"
+    - "removed"
+    - "renamed" and "copied": from ``source``; None if that is outside the watched directory
+    - "restored": from history
+    - "reset": a directory above the watched one was removed, renamed, copied or restored, so the client has to list the
+      watched directory anew
+
+    ``replaced``: another file or directory was at ``path`` before, and is gone. The other fields are those of the
+    entry, as in Stat; after a removal, the last ones.
+    """
+
+    kind: str
+    path: str
+    is_directory: bool
+    size: int
+    revision: int
+    source: str | None = None
+    replaced: bool = False
+
+
+class MovedOut(Change, frozen=True):
+    """A "removed" or "reset" whose entries still exist, outside the watched directory. It is never stored."""
+
+
+class Event(NamedTuple):
+    """All changes of one command, which moved the tree from revision ``since`` to ``revision``. ``time_ms``: the
+    state's time of the command."""
+
+    revision: int
+    since: int
+    time_ms: int
+    changes: Sequence[Change]
+
+
+_WITH_ALL_IN_IT: Final = frozenset({"removed", "renamed", "copied", "restored"})  # kinds that change whole directories
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode: Final = msgspec.msgpack.Decoder(list[Change]).decode
+
+
+def describe(command: Command, result: Result) -> list[Change]:
+    """Return the changes that a command made, which moved the revision. Missing directories that it made above its path
+    are not listed."""
+    source, done = None, result.code
+    match command:
+        case CommitFile() | PatchFile() | Append():
+            kind, done = ("created" if done is Code.CREATED else "modified"), Code.OK
+        case MakeDirectory():
+            kind = "created"
+        case SetMetadata():
+            kind = "metadata"
+        case Remove():
+            kind = "removed"
+        case Rename():
+            kind, source = "renamed", command.source
+        case Copy() if done is Code.OK:  # the file kept its own mode or owner, so a replica cannot repeat the copy
+            kind = "modified"
+        case Copy():
+            kind, source = "copied", command.source
+        case Undelete():
+            kind = "restored"
+        case Forget():
+            kind = "removed" if done is Code.OK else "restored"
+        case _:
+            raise TypeError(f"{type(command).__name__} moved the revision, and nothing says what watchers are told")
+    stat = result.stat
+    assert stat is not None, "whatever changes the namespace answers with what it changed"
+    return [
+        Change(kind, stat.path, stat.is_directory, stat.size, stat.revision, source, replaced=done is Code.REPLACED)
+    ]
+
+
+def seen_from(changes: Sequence[Change], prefix: str) -> list[Change]:
+    """Return the changes as a client gets them that watches only ``prefix`` (a path in normal form) and all below
+    it."""
+    if prefix == paths.ROOT:
+        return list(changes)
+    return [seen for change in changes if (seen := _seen_from(change, prefix)) is not None]
+
+
+def _seen_from(change: Change, prefix: str) -> Change | None:
+    source = change.source
+    from_inside = source is not None and paths.is_inside(source, prefix)
+    if paths.is_inside(change.path, prefix):
+        if source is None or from_inside:
+            return change
+        return msgspec.structs.replace(change, kind="copied", source=None)
+    moved = change.kind == "renamed"
+    if moved and from_inside:
+        assert source is not None
+        return MovedOut("removed", source, change.is_directory, change.size, change.revision)
+    if moved and change.is_directory and source is not None and paths.is_inside(prefix, source):
+        return MovedOut("reset", prefix, is_directory=True, size=0, revision=0)
+    if paths.is_inside(prefix, change.path) and change.is_directory and change.kind in _WITH_ALL_IN_IT:
+        return Change("reset", prefix, is_directory=True, size=0, revision=0)
+    return None
+
+
+def read_events(db: sqlite3.Connection, since: int, current: int) -> list[Event]:
+    """Return the first events after revision ``since``, the oldest first: up to EVENTS_PAGE_MAX of them or about
+    EVENTS_PAGE_BYTES.
+
+    ``current``: the present revision. Raises Pruned if some events after ``since`` are not kept any more,
+    InvalidRequest if ``since`` is higher than the present revision.
+    """
+    if since > current:
+        raise InvalidRequest(f"revision {since} does not exist yet: this node has revisions 0 to {current}")
+    events: list[Event] = []
+    size = 0
+    query = "SELECT revision, since, time_ms, changes FROM event WHERE revision > ? ORDER BY revision LIMIT ?"
+    with closing(db.execute(query, (since, limits.EVENTS_PAGE_MAX))) as rows:
+        for revision, before, time_ms, changes in rows:
+            events.append(Event(revision, before, time_ms, _decode(changes)))
+            size += len(changes)
+            if size >= limits.EVENTS_PAGE_BYTES:
+                break
+    if events[0].since > since if events else current > since:
+        raise Pruned(
+            f"the events after revision {since} are no longer retained: list the current files, then watch from the "
+            "current revision"
+        )
+    return events
+
+
+def stored_events(db: sqlite3.Connection) -> Iterator[Event]:
+    """Yield all events that are kept, the oldest first."""
+    with closing(db.execute("SELECT revision, since, time_ms, changes FROM event ORDER BY revision")) as rows:
+        for revision, since, time_ms, changes in rows:
+            yield Event(revision, since, time_ms, _decode(changes))
+
+
+class Events:
+    """Adds and deletes the rows of the table."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta, rows: NewRows) -> None:
+        self._db, self._meta, self._rows = db, meta, rows
+        self.forget_times()
+
+    def forget_times(self) -> None:
+        """Look again whether the present minute is noted, and which row is the oldest one, as commands are undone or
+        the clock was set back."""
+        self._minute_end_ms = 0
+        self._oldest: tuple[int, int] | None = None  # its revision and time
+
+    def add(self, since: int, changes: Sequence[Change]) -> None:
+        """Store the changes of a command that moved the revision from ``since`` to the present one."""
+        row = (self._meta.revision, since, self._meta.clock_ms, _encode(changes))
+        self._rows.add("event", row)
+        if self._meta.version >= MINUTES_SINCE and self._meta.clock_ms >= self._minute_end_ms:
+            self._minute_end_ms = note_minute(self._db, self._meta.clock_ms, since)
+
+    def prune(self) -> None:
+        """Delete all rows beyond the number that is kept, and some of those that are too old. Called once for each
+        entry of the log."""
+        rules, last = self._meta.rules, self._meta.revision
+        if self._oldest is None or self._oldest[0] <= last - rules.events_max:
+            self._db.execute("DELETE FROM event WHERE revision <= ?", (last - rules.events_max,))
+            self._oldest = self._db.execute("SELECT revision, time_ms FROM event ORDER BY revision LIMIT 1").fetchone()
+        cutoff_ms, kept_from = self._meta.clock_ms - rules.event_age_ms_max, last - rules.events_min + 1
+        if self._oldest is not None and self._oldest[1] < cutoff_ms and self._oldest[0] < kept_from:
+            self._db.execute(
+                "DELETE FROM event WHERE revision < ? AND time_ms < ?",
+                (min(self._oldest[0] + rules.events_pruned_max, kept_from), cutoff_ms),
+            )
+            self._oldest = None

@@ -1,0 +1,254 @@
+"""The history of a path: all versions of files and directories that were there, the newest first.
+
+A path means different inodes over time, as each directory above it may have been replaced or moved. So each name in the
+path is looked up for each period in which the directory above it was there. Such a period is called a stay.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import msgspec
+
+from raftfs import limits, paths
+from raftfs.errors import Pruned
+from raftfs.server.state.commands import Stat
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.cancellation import check_cancelled
+from raftfs.server.state.storage.forgotten import has_forgotten, load_forgotten
+from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, Version
+from raftfs.server.state.storage.revision_spans import last_shown_before
+from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+
+_ROWS_AT_ONCE = 32
+
+
+class NameBinding(NamedTuple):
+    """A stay: from revision ``since`` up to, not including, ``until``, a name or path meant ``inode`` (PRUNED_INODE:
+    what it meant was pruned). If it still does, ``until`` is INTEGER_MAX and ``ended_ms`` None."""
+
+    inode: int
+    since: int
+    until: int
+    ended_ms: int | None
+
+
+class PastVersion(msgspec.Struct, frozen=True):
+    """A version that a path had from revision ``since`` up to, not including, ``until`` (None: it still has it).
+    ``ended_ms``: the time of ``until``. ``removed``: it was removed then, not replaced. ``at``: a revision at which it
+    can be read."""
+
+    stat: Stat
+    since: int
+    until: int | None
+    ended_ms: int | None
+    removed: bool
+    at: int
+
+
+class Removal(msgspec.Struct, frozen=True):
+    """The removal of a file: ``revision`` is the first one at which there was nothing at ``path``."""
+
+    path: str
+    revision: int
+    removed_ms: int
+
+
+class HistoryPage(msgspec.Struct, frozen=True):
+    """Versions of a path, the newest first, and the removals among them: each comes before the versions that are older.
+    ``next``: the argument ``before`` for the next page, None at the end."""
+
+    entries: list[PastVersion]
+    removals: list[Removal]
+    next: int | None = None
+
+
+class Held(NamedTuple):
+    """A version of a path, as it is in the database; the other fields are as in PastVersion."""
+
+    version: Version
+    since: int
+    until: int | None
+    ended_ms: int | None
+    removed: bool
+    at: int
+
+    @property
+    def revision(self) -> int:
+        return self.version.rev_from
+
+    @property
+    def is_file(self) -> bool:
+        return not self.version.is_directory
+
+    def to_past_version(self, path: str) -> PastVersion:
+        return PastVersion(
+            namespace.to_stat(path, self.version), self.since, self.until, self.ended_ms, self.removed, self.at
+        )
+
+
+def name_bindings(db: sqlite3.Connection, path: str, *, all_pruned: bool = False) -> Iterator[NameBinding | None]:
+    """Yield the stays at a path (not the root), the newest first.
+
+    Yields None for each directory that was looked into on the way, so that the caller can limit the work.
+    ``all_pruned``: also yield the stays of directories above the path that were pruned, so that it is not known what
+    the path meant.
+    """
+    names = paths.components(path)
+    levels = [_bindings_of(db, names[0], NameBinding(ROOT_INODE, 0, INTEGER_MAX, None))]
+    while levels:
+        stay = next(levels[-1], None)
+        if stay is None:
+            levels.pop()
+        elif len(levels) == len(names) or (all_pruned and stay.inode == PRUNED_INODE):
+            yield stay
+        else:
+            yield None
+            levels.append(_bindings_of(db, names[len(levels)], stay))
+
+
+def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> Iterator[NameBinding]:
+    """Yield what a name meant during a stay of the directory that it is in, the newest first."""
+    before = directory.until
+    while True:
+        check_cancelled()
+        rows = db.execute(
+            "SELECT inode, rev_from, :now, NULL FROM dirent"
+            " WHERE parent = :parent AND name = :name AND rev_from < :before UNION ALL"
+            " SELECT inode, rev_from, rev_to, ended_ms FROM dirent_past"
+            " WHERE parent = :parent AND name = :name AND rev_from < :before ORDER BY rev_from DESC LIMIT :rows",
+            {"parent": directory.inode, "name": name, "before": before, "rows": _ROWS_AT_ONCE, "now": INTEGER_MAX},
+        ).fetchall()
+        for row in rows:
+            stay = _clip(NameBinding(*row), directory)
+            if stay.until <= directory.since:
+                return
+            yield stay
+        if len(rows) < _ROWS_AT_ONCE:
+            return
+        before = rows[-1][1]
+
+
+def _clip(stay: NameBinding, outer: NameBinding) -> NameBinding:
+    """Return the part of a stay that lies within the stay ``outer``."""
+    since = max(stay.since, outer.since)
+    if stay.until <= outer.until:
+        return stay._replace(since=since)
+    return stay._replace(since=since, until=outer.until, ended_ms=outer.ended_ms)
+
+
+class Past:
+    """The history of paths, without versions that no client can read any more. ``current``: the present revision. The
+    command ``Forget`` uses it, so all nodes must compute the same."""
+
+    def __init__(self, db: sqlite3.Connection, current: int) -> None:
+        self._db, self._current = db, current
+        self._oldest = db.execute("SELECT oldest FROM pruning").fetchone()[0]  # older revisions need a snapshot
+        self._snapshot_revisions = [
+            row[0] for row in db.execute("SELECT revision FROM snapshot ORDER BY revision DESC")
+        ]
+        self._has_forgotten = has_forgotten(db)
+
+    def page(self, path: str, limit: int, before: int | None = None, *, only_files: bool = False) -> HistoryPage:
+        """Return a page of up to ``limit`` versions from before the revision ``before`` (None: from the newest on)."""
+        entries, removals, following = list[PastVersion](), list[Removal](), list[Removal]()
+        for looked_at, found in enumerate(self.history_of(path, before)):
+            if isinstance(found, Removal):
+                following.append(found)
+            elif isinstance(found, Held):
+                if only_files and not found.is_file:
+                    continue
+                if len(entries) == limit:
+                    return HistoryPage(entries, removals, entries[-1].since)
+                entries.append(found.to_past_version(path))
+                removals += following
+                following = []
+            elif found and looked_at >= limits.PAGE_SCAN_ENTRIES_MAX:
+                return HistoryPage(entries, removals, found)
+        return HistoryPage(entries, removals + following)
+
+    def history_of(self, path: str, before: int | None = None) -> Iterator[Held | Removal | int]:
+        """Yield versions and removals from before the revision ``before`` (None: all), the newest first.
+
+        A version that became the present one again, as later ones were forgotten, is listed at its original place.
+        Numbers in between are revisions: all that follows is older, so a caller that has looked long enough can return
+        that number as the start of the next page. 0 is no such revision.
+        """
+        forgotten = load_forgotten(self._db, path) if self._has_forgotten else {}
+        limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next newer stay began
+        whole = iter([NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)])
+        for stay in name_bindings(self._db, path) if path != paths.ROOT else whole:
+            if stay is None:
+                yield 0
+                continue
+            yield min(stay.until, limit)
+            if stay.until < limit and stay.until not in forgotten and self.shows_removal(path, stay, newer):
+                yield Removal(path, stay.until, stay.ended_ms or 0)
+            is_removed = stay.until not in (newer, INTEGER_MAX)
+            for held in self._versions_during(stay, limit, is_removed=is_removed):
+                hidden = forgotten.get(held.revision)
+                if hidden is not None and held.since < hidden.until:
+                    continue
+                since = hidden.since if hidden is not None and held.since == hidden.back else held.since
+                if since < limit:
+                    yield held._replace(since=since)
+            newer = stay.since
+
+    def shows_removal(self, path: str, stay: NameBinding, newer: int | None) -> bool:
+        """Return True if a stay ended with the removal of a file, and a read could have shown the path without a file
+        after that. ``newer``: the revision at which the next newer stay began, None if there is none."""
+        if stay.inode == PRUNED_INODE or stay.until in (newer, INTEGER_MAX):
+            return False
+        if stay.until <= self._oldest:  # the next stay may have been pruned
+            return False
+        if newer is not None and last_shown_before(self._db, newer) < stay.until:
+            return False
+        try:
+            return namespace.find(self._db, path, stay.until) is None and not is_directory(self._db, stay.inode)
+        except Pruned:
+            return False
+
+    def _readable(self, since: int, until: int) -> int | None:
+        """Return the last revision in [since, until) that can be read. None if reads never showed any of them, or all
+        of them are pruned or about to be."""
+        last = self._current if until > self._current else last_shown_before(self._db, until)
+        if last >= self._oldest:
+            return last if last >= since else None
+        return next((revision for revision in self._snapshot_revisions if since <= revision <= last), None)
+
+    def _versions_during(self, stay: NameBinding, limit: int, *, is_removed: bool) -> Iterator[Held]:
+        """Yield the readable versions of an inode during a stay, the newest first. ``limit``: only those that began
+        before this revision. ``is_removed``: the stay ended with a removal."""
+        if stay.inode == PRUNED_INODE:
+            return
+        limit = min(stay.until, limit)
+        while True:
+            check_cancelled()
+            rows = self._db.execute(
+                f"SELECT {VERSION_COLUMNS}, :now, NULL FROM version WHERE inode = :inode AND rev_from < :limit"
+                f" UNION ALL SELECT {VERSION_COLUMNS}, rev_to, ended_ms FROM version_past"
+                " WHERE inode = :inode AND rev_from < :limit AND rev_to > :since ORDER BY rev_from DESC LIMIT :rows",
+                {"inode": stay.inode, "since": stay.since, "limit": limit, "rows": _ROWS_AT_ONCE, "now": INTEGER_MAX},
+            ).fetchall()
+            for *columns, until, ended_ms in rows:
+                version = Version(*columns)
+                one = _clip(NameBinding(version.inode, version.rev_from, until, ended_ms), stay)
+                at = self._readable(one.since, one.until)
+                if at is not None:
+                    end = None if one.until == INTEGER_MAX else one.until
+                    yield Held(version, one.since, end, one.ended_ms, is_removed and one.until == stay.until, at)
+            if len(rows) < _ROWS_AT_ONCE:
+                return
+            limit = rows[-1][1]
+
+
+def is_directory(db: sqlite3.Connection, inode: int) -> bool:
+    """Return True if an inode is or was a directory; False if all its versions were pruned."""
+    row = db.execute(
+        "SELECT content FROM version WHERE inode = :inode UNION ALL"
+        " SELECT content FROM version_past WHERE inode = :inode LIMIT 1",
+        {"inode": inode},
+    ).fetchone()
+    return row is not None and row[0] is None

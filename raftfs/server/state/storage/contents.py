@@ -1,0 +1,114 @@
+"""Contents: the bytes that versions of files share, and their deletion when no version refers to them any more.
+
+A new file gets a new content; copies, changes of metadata and appends share it. When the last version that refers to a
+content is pruned, the inline bytes with which the file was made are deleted at once. Its chunks and appended bytes are
+deleted in steps of a limited number, as a file may have millions. A chunk that no content refers to any more is deleted
+from the table, and the chunk store may then delete its bytes. A series of patches refers to its base as a version does,
+and ends with the last content that shows it.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+
+from raftfs.server.state.storage.pack_writer import PackWriter
+from raftfs.server.state.storage.patches import Patched, find_patched, has_patches
+
+
+class Contents:
+    """Counts the versions that refer to each content."""
+
+    def __init__(self, db: sqlite3.Connection, packs: PackWriter) -> None:
+        self._db = db
+        self.packs = packs
+
+    def share(self, content: int | None) -> None:
+        """Count one more version that refers to this content. None, for a directory, does nothing."""
+        if content is not None:
+            self._db.execute(
+                "INSERT INTO content_share VALUES (?, 1) ON CONFLICT DO UPDATE SET more = more + 1", (content,)
+            )
+
+    def release(self, content: int | None) -> None:
+        """Count one version less that refers to this content, and delete the content if it was the last. None, for a
+        directory, does nothing."""
+        if content is None:
+            return
+        shared = self._db.execute("SELECT more FROM content_share WHERE content = ?", (content,)).fetchone()
+        if shared is not None:
+            self._db.execute("UPDATE content_share SET more = more - 1 WHERE content = ?", (content,))
+            if shared[0] == 1:
+                self._db.execute("DELETE FROM content_share WHERE content = ?", (content,))
+            return
+        self.drop_first(content)
+        if (patched := find_patched(self._db, content)) is not None:
+            self.leave_series(patched)
+        self._db.execute(
+            "INSERT INTO content_freed SELECT :id WHERE EXISTS (SELECT 1 FROM content_chunk WHERE content = :id)"
+            " OR EXISTS (SELECT 1 FROM content_appended WHERE content = :id)",
+            {"id": content},
+        )
+
+    def leave_series(self, patched: Patched) -> None:
+        """Take a content out of its series, as it is folded or deleted."""
+        self._db.execute("DELETE FROM patched WHERE content = ?", (patched.content,))
+        self._db.execute(
+            "UPDATE series SET newest = NULL WHERE id = ? AND newest = ?", (patched.series, patched.content)
+        )
+        if not self._db.execute("SELECT 1 FROM patched WHERE series = ?", (patched.series,)).fetchone():
+            self._db.execute("DELETE FROM series WHERE id = ?", (patched.series,))
+            self._db.execute("INSERT INTO content_freed VALUES (?)", (patched.series,))
+            self.release(patched.base)
+
+    def drop_first(self, content: int) -> None:
+        """Delete the inline bytes with which a content was made."""
+        place = self._db.execute("SELECT data FROM content WHERE id = ? AND typeof(data) = 'integer'", (content,))
+        if (found := place.fetchone()) is not None:
+            self.packs.release(found[0])
+        self._db.execute("DELETE FROM content WHERE id = ?", (content,))
+
+    def free(self, limit: int) -> int:
+        """Delete up to ``limit`` pieces of contents that no version refers to, and patches of series that have
+        ended. Returns how many rows it took."""
+        done = 0
+        while done < limit:
+            freed = self._db.execute("SELECT content FROM content_freed ORDER BY content LIMIT 1").fetchone()
+            if freed is None:
+                break
+            done += drop_chunks(self._db, freed[0], limit=limit - done)
+            done += self._drop_appended(freed[0], limit - done)
+            done += self._drop_patches(freed[0], limit - done)
+            if done < limit:
+                self._db.execute("DELETE FROM content_freed WHERE content = ?", freed)
+            done += 1
+        return done
+
+    def _drop_appended(self, content: int, limit: int) -> int:
+        return self._db.execute(
+            "DELETE FROM content_appended WHERE content = :id AND offset IN ("
+            "SELECT offset FROM content_appended WHERE content = :id ORDER BY offset LIMIT :limit)",
+            {"id": content, "limit": limit},
+        ).rowcount
+
+    def _drop_patches(self, series: int, limit: int) -> int:
+        if not has_patches(self._db):
+            return 0
+        query = "SELECT * FROM patch WHERE series = ? ORDER BY offset, length, content LIMIT ?"
+        rows = self._db.execute(query, (series, limit)).fetchall()
+        self._db.executemany("DELETE FROM patch WHERE series = ? AND offset = ? AND length = ? AND content = ?", rows)
+        for *_, content in rows:
+            self.drop_first(content)
+        return len(rows)
+
+
+def drop_chunks(db: sqlite3.Connection, content: int, *, start: int = 0, limit: int = -1) -> int:
+    """Remove up to ``limit`` chunks (-1: all) from a content, from byte ``start`` on. Returns how many there were."""
+    rows = db.execute(
+        "SELECT content, offset, digest FROM content_chunk WHERE content = ? AND offset >= ? ORDER BY offset LIMIT ?",
+        (content, start, limit),
+    ).fetchall()
+    digests = [(row[2],) for row in rows]
+    db.executemany("UPDATE chunk SET holds = holds - 1 WHERE digest = ?", digests)
+    db.executemany("DELETE FROM chunk WHERE digest = ? AND holds = 0", digests)
+    db.executemany("DELETE FROM content_chunk WHERE content = ? AND offset = ?", [row[:2] for row in rows])
+    return len(rows)

@@ -1,0 +1,59 @@
+"""Contents whose bytes are damaged on this member: how entries are applied without them, and how they are restored.
+
+An entry must have the same result and leave the same rows on every member, and cannot wait for a repair that may never
+come. So where a command copies damaged bytes into rows of ``content_appended``, it copies zeros, and gives the content
+a *placeholder*: a row of ``content`` with a place that cannot be read. Reads of these bytes then fail like those of any
+damaged content, until they are restored.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from raftfs.server.state.storage.packs import ContentDamaged, Database, is_placeholder, placeholder
+
+if TYPE_CHECKING:
+    from raftfs.server.state.machine import StateMachine
+
+
+def add_placeholder(db: Database, content: int, length: int) -> None:
+    """Mark the first ``length`` bytes of a content, which are in ``content_appended``, as unknown."""
+    stored = placeholder(length)
+    db.execute("INSERT INTO content VALUES (?, ?)", (content, stored))
+    db.packs.note_damage(db.packs.missing(content, stored))
+
+
+def restore_contents(machine: StateMachine, contents: Mapping[int, bytes]) -> set[int]:
+    """Store the right bytes of those contents that still exist and are damaged, and return these. Call it between two
+    entries. A crash may undo it; the damage is then found again. Raises StorageFull."""
+    restored = set[int]()
+    with machine.local_transaction() as (db, packs):
+        packs.leave_incomplete_pack()
+        for content, data in contents.items():
+            row = db.execute("SELECT data FROM content WHERE id = ? AND typeof(data) = 'integer'", (content,))
+            if (found := row.fetchone()) is None:
+                continue
+            try:
+                packs.read_record(content, stored := found[0])
+                continue
+            except ContentDamaged as damage:
+                if damage.length != len(data):
+                    continue
+            if is_placeholder(stored):
+                _overwrite_appended(db, content, data)
+                db.execute("DELETE FROM content WHERE id = ?", (content,))
+            else:
+                # Not in place: the sector may be bad, or the file missing.
+                db.execute("UPDATE content SET data = ? WHERE id = ?", (packs.add(content, data), content))
+                packs.release(stored)
+            restored.add(content)
+    return restored
+
+
+def _overwrite_appended(db: sqlite3.Connection, content: int, data: bytes) -> None:
+    query = "SELECT offset, data FROM content_appended WHERE content = ? AND offset < ?"
+    for offset, old in db.execute(query, (content, len(data))).fetchall():
+        part = data[offset : offset + len(old)]
+        db.execute("REPLACE INTO content_appended VALUES (?, ?, ?)", (content, offset, part + old[len(part) :]))

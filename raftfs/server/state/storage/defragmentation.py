@@ -1,0 +1,70 @@
+"""Defragmentation: packs the rows of half-empty database pages into fewer pages, so that the file can shrink.
+
+SQLite merges pages only when they are less than a third full. So deleting every second tiny file frees no page. A step
+deletes a range of rows and inserts them again, and is rolled back if that has freed nothing.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Any, Final
+
+from raftfs import limits
+from raftfs.server.state.storage.repacking import Budget
+
+_TABLES: Final = (("content", ("id",)), ("version", ("inode",)), ("dirent", ("parent", "name")))
+"""The tables with a row for each file, and their keys, which are their first columns."""
+
+
+class Defragmentation:
+    """Makes one pass over the tables after the start, and another one whenever many rows have been pruned."""
+
+    def __init__(self, db: sqlite3.Connection) -> None:
+        self._db = db
+        self._table, self._after = 0, tuple[Any, ...]()  # the position of the pass
+        self._rows = self._pruned = 0  # rows that the last pass has seen; rows that were pruned since it began
+
+    def note_pruned(self, rows: int) -> None:
+        self._pruned += rows
+
+    def step(self, budget: Budget) -> bool:
+        """Do one step; return False if there is nothing to do. Raises the errors of SQLite."""
+        if self._table == len(_TABLES):
+            if self._pruned * 100 <= self._rows * limits.DEFRAGMENT_PRUNED_PERCENTS:
+                return False
+            self._table = self._rows = self._pruned = 0
+        table, key = _TABLES[self._table]
+        columns, marks = ", ".join(key), ", ".join("?" * len(key))
+        later = f"({columns}) > ({marks})" if self._after else "1"
+        rows = self._read(f"SELECT * FROM {table} WHERE {later} ORDER BY {columns}", budget)
+        if not rows:
+            self._table, self._after = self._table + 1, ()
+            return True
+        last = rows[-1][: len(key)]
+        self._db.execute("BEGIN IMMEDIATE")
+        try:
+            used = self._used_pages()
+            self._db.execute(f"DELETE FROM {table} WHERE {later} AND ({columns}) <= ({marks})", (*self._after, *last))
+            self._db.executemany(f"INSERT INTO {table} VALUES ({', '.join('?' * len(rows[0]))})", rows)
+            if self._used_pages() < used:
+                self._db.execute("COMMIT")
+        finally:
+            if self._db.in_transaction:
+                self._db.execute("ROLLBACK")
+        self._after, self._rows = last, self._rows + len(rows)
+        return True
+
+    def _read(self, query: str, budget: Budget) -> list[tuple[Any, ...]]:
+        rows, size = [], 0
+        cursor = self._db.execute(query, self._after)
+        for row in cursor:
+            rows.append(row)
+            size += sum(len(value) if isinstance(value, bytes | str) else 8 for value in row)
+            if size >= budget.size // 4 or len(rows) >= limits.DEFRAGMENT_ROWS_MAX:  # their pages may be a third full
+                break
+        cursor.close()
+        return rows
+
+    def _used_pages(self) -> int:
+        query = "SELECT page_count - freelist_count FROM pragma_page_count, pragma_freelist_count"
+        return int(self._db.execute(query).fetchone()[0])

@@ -1,0 +1,88 @@
+"""Stored results of commands with idempotency keys, so that a repeated command is carried out only once.
+
+A repetition gets the stored result. Refusals are stored, too: a delayed duplicate must not succeed after the client was
+told that the command was refused. UPLOAD_NOT_FOUND, OFFSET_MISMATCH and SOURCE_CHANGED are not stored. They concern the
+upload of a single attempt, and a repetition brings a new upload, which may succeed.
+
+Results are numbered without gaps. The oldest are deleted first, by number and by age, at the same entries of the log on
+every node.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+
+import msgspec
+
+from raftfs.server.state.commands import Code, Result, decode_result
+from raftfs.server.state.rejections import Refused
+from raftfs.server.state.storage.batch_insert import NewRows
+from raftfs.server.state.storage.schema import Meta
+
+_OF_THE_ATTEMPT = frozenset({Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED, Code.DELEGATED})
+
+
+def load_outcome(db: sqlite3.Connection, key: str) -> tuple[bytes, Result] | None:
+    """Return the fingerprint and result that are stored for a key; None if there are none."""
+    row = db.execute("SELECT fingerprint, result FROM outcome WHERE key = ?", (key,)).fetchone()
+    return (row[0], decode_result(row[1])) if row else None
+
+
+class Sessions:
+    """Stores, finds and deletes the results."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta, rows: NewRows) -> None:
+        self._db, self._meta, self._rows = db, meta, rows
+        self.forget_oldest()
+
+    def forget_oldest(self) -> None:
+        """Look again which result is the oldest one, as commands are undone or the clock was set back."""
+        self._oldest: tuple[int, int] | None = None  # its number and time
+
+    def check_key(self, key: str, fingerprint: bytes) -> None:
+        size, rules = len(key.encode()), self._meta.rules
+        if not 0 < size <= rules.idempotency_key_bytes_max:
+            raise Refused(
+                Code.INVALID,
+                f"an idempotency key must be 1 to {rules.idempotency_key_bytes_max} bytes long, not {size}",
+            )
+        if len(fingerprint) > rules.fingerprint_bytes_max:
+            raise Refused(Code.INVALID, f"a request fingerprint can have at most {rules.fingerprint_bytes_max} bytes")
+
+    def replay(self, key: str, fingerprint: bytes) -> Result | None:
+        """Return the stored result of an earlier command with this key, None if there is none. Refuses a key that was
+        used for a different request."""
+        if key in self._rows.keys:
+            self._rows.insert()
+        found = load_outcome(self._db, key)
+        if found is None:
+            return None
+        if found[0] != fingerprint:
+            raise Refused(Code.KEY_REUSED, f"idempotency key {key!r} was used for a different request")
+        return msgspec.structs.replace(found[1], replayed=True)
+
+    def remember(self, key: str, fingerprint: bytes, code: Code, encoded: bytes) -> None:
+        """Store the result of a command, unless it concerns a single attempt."""
+        if code in _OF_THE_ATTEMPT:
+            return
+        self._meta.last_outcome += 1
+        self._rows.add("outcome", (self._meta.last_outcome, key, fingerprint, self._meta.clock_ms, encoded))
+        self._rows.keys.add(key)
+
+    def prune(self) -> None:
+        """Delete all results beyond the number that is kept, and some of those that are too old. Called once for each
+        entry of the log. The newest ones stay however old they are: a clock that is a day ahead makes all results old
+        at once, although clients may still repeat their commands."""
+        rules, last = self._meta.rules, self._meta.last_outcome
+        if not last:
+            return
+        if self._oldest is None or self._oldest[0] <= last - rules.idempotency_keys_max:
+            self._db.execute("DELETE FROM outcome WHERE seq <= ?", (last - rules.idempotency_keys_max,))
+            self._oldest = self._db.execute("SELECT seq, time_ms FROM outcome ORDER BY seq LIMIT 1").fetchone()
+        cutoff_ms = self._meta.clock_ms - rules.idempotency_key_age_ms_max
+        if self._oldest is not None and self._oldest[1] < cutoff_ms:
+            first, last = self._oldest[0], last - rules.idempotency_keys_min
+            if last >= first:
+                last = min(last, first + rules.outcomes_pruned_max - 1)
+                self._db.execute("DELETE FROM outcome WHERE seq <= ? AND time_ms < ?", (last, cutoff_ms))
+                self._oldest = None

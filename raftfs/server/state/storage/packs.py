@@ -1,0 +1,291 @@
+"""Packs: files beside the database with the bytes of small contents, which cost much more in its rows.
+
+A row of the table ``content`` holds either the bytes themselves, or their place in a pack as one integer. Which of the
+two is each node's own matter: results do not depend on it, and a copy for another member has all bytes in its rows.
+
+Bytes are only added at the end of the newest pack. Each content has a checksum before its bytes, and its place begins
+at a multiple of 8. The table ``pack`` says how many bytes of each pack belong to committed entries; what comes after
+them is written over.
+
+Packs are synced before the write-ahead log is copied into the database. So after a power cut, only the log may refer to
+bytes that were lost. The table has a checksum of what was not synced yet. By that, the next start finds them missing,
+and goes on without this log: the state is a little older, and the log of entries brings the rest.
+"""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+import struct
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import google_crc32c
+
+from raftfs.disk import fsync, portability
+from raftfs.errors import CorruptData
+from raftfs.server.state.storage.page_checksums import PAGE_BYTES, beside
+
+PACKS_SINCE: Final = 4
+"""The format that has the table ``pack``."""
+
+_SUM: Final = struct.Struct("<I")
+_ID: Final = struct.Struct("<Q")
+_ALIGNED: Final = 8
+_LENGTH_BITS: Final = 16
+_OFFSET_BITS: Final = 23
+_FILES_OPEN_MAX: Final = 16
+_READ_BYTES: Final = 1024 * 1024
+
+PLACE_BYTES_MAX: Final = 2**_LENGTH_BITS - 1
+PACK_BYTES_LIMIT: Final = _ALIGNED * 2**_OFFSET_BITS
+PACKS_LIMIT: Final = 2 ** (63 - _OFFSET_BITS - _LENGTH_BITS)
+NO_PACK: Final = 0
+"""The number in the place of a content whose bytes this node lacks."""
+
+
+class Place(NamedTuple):
+    """Where the bytes of a content are: ``length`` bytes, whose checksum is at ``offset`` of the pack ``number``."""
+
+    number: int
+    offset: int
+    length: int
+
+    @classmethod
+    def decode(cls, stored: int) -> Place:
+        at = stored >> _LENGTH_BITS
+        return cls(at >> _OFFSET_BITS, at % 2**_OFFSET_BITS * _ALIGNED, stored % 2**_LENGTH_BITS)
+
+
+def encode_place(number: int, offset: int, length: int) -> int:
+    """Return the integer that stands for a ``Place`` with these values."""
+    return (number << _OFFSET_BITS | offset // _ALIGNED) << _LENGTH_BITS | length
+
+
+def placeholder(length: int) -> int:
+    """Return the place that marks the first ``length`` appended bytes as unknown, see ``damaged_contents``."""
+    return encode_place(NO_PACK, _ALIGNED, length)
+
+
+def is_placeholder(stored: int) -> bool:
+    return stored == placeholder(stored & PLACE_BYTES_MAX)
+
+
+def without_bytes(stored: int) -> int:
+    """Return the place of a damaged content in a database without packs."""
+    return stored if is_placeholder(stored) else encode_place(NO_PACK, 0, stored & PLACE_BYTES_MAX)
+
+
+class ContentDamaged(CorruptData):
+    """The first ``length`` bytes of ``content`` cannot be read from the pack ``pack``."""
+
+    content = length = pack = 0
+
+    @classmethod
+    def at(cls, detail: str, content: int, place: Place) -> ContentDamaged:
+        error = cls(detail)
+        error.content, error.length, error.pack = content, place.length, place.number
+        return error
+
+    def detached(self) -> ContentDamaged:
+        """Return a copy without the traceback, which would keep buffers alive."""
+        return self.at(self.detail, self.content, Place(self.pack, 0, self.length))
+
+
+LENGTH: Final = f"CASE typeof(data) WHEN 'integer' THEN data & {PLACE_BYTES_MAX} ELSE length(data) END"
+"""SQL for the length of the bytes of a row of ``content``."""
+
+NUMBER: Final = f"data >> {_OFFSET_BITS + _LENGTH_BITS}"
+"""SQL for the pack of a row of ``content`` that has a place."""
+
+
+def to_record(content: int, data: bytes) -> tuple[bytes, bytes, bytes]:
+    """Return what a pack gets for a content: its checksum, its bytes, and zeros up to the next place."""
+    return _SUM.pack(_checksum(content, data)), data, bytes(-(len(data) + _SUM.size) % _ALIGNED)
+
+
+def record_bytes(length: int) -> int:
+    return -(-(length + _SUM.size) // _ALIGNED) * _ALIGNED
+
+
+def _checksum(content: int, data: bytes) -> int:
+    return int(google_crc32c.extend(google_crc32c.value(_ID.pack(content)), data))
+
+
+class Packs:
+    """Reads the packs of one database, in one thread.
+
+    A place is valid in the read transaction that has found it: a pack is deleted or truncated only when no transaction
+    can see a row that refers to those bytes.
+    """
+
+    def __init__(self, database: Path) -> None:
+        self.folder = beside(database, "-packs")
+        self._files: dict[int, tuple[int, Path]] = {}  # number → open file, and its path
+        self._tolerated: list[ContentDamaged] | None = None
+        self.substitutes: Mapping[int, bytes] = {}
+        """Content → the right bytes, which are read if those in its pack are damaged."""
+
+    def path(self, number: int) -> Path:
+        return self.folder / f"{number}.pack"
+
+    def read(self, content: int, stored: bytes | int) -> bytes:
+        """Return the bytes of a content whose row has ``stored``. Raises ContentDamaged."""
+        if not isinstance(stored, int):
+            return stored
+        try:
+            return self.read_record(content, stored)
+        except ContentDamaged as damage:
+            self.note_damage(damage)
+            if not is_placeholder(stored) and (data := self.substitutes.get(content)) is not None:
+                return data
+            if self._tolerated is None:
+                raise
+            self._tolerated.append(damage)
+            return b"" if is_placeholder(stored) else bytes(damage.length)
+
+    def read_record(self, content: int, stored: int) -> bytes:
+        """Return the bytes that the disk has for a content. Raises ContentDamaged."""
+        place = Place.decode(stored)
+        if place.number == NO_PACK:
+            raise self.missing(content, stored)
+        try:
+            try:
+                return self._read_at(content, place)
+            except CorruptData:  # the file may have been replaced since it was opened
+                self.close_files()
+                return self._read_at(content, place)
+        except CorruptData as error:
+            raise ContentDamaged.at(error.detail, content, place) from None
+
+    def _read_at(self, content: int, place: Place) -> bytes:
+        size = _SUM.size + place.length
+        try:
+            file, path = self._file(place.number)
+        except FileNotFoundError as error:
+            raise CorruptData(f"{error.filename} is missing (from offset 0 on)") from None
+        with fsync.reading(path, place.offset):
+            record = os.pread(file, size, place.offset)
+        data = record[_SUM.size :]
+        if len(record) < size or _SUM.unpack_from(record)[0] != _checksum(content, data):
+            raise CorruptData(f"{path} is corrupt at offset {place.offset}")
+        return data
+
+    def missing(self, content: int, stored: int) -> ContentDamaged:
+        """Return the error for a content whose place is in no pack."""
+        detail = f"content {content} is missing from {self.folder}, because it was copied from corrupt data"
+        return ContentDamaged.at(detail, content, Place.decode(stored))
+
+    def note_damage(self, damage: ContentDamaged) -> None:
+        """Called with each damage that ``read`` finds."""
+
+    @contextmanager
+    def tolerating_damage(self) -> Iterator[list[ContentDamaged]]:
+        """Within this context, ``read`` returns zeros for a damaged content, and no bytes for a placeholder. Yields the
+        list to which it adds their errors."""
+        self._tolerated = found = list[ContentDamaged]()
+        try:
+            yield found
+        finally:
+            self._tolerated = None
+
+    def is_incomplete(self, number: int, size: int) -> bool:
+        """Return True if a pack is missing, or has fewer than ``size`` bytes."""
+        try:
+            return self.path(number).stat().st_size < size
+        except FileNotFoundError:
+            return size > 0
+
+    def forget_pages(self, stored: Iterable[int]) -> None:
+        """Have the next reads at these places come from the disk itself, and not from the system's memory."""
+        runs: list[list[int]] = []  # number of a pack, start and stop
+        for number, offset, length in map(Place.decode, sorted(stored)):
+            if not runs or runs[-1][0] != number or offset > runs[-1][2] + _READ_BYTES:
+                runs.append([number, offset - offset % PAGE_BYTES, 0])
+            runs[-1][2] = -(-(offset + _SUM.size + length) // PAGE_BYTES) * PAGE_BYTES
+        for number, start, stop in runs:
+            with suppress(FileNotFoundError):  # the next read reports it
+                portability.forget_pages(self._file(number)[0], start, stop - start)
+
+    def _file(self, number: int) -> tuple[int, Path]:
+        found = self._files.get(number)
+        if found is None:
+            if len(self._files) >= _FILES_OPEN_MAX:
+                os.close(self._files.pop(next(iter(self._files)))[0])
+            path = self.path(number)
+            found = self._files[number] = os.open(path, os.O_RDONLY), path
+        return found
+
+    def sync(self) -> None:
+        """Make all packs durable, as the write-ahead log is to be copied into the database."""
+
+    def log_emptied(self) -> None:
+        """The log was copied and emptied: the database alone has the state, and every transaction sees it."""
+
+    def close(self) -> None:
+        self.close_files()
+
+    def close_files(self) -> None:
+        """Close the packs that are open for reading; they are opened again when needed."""
+        while self._files:
+            os.close(self._files.popitem()[1][0])
+
+
+class Database(sqlite3.Connection):
+    """A connection to a state database, with the packs that belong to it."""
+
+    packs: Packs
+
+    def close(self) -> None:
+        super().close()
+        self.packs.close()
+
+
+def find_lost_tails(db: Database) -> dict[int, int]:
+    """Return number and size of the packs whose bytes that may not have been synced differ from their checksum."""
+    lost = {}
+    for number, size, synced, crc in unsynced(db):
+        value = 0
+        try:
+            for _, part in read_parts(db.packs.path(number), synced, size):
+                value = google_crc32c.extend(value, part)
+        except (FileNotFoundError, CorruptData):
+            value = -1
+        if synced < size and (value != crc or db.packs.is_incomplete(number, size)):
+            lost[number] = size
+    return lost
+
+
+def unsynced(db: sqlite3.Connection) -> list[tuple[int, int, int, int]]:
+    """Return of each pack its number, its size, up to where it was synced, and the checksum of the bytes from there
+    on."""
+    if db.execute("PRAGMA user_version").fetchone()[0] < PACKS_SINCE:
+        return []
+    return db.execute("SELECT number, size, synced, crc FROM pack ORDER BY number").fetchall()
+
+
+def read_parts(path: Path, start: int, stop: int) -> Iterator[tuple[int, bytes]]:
+    """Yield the bytes [start, stop) of a pack in parts, each with its offset."""
+    if start >= stop:
+        return
+    with path.open("rb") as file:
+        for offset in range(start, stop, _READ_BYTES):
+            file.seek(offset)
+            with fsync.reading(path, offset):
+                yield offset, file.read(min(_READ_BYTES, stop - offset))
+
+
+def truncate_pack(path: Path, size: int) -> None:
+    """Shorten a pack to ``size`` bytes if it is longer."""
+    with suppress(FileNotFoundError):
+        if path.stat().st_size > size:
+            os.truncate(path, size)
+
+
+def delete_pack(path: Path) -> None:
+    """Delete a pack. It is emptied first, as readers may have it open, and its space would stay in use."""
+    with suppress(FileNotFoundError):
+        os.truncate(path, 0)
+        path.unlink()

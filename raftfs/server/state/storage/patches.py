@@ -1,0 +1,168 @@
+"""Patched contents: the bytes of another content, the *base*, with small overwrites over them.
+
+The patches that were made one after the other over a base are a *series*. Each version of the file has a content of its
+own (table ``patched``) that shows the series up to its ``last`` patch, so a version costs as much as was written. A
+patch's bytes are a small content, and ids of contents only rise: the greater id is the later patch. A base is never
+patched itself. Bytes that are appended to a patched content are pieces of its own, behind its ``size``.
+
+This module reads them; ``patching`` has the commands.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from bisect import bisect_right
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from raftfs.server.state.commands import ChunkRef, Patch, PatchFile
+from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.rules import RULES
+from raftfs.server.state.storage.packs import Database
+from raftfs.server.state.storage.pieces import Piece, content_size, read_pieces, whole_chunks
+
+PATCHES_SINCE: Final = COMMANDS_SINCE[PatchFile]
+"""The data format in which the tables were added."""
+
+ROW_BYTES_MAX: Final = RULES[PATCHES_SINCE].inline_bytes_max
+"""A longer patch takes several rows, so that a search for the patches of some bytes need not look further back."""
+
+_WITHIN: Final = (
+    f"FROM patch WHERE series = :series AND offset > :start - {ROW_BYTES_MAX} AND offset < :stop"
+    " AND offset + length > :start AND content <= :last"
+)
+
+
+class Patched(NamedTuple):
+    """A patched content, and its series.
+
+    ``newest``: the only content of the series that may get more patches; None if none may. ``patches``, ``bytes``,
+    ``chunks``: how many patches the series has, their length, and how many chunks of a file they would change.
+    """
+
+    content: int
+    last: int
+    size: int
+    series: int
+    base: int
+    newest: int | None
+    patches: int
+    bytes: int
+    chunks: int
+
+    def goes_on(self, size: int) -> bool:
+        """Return True if a version with this content and size can get more patches: no other version got some after it,
+        and nothing was appended."""
+        return self.newest == self.content and size == self.size
+
+
+def has_patches(db: sqlite3.Connection) -> bool:
+    """Return True if the database has the tables for patches."""
+    return int(db.execute("PRAGMA user_version").fetchone()[0]) >= PATCHES_SINCE
+
+
+def find_patched(db: sqlite3.Connection, content: int) -> Patched | None:
+    """Return a patched content; None for every other one."""
+    if not has_patches(db):
+        return None
+    row = db.execute(
+        "SELECT content, last, size, series.* FROM patched JOIN series ON id = series WHERE content = ?", (content,)
+    ).fetchone()
+    return None if row is None else Patched(*row)
+
+
+def open_series(db: sqlite3.Connection, after: int, limit: int) -> list[tuple[int, int]]:
+    """Return (id, newest content) of the series after this one that can get more patches, the oldest first."""
+    if not has_patches(db):
+        return []
+    query = "SELECT id, newest FROM series WHERE id > ? AND newest IS NOT NULL ORDER BY id LIMIT ?"
+    return db.execute(query, (after, limit)).fetchall()
+
+
+def is_patched(db: sqlite3.Connection, series: int, last: int, start: int, stop: int) -> bool:
+    """Return True if a patch of the series, up to ``last``, has any of the bytes [start, stop)."""
+    asked = {"series": series, "last": last, "start": start, "stop": stop}
+    return db.execute(f"SELECT 1 {_WITHIN} LIMIT 1", asked).fetchone() is not None
+
+
+def unpatched_chunks(
+    db: sqlite3.Connection, content: int, start: int, stop: int, limit: int
+) -> tuple[list[tuple[int, int, ChunkRef]], int]:
+    """Return chunks that lie wholly in the bytes [start, stop) of any content, with no patch over them: (the content
+    that has the chunk, offset, chunk). Looks at ``limit`` chunks at most; also returns up to which byte it has
+    looked."""
+    patched = find_patched(db, content)
+    if patched is not None and start < patched.size:
+        content, stop = patched.base, min(stop, patched.size)
+    else:
+        patched = None
+    found = whole_chunks(db, content, start, stop, limit)
+    reached = found[-1][0] + found[-1][1].length if len(found) == limit else stop
+    return [
+        (content, offset, chunk) for offset, chunk in found
+        if patched is None or not is_patched(db, patched.series, patched.last, offset, offset + chunk.length)
+    ], reached  # fmt: skip
+
+
+def read_content(db: Database, content: int, start: int, stop: int, limit: int = -1) -> list[Piece]:
+    """Return the pieces that have the bytes [start, stop) of any content, as ``read_pieces`` does. Chunks come with the
+    patches for these bytes; inline bytes have them in their place."""
+    patched = find_patched(db, content)
+    if patched is None or start >= patched.size:
+        return read_pieces(db, content, start, stop, limit)
+    end = min(stop, patched.size)
+    below = read_pieces(db, patched.base, start, end, limit)
+    reached = below[-1].end if below else start
+    if reached < min(end, content_size(db, patched.base)):
+        stop = end = reached  # the limit is reached
+    pieces = [_cut(piece, start, end, patched.size) for piece in below]
+    if reached < end:  # patches have made it longer than its base
+        pieces.append(Piece(reached, end - reached, None, bytes(end - reached)))
+    appended = read_pieces(db, content, end, stop, limit) if end < stop else []
+    return _with_patches(pieces, _read_patches(db, patched, start, end)) + appended
+
+
+def overwritten(data: bytes | memoryview, offset: int, patches: Iterable[Patch]) -> bytes:
+    """Return the bytes of a file from ``offset`` on, with the patches over them, in this order."""
+    result = bytearray(data)
+    for patch in patches:
+        first, last = max(offset, patch.offset), min(offset + len(result), patch.offset + len(patch.data))
+        if first < last:
+            result[first - offset : last - offset] = patch.data[first - patch.offset : last - patch.offset]
+    return bytes(result)
+
+
+def _cut(piece: Piece, start: int, stop: int, size: int) -> Piece:
+    """Return a piece of a base without what lies behind ``size``; of inline bytes only those in [start, stop), as only
+    their patches are read."""
+    if piece.data is None:
+        return piece._replace(length=min(piece.length, size - piece.offset))
+    first = max(start, piece.offset)
+    data = piece.data[first - piece.offset : stop - piece.offset]
+    return Piece(first, len(data), None, data)
+
+
+def _read_patches(db: Database, patched: Patched, start: int, stop: int) -> list[Patch]:
+    """Return the patches for the bytes [start, stop), the oldest first. Of those for the very same bytes, such as the
+    first page of a database, only the newest is read."""
+    rows = db.execute(
+        f"SELECT offset, id, data FROM (SELECT offset, max(content) AS newest {_WITHIN} GROUP BY offset, length)"
+        " JOIN content ON id = newest ORDER BY id",
+        {"series": patched.series, "last": patched.last, "start": start, "stop": stop},
+    ).fetchall()  # as in ``read_pieces``
+    return [Patch(offset, db.packs.read(content, stored)) for offset, content, stored in rows]
+
+
+def _with_patches(pieces: list[Piece], patches: list[Patch]) -> list[Piece]:
+    """Return the pieces, each with the patches that have some of its bytes."""
+    ends, over = [piece.end for piece in pieces], [list[Patch]() for _ in pieces]
+    for patch in patches:
+        number = bisect_right(ends, patch.offset)
+        while number < len(pieces) and pieces[number].offset < patch.offset + len(patch.data):
+            over[number].append(patch)
+            number += 1
+    return [
+        piece._replace(patches=tuple(its)) if piece.data is None
+        else piece._replace(data=overwritten(piece.data, piece.offset, its))
+        for piece, its in zip(pieces, over, strict=True)
+    ]  # fmt: skip

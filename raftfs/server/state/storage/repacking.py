@@ -1,0 +1,207 @@
+"""Repacking: moves contents into the newest pack, in bounded steps between entries. These are the contents of packs
+with many dead bytes, and those whose bytes are still in their rows.
+
+A pack is evacuated from its end and truncated as it goes, so a step frees at least as much space as it takes, however
+large the pack is. Records do not name their content. So a round begins with a single scan of the table ``content`` for
+all packs that it will evacuate. Nothing is added to these packs afterwards, as none of them is the newest.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from array import array
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from raftfs import limits
+from raftfs.errors import CorruptData
+from raftfs.server.state.storage.pack_writer import PackWriter
+from raftfs.server.state.storage.packs import NUMBER, PLACE_BYTES_MAX, Place, record_bytes
+from raftfs.server.state.storage.schema import Meta
+
+_IN_PACKS: Final = (
+    f"SELECT id, data, {NUMBER} FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'integer'"
+    f" AND {NUMBER} IN (SELECT value FROM json_each(?)) ORDER BY id LIMIT ?"
+)
+_IN_ROWS: Final = (
+    "SELECT id, data FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'blob'"
+    f" AND length(data) BETWEEN ? AND {PLACE_BYTES_MAX} ORDER BY id LIMIT ?"
+)
+
+
+class Pressure(Enum):
+    """How short of space the disk is."""
+
+    NONE = auto()
+    LOW = auto()
+    FULL = auto()
+
+
+_DEAD_PERCENTS: Final = {
+    Pressure.LOW: limits.REPACK_LOW_DEAD_PERCENTS,
+    Pressure.FULL: limits.REPACK_FULL_DEAD_PERCENTS,
+}
+
+
+class Budget(NamedTuple):
+    """The limits of one step: the bytes that it may copy, and the rows or pages that it may change."""
+
+    size: int
+    rows: int
+
+
+class _Records:
+    """The places and ids of the contents that the scan found in one pack."""
+
+    def __init__(self) -> None:
+        self.places, self.contents = array("q"), array("q")
+
+    def sort(self) -> None:
+        order = sorted(range(len(self.places)), key=self.places.__getitem__)
+        self.places = array("q", map(self.places.__getitem__, order))
+        self.contents = array("q", map(self.contents.__getitem__, order))
+
+
+class Repacking:
+    """Carries out the rounds. ``transaction``: as ``StateMachine.local_transaction``. A step that raises has changed
+    nothing, and can be repeated."""
+
+    def __init__(
+        self, db: sqlite3.Connection, meta: Meta, packs: PackWriter,
+        transaction: Callable[[], AbstractContextManager[object]],
+    ) -> None:  # fmt: skip
+        self._db, self._meta, self._packs, self._transaction = db, meta, packs, transaction
+        self._planned: dict[int, _Records] = {}  # the packs of this round, the emptiest first
+        self._scanned = self._scan_stop = 0  # the last content that the scan has seen, and the last that it has to see
+        self._current: int | None = None  # the pack that is being evacuated; its records are sorted
+        self._damaged: dict[int, int] = {}  # pack with an unreadable content → rounds for which it is still skipped
+
+    def step(self, budget: Budget, pressure: Pressure) -> bool:
+        """Do one step; return False if there is nothing to do. Under pressure, fewer dead bytes are worth copying a
+        pack, and nothing is moved that frees no space."""
+        if not self._packs.accepts:
+            return False
+        if not self._planned and not self._plan(pressure):
+            return pressure is Pressure.NONE and self._move_from_rows(budget)
+        if self._scanned < self._scan_stop:
+            self._scan()
+        else:
+            self._evacuate(budget, pressure)
+        return True
+
+    def _is_wasteful(self, size: int, live: int, pressure: Pressure) -> bool:
+        dead = size - live
+        if pressure is not Pressure.NONE and dead >= self._packs.sizes.most // limits.REPACK_URGENT_PACK_PARTS:
+            return dead * 100 >= size * _DEAD_PERCENTS[pressure]
+        return dead * 2 > size
+
+    def _by_emptiness(self) -> list[tuple[int, int, int]]:
+        """Return number, size and live bytes of all packs, the emptiest first."""
+        return self._db.execute("SELECT number, size, live FROM pack ORDER BY 1.0 * live / size, number").fetchall()
+
+    def _plan(self, pressure: Pressure) -> bool:
+        """Begin a round. Return False if no pack is worth it."""
+        self._damaged = {number: rounds - 1 for number, rounds in self._damaged.items() if rounds}
+        newest, most = self._packs.newest, self._packs.sizes.most
+        newest_min = most // (4 if pressure is Pressure.NONE else limits.REPACK_URGENT_PACK_PARTS)
+        chosen = [
+            number
+            for number, size, live in self._by_emptiness()
+            if self._is_wasteful(size, live, pressure) or (size == 0 and number != newest)
+            if number not in self._damaged and (number != newest or size >= newest_min)
+        ]
+        if newest in chosen:
+            with self._transaction():
+                self._packs.seal()
+        self._planned = {number: _Records() for number in chosen}
+        self._scanned, self._scan_stop, self._current = 0, self._meta.last_content, None
+        return bool(chosen)
+
+    def _next_stop(self, after: int) -> int:
+        """Return the id up to which one step scans. Ids have gaps, so rows are counted."""
+        query = "SELECT id FROM content WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
+        found = self._db.execute(query, (after, limits.REPACK_SCANNED_ROWS_MAX)).fetchone()
+        return self._meta.last_content if found is None else int(found[0])
+
+    def _scan(self) -> None:
+        stop, most = self._next_stop(self._scanned), limits.REPACK_FOUND_ROWS_MAX
+        rows = self._db.execute(_IN_PACKS, (self._scanned, stop, json.dumps([*self._planned]), most)).fetchall()
+        for content, place, number in rows:
+            records = self._planned[number]
+            records.places.append(place)
+            records.contents.append(content)
+        self._scanned = rows[-1][0] if len(rows) == most else stop
+        count = sum(len(records.places) for records in self._planned.values())
+        while count > limits.REPACK_PLANNED_ROWS_MAX and len(self._planned) > 1:  # the fullest wait for the next round
+            count -= len(self._planned.popitem()[1].places)
+
+    def _evacuate(self, budget: Budget, pressure: Pressure) -> None:
+        """Move the last contents of the emptiest pack, and truncate or drop it."""
+        if self._current is None:
+            known = [number for number, _, _ in self._by_emptiness() if number in self._planned]
+            self._planned = {number: self._planned[number] for number in known}
+            if not known:
+                return
+            self._current = known[0]
+            self._planned[self._current].sort()
+        number, records = self._current, self._planned[self._current]
+        with self._transaction():
+            left = self._move_tail(number, records, budget, pressure)
+        if left:
+            del records.places[left:], records.contents[left:]
+        else:
+            del self._planned[number]
+            self._current = None
+
+    def _move_tail(self, number: int, records: _Records, budget: Budget, pressure: Pressure) -> int:
+        """Return how many of the records are left for later steps."""
+        size, live = self._db.execute("SELECT size, live FROM pack WHERE number = ?", (number,)).fetchone() or (0, 0)
+        # The dead bytes were at its end. A small remainder is moved anyway, so that small packs do not accumulate.
+        if size >= self._packs.sizes.most // 4 and not self._is_wasteful(size, live, pressure):
+            return 0
+        left, moved, rows = len(records.places), 0, 0
+        for _ in range(min(left, limits.REPACK_FOUND_ROWS_MAX)):
+            content, place = records.contents[left - 1], records.places[left - 1]
+            if self._db.execute("SELECT 1 FROM content WHERE id = ? AND data = ?", (content, place)).fetchone():
+                if moved >= budget.size or rows >= budget.rows:
+                    break
+                try:
+                    data = self._packs.read(content, place)
+                except CorruptData:  # the scrub reports it
+                    self._damaged[number] = limits.REPACK_DAMAGED_ROUNDS
+                    break
+                self._db.execute("UPDATE content SET data = ? WHERE id = ?", (self._packs.add(content, data), content))
+                self._packs.release(place)
+                moved, rows = moved + len(data), rows + 1
+            left -= 1
+        if left:
+            last = Place.decode(records.places[left - 1])
+            self._packs.truncate(number, last.offset + record_bytes(last.length))
+        else:
+            self._packs.drop({number})
+        return 0 if number in self._damaged else left
+
+    def _move_from_rows(self, budget: Budget) -> bool:
+        """Move contents that stayed in their rows while no pack could take them. Return False if there are none."""
+        if self._packs.stayed is None:
+            return False
+        after = max(self._packs.stayed - 1, 0)
+        stop, found, size = self._next_stop(after), [], 0
+        rows = self._db.execute(_IN_ROWS, (after, stop, self._packs.sizes.least, budget.rows))
+        for content, data in rows:
+            found.append((content, data))
+            size += len(data)
+            if size >= budget.size or len(found) == budget.rows:
+                stop = content
+                break
+        rows.close()
+        if found:
+            with self._transaction():
+                for content, data in found:
+                    place = self._packs.add(content, data)
+                    self._db.execute("UPDATE content SET data = ? WHERE id = ?", (place, content))
+        self._packs.stayed = stop + 1 if stop < self._meta.last_content else None
+        return True

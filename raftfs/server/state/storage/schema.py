@@ -1,0 +1,547 @@
+"""The state database: its tables, opening and closing it, its row of counters, and the translation of SQLite's errors.
+
+Present and past rows are in separate tables. The live tables have one row for each name and each inode, so that
+lookups, lists and the test for an empty directory never read history. A row that ends moves to the table with the
+suffix ``_past``, with the revision at which it ended (``rev_to``, exclusive).
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+import sqlite3
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import Final, NamedTuple, TypeVar
+
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
+from raftfs.disk import fsync
+from raftfs.disk.private_files import close_to_others, open_private
+from raftfs.disk.space import no_room
+from raftfs.errors import CorruptData, DataTooNew, DataTooOld, RaftfsError, StorageFull
+from raftfs.limits import (
+    STATE_READER_CACHE_BYTES,
+    STATE_SPARE_BYTES,
+    STATE_WAL_BYTES,
+    STATE_WRITER_CACHE_BYTES,
+)
+from raftfs.server.state.formats import LAYOUT_CHANGES
+from raftfs.server.state.rules import RULES, Rules
+from raftfs.server.state.storage.packs import Database, Packs, find_lost_tails, unsynced
+from raftfs.server.state.storage.page_checksums import PAGE_BYTES, Log, PageSums, beside, read_log
+
+log = logging.getLogger(__name__)
+T = TypeVar("T")
+
+ROOT_INODE: Final = 1
+INTEGER_MAX: Final = 2**63 - 1
+"""SQLite's largest integer; a number from a command is checked against it before it reaches a query."""
+
+SQLITE_ERRORS: Final = (sqlite3.DatabaseError, UnicodeDecodeError)
+"""The exceptions of opening a database. If the schema is damaged, SQLite's message may quote bytes that Python cannot
+decode."""
+
+_APPLICATION_ID: Final = 0x52465331  # "RFS1"
+_BUSY_S: Final = 1.0  # only a checkpoint waits for readers; if that is in vain, the log is fsynced instead
+_STATEMENTS_CACHED: Final = 256
+
+# The tables of FORMAT_VERSION_MIN; LAYOUT_CHANGES turn them into those of later formats. The format itself is stored as
+# SQLite's user_version, which every release can read.
+_TABLES: Final = (
+    """CREATE TABLE meta (
+        id INTEGER PRIMARY KEY CHECK (id = 1), applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL,
+        revision INTEGER NOT NULL, clock_ms INTEGER NOT NULL, last_inode INTEGER NOT NULL,
+        last_content INTEGER NOT NULL, last_chunk INTEGER NOT NULL, last_outcome INTEGER NOT NULL,
+        state_hash BLOB NOT NULL)""",
+    """CREATE TABLE dirent (
+        parent INTEGER NOT NULL, name TEXT NOT NULL, inode INTEGER NOT NULL, rev_from INTEGER NOT NULL,
+        PRIMARY KEY (parent, name)) WITHOUT ROWID""",
+    """CREATE TABLE dirent_past (
+        parent INTEGER NOT NULL, name TEXT NOT NULL, inode INTEGER NOT NULL, rev_from INTEGER NOT NULL,
+        rev_to INTEGER NOT NULL, ended_ms INTEGER NOT NULL, gone INTEGER NOT NULL,
+        PRIMARY KEY (parent, name, rev_from)) WITHOUT ROWID""",
+    "CREATE INDEX dirent_past_by_end ON dirent_past (rev_to)",
+    # gone: the inode was removed with this name, and its last version is still among the live rows (see pruning).
+    # content is NULL for a directory; metadata is msgpack, NULL if there are none (see namespace.encode_metadata).
+    """CREATE TABLE version (
+        inode INTEGER PRIMARY KEY, rev_from INTEGER NOT NULL, size INTEGER NOT NULL, created_ms INTEGER NOT NULL,
+        modified_ms INTEGER NOT NULL, content INTEGER, content_type TEXT, metadata BLOB)""",
+    """CREATE TABLE version_past (
+        inode INTEGER NOT NULL, rev_from INTEGER NOT NULL, size INTEGER NOT NULL, created_ms INTEGER NOT NULL,
+        modified_ms INTEGER NOT NULL, content INTEGER, content_type TEXT, metadata BLOB, rev_to INTEGER NOT NULL,
+        ended_ms INTEGER NOT NULL, PRIMARY KEY (inode, rev_from)) WITHOUT ROWID""",
+    "CREATE INDEX version_past_by_end ON version_past (rev_to)",
+    # The bytes of a content: the inline ones with which it was made, then appended ones, inline or as chunks (see
+    # pieces). Several versions may share a content; each consists of as many of its first bytes as its size says.
+    "CREATE TABLE content (id INTEGER PRIMARY KEY, data BLOB NOT NULL)",
+    """CREATE TABLE content_appended (
+        content INTEGER NOT NULL, offset INTEGER NOT NULL, data BLOB NOT NULL, PRIMARY KEY (content, offset))
+        WITHOUT ROWID""",
+    """CREATE TABLE content_chunk (
+        content INTEGER NOT NULL, offset INTEGER NOT NULL, digest BLOB NOT NULL, length INTEGER NOT NULL,
+        PRIMARY KEY (content, offset)) WITHOUT ROWID""",
+    # more: how many versions refer to a content beyond the first one (no row: none). content_freed: contents without
+    # versions, whose chunks and appended bytes are still to be deleted.
+    "CREATE TABLE content_share (content INTEGER PRIMARY KEY, more INTEGER NOT NULL)",
+    "CREATE TABLE content_freed (content INTEGER PRIMARY KEY)",
+    # holds: number of rows of content_chunk with this digest. seq: rises with each new chunk, for backfill.
+    """CREATE TABLE chunk (
+        digest BLOB PRIMARY KEY, length INTEGER NOT NULL, holds INTEGER NOT NULL, seq INTEGER NOT NULL)
+        WITHOUT ROWID""",
+    "CREATE UNIQUE INDEX chunk_by_seq ON chunk (seq)",
+    # An upload's id is the content id under which its chunks are kept, so that committing it is O(1).
+    # ``plan`` is msgpack.
+    """CREATE TABLE upload (
+        id INTEGER PRIMARY KEY, path TEXT NOT NULL, offset INTEGER NOT NULL, expires_ms INTEGER NOT NULL,
+        expires_at_ms INTEGER NOT NULL, name TEXT UNIQUE, plan BLOB)""",
+    "CREATE INDEX upload_by_expiry ON upload (expires_at_ms)",
+    """CREATE TABLE outcome (
+        seq INTEGER PRIMARY KEY, key TEXT NOT NULL UNIQUE, fingerprint BLOB NOT NULL, time_ms INTEGER NOT NULL,
+        result BLOB NOT NULL)""",
+    # For watches: the changes (msgpack) of the command that moved the revision from since to revision.
+    """CREATE TABLE event (
+        revision INTEGER PRIMARY KEY, since INTEGER NOT NULL, time_ms INTEGER NOT NULL, changes BLOB NOT NULL)""",
+    # digest is NULL for a client certificate; grants are msgpack. Ids are never used again.
+    """CREATE TABLE token (
+        id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE, grants BLOB NOT NULL, digest BLOB UNIQUE,
+        created_ms INTEGER NOT NULL, expires_at_ms INTEGER, requests_per_s INTEGER NOT NULL)""",
+    # The first and last revision of each command that took several (see revisionspans).
+    "CREATE TABLE jump (first INTEGER PRIMARY KEY, last INTEGER NOT NULL)",
+    # Fencing tokens are never used again, not even for another name.
+    """CREATE TABLE lease (
+        token INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE, holder TEXT NOT NULL,
+        acquired_ms INTEGER NOT NULL, expires_at_ms INTEGER NOT NULL)""",
+    """CREATE TABLE snapshot (
+        name TEXT PRIMARY KEY, revision INTEGER NOT NULL, created_ms INTEGER NOT NULL, expires_at_ms INTEGER)
+        WITHOUT ROWID""",
+    "CREATE TABLE setting (name TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID",
+    # How far pruning has come (see pruning), and the pruned directories that still have live rows below them.
+    """CREATE TABLE pruning (
+        id INTEGER PRIMARY KEY CHECK (id = 1), oldest INTEGER NOT NULL, whole INTEGER NOT NULL,
+        by_age INTEGER NOT NULL, by_number INTEGER NOT NULL)""",
+    "INSERT INTO pruning VALUES (1, 0, 0, 0, 0)",
+    "CREATE TABLE directory_gone (inode INTEGER PRIMARY KEY, rev_to INTEGER NOT NULL, ended_ms INTEGER NOT NULL)",
+    # For each directory, what is below it now (no row: nothing), and its quota (NULL: no limit). See quotas.
+    "CREATE TABLE below (inode INTEGER PRIMARY KEY, files INTEGER NOT NULL, bytes INTEGER NOT NULL)",
+    "CREATE TABLE quota (inode INTEGER PRIMARY KEY, files INTEGER, bytes INTEGER)",
+    # The configuration of the members, from the entry with index ``at``; its data are not decoded here.
+    "CREATE TABLE membership (id INTEGER PRIMARY KEY CHECK (id = 1), at INTEGER NOT NULL, data BLOB NOT NULL)",
+    f"INSERT INTO version VALUES ({ROOT_INODE}, 0, 0, 0, 0, NULL, NULL, NULL)",
+    f"INSERT INTO meta VALUES (1, 0, 0, 0, 0, {ROOT_INODE}, 0, 0, 0, zeroblob(32))",
+    f"PRAGMA application_id = {_APPLICATION_ID}",
+)
+
+
+class Applied(NamedTuple):
+    """The position of a state in the log: index and term of the last applied entry. ``revision``: the tree's;
+    ``state_hash``: 32 bytes, equal on all nodes at the same index; ``version``: the active format."""
+
+    index: int  # type: ignore[assignment]  # tuple.index is of no use here
+    term: int
+    revision: int
+    state_hash: bytes
+    version: int
+
+
+@dataclass(slots=True)
+class Meta:
+    """The columns of the table ``meta``, and the active format as ``version``. The ``last_...`` fields are the highest
+    numbers given so far. ``clock_ms``: the state's time. ``formats``: the rules of each format; ``rules``: those of the
+    active one."""
+
+    formats: Mapping[int, Rules]
+    applied_index: int
+    applied_term: int
+    revision: int
+    clock_ms: int
+    last_inode: int
+    last_content: int
+    last_chunk: int
+    last_outcome: int
+    state_hash: bytes
+    version: int
+    token: int = 0
+    """id of the token of the command that is being applied (``Envelope.token``); not stored"""
+    rules: Rules = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.rules = self.formats[self.version]
+
+    def switch(self, version: int) -> None:
+        """Make another format the active one."""
+        self.version, self.rules = version, self.formats[version]
+
+    def next_inode(self) -> int:
+        self.last_inode += 1
+        return self.last_inode
+
+    def next_content(self) -> int:
+        self.last_content += 1
+        return self.last_content
+
+    def next_revision(self) -> int:
+        self.revision += 1
+        return self.revision
+
+    def become(self, other: Meta) -> None:
+        """Take over all values of ``other``. All parts of the state machine share this object, so it is not
+        replaced."""
+        for each in fields(Meta):
+            setattr(self, each.name, getattr(other, each.name))
+
+    def applied(self) -> Applied:
+        return Applied(self.applied_index, self.applied_term, self.revision, self.state_hash, self.version)
+
+
+def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> Meta:
+    """Return the counters as of the last committed entry."""
+    row = db.execute(
+        "SELECT applied_index, applied_term, revision, clock_ms, last_inode, last_content, last_chunk, last_outcome,"
+        " state_hash, user_version FROM meta, pragma_user_version"
+    ).fetchone()
+    if row is None:
+        raise sqlite3.DatabaseError("the row of counters is missing from the table meta of the state database")
+    return Meta(formats, *row)
+
+
+def load_configuration(db: sqlite3.Connection) -> tuple[int, bytes] | None:
+    """Return index and data of the last entry with a configuration of the members; None if there was none."""
+    row = db.execute("SELECT at, data FROM membership").fetchone()
+    return None if row is None else (row[0], row[1])
+
+
+def store_meta(db: sqlite3.Connection, meta: Meta) -> None:
+    db.execute(
+        "UPDATE meta SET applied_index = ?, applied_term = ?, revision = ?, clock_ms = ?, last_inode = ?,"
+        " last_content = ?, last_chunk = ?, last_outcome = ?, state_hash = ?",
+        (
+            meta.applied_index,
+            meta.applied_term,
+            meta.revision,
+            meta.clock_ms,
+            meta.last_inode,
+            meta.last_content,
+            meta.last_chunk,
+            meta.last_outcome,
+            meta.state_hash,
+        ),
+    )
+
+
+def set_version(db: sqlite3.Connection, present: int, version: int) -> None:
+    """Change the tables from the format ``present`` to ``version``, within the caller's transaction."""
+    for step in range(max(present, FORMAT_VERSION_MIN) + 1, version + 1):
+        for statement in LAYOUT_CHANGES.get(step, ()):
+            db.execute(statement)
+    db.execute(f"PRAGMA user_version = {version}")
+
+
+def open_writer(path: Path, version: int = UNDECIDED) -> Database:
+    """Open the database for its only writer and check all its pages, or create it with the format ``version``.
+
+    The caller must copy the write-ahead log only with ``copy_log``, and close the connection with ``close_writer``.
+    Raises DataTooNew, DataTooOld, CorruptData, StorageFull.
+    """
+    sums = PageSums(path)
+    if not path.exists():
+        # The log of an earlier database must not be applied to the new one.
+        _delete_log(path)
+        sums.begin()
+        with suppress(OSError):  # SQLite reports the error better, and gives the files of its log the same permissions
+            open_private(path, "xb").close()
+    else:
+        if sums.path.exists():
+            _check_pages(path, sums)
+        else:
+            _create_sums(path, sums)
+        if refers_to_lost(path):
+            log.warning(
+                "the write-ahead log of %s refers to data that was lost in a power failure; deleted the write-ahead "
+                "log",
+                path,
+            )
+            _delete_log(path)
+    for suffix in ("", "-wal", "-shm"):
+        close_to_others(beside(path, suffix))
+    return _open(path, "rwc", writer=True, version=version)
+
+
+def _check_pages(path: Path, sums: PageSums) -> None:
+    """Compare all pages with their checksums, and delete a log that has lost its end. Raises CorruptData."""
+    if sums.is_empty():
+        return
+    db = open_reader(path)
+    try:
+        db.execute("BEGIN")
+        load_meta(db)
+        seen = read_log(path)
+    except SQLITE_ERRORS as error:
+        raise translate(path, error) from error
+    finally:
+        db.close()
+    if not sums.check(seen):
+        log.warning(
+            "the write-ahead log of %s is truncated, and the database already contains its changes; deleted the "
+            "write-ahead log",
+            path,
+        )
+        _delete_log(path)
+
+
+def refers_to_lost(path: Path) -> bool:
+    """Return True if the log refers to bytes that are not in the packs, as a power cut took them before they were
+    synced. Nothing of such a log was copied into the database, so it can be deleted. Other damage of packs concerns
+    single contents, which the running node repairs."""
+    sums = PageSums(path)
+    if not sums.path.exists() or sums.is_empty() or not beside(path, "-wal").exists():
+        return False  # packs are used only after the first checkpoint
+    if not (lost := _query_packs(path, "mode=ro", find_lost_tails)):
+        return False
+    try:
+        sums.check(Log(b"", 0))
+        packs = _query_packs(path, "mode=ro&immutable=1", unsynced)  # so SQLite does not look at the log
+    except CorruptData:  # a part of the log was copied, before which the packs were synced
+        return False
+    durable = {number: size for number, size, _, _ in packs}
+    return any(size > durable.get(number, 0) for number, size in lost.items())
+
+
+def _query_packs(path: Path, how: str, query: Callable[[Database], T]) -> T:
+    db = _connect(path, how)
+    try:
+        return query(db)
+    except SQLITE_ERRORS as error:
+        raise translate(path, error) from error
+    finally:
+        db.close()
+
+
+def _delete_log(path: Path) -> None:
+    """Delete the write-ahead log and its index, durably, so that they are never applied to another database."""
+    for suffix in ("-wal", "-shm"):
+        beside(path, suffix).unlink(missing_ok=True)
+    fsync.sync_directory(path.parent)
+
+
+def _create_sums(path: Path, sums: PageSums) -> None:
+    """Check a database that has no checksums, such as a copy of another one, and create them."""
+    log.warning("%s has no page checksums: checking the database and creating them", path)
+    db = _open(path, "rw", writer=True)
+    try:
+        db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+        found = find_damage(db)
+    except SQLITE_ERRORS as error:
+        raise translate(path, error) from error
+    finally:
+        db.close()
+    if found is not None:
+        raise CorruptData(f"{path}: {found}")
+    sums.begin()
+
+
+def find_damage(db: sqlite3.Connection, check: str = "quick_check") -> str | None:
+    """Return the first damage that SQLite's pragma ``check`` finds; None if there is none.
+
+    SQLite 3.40, as in Debian 12, reports NULL in every row of a table without rowid whose key is not its first columns,
+    such as ``lock``. So such a report counts only if the column has a NULL indeed."""
+    harmless = {"ok"}
+    with closing(db.execute(f"PRAGMA {check}({2**31 - 1})")) as reports:
+        for (found,) in reports:
+            if found not in harmless:
+                null = re.fullmatch(r"NULL value in (\w+)\.(\w+)", found)
+                # Not IS NULL, which SQLite answers from the column's declaration.
+                if not null or db.execute(f"SELECT 1 FROM [{null[1]}] WHERE quote([{null[2]}]) = 'NULL'").fetchone():
+                    return str(found)
+                harmless.add(found)
+    return None
+
+
+def copy_log(db: Database, path: Path, *, wait: bool) -> bool:
+    """Copy the write-ahead log into the database, store the checksums of the changed pages, and then empty the log,
+    unless readers still need it (``wait``: after waiting for them for a second). Return False if readers kept a part of
+    the log from being copied.
+
+    Raises StorageFull (nothing is lost, and a later call may succeed), CorruptData.
+    """
+    sums = PageSums(path)
+    db.packs.sync()
+    try:
+        _reserve(sums, path, _pragma(db, "page_count"))
+        busy, frames, copied = db.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
+        if busy or frames != copied:
+            return False
+        if frames > 0:
+            sums.record(frames)
+        db.execute(f"PRAGMA busy_timeout = {round(_BUSY_S * 1000) if wait else 0}")
+        if not db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
+            db.packs.log_emptied()
+    except SQLITE_ERRORS as error:
+        raise translate(path, error) from error
+    return True
+
+
+def _reserve(sums: PageSums, path: Path, pages: int) -> None:
+    try:
+        sums.reserve(pages)
+    except OSError as error:
+        if no_room(error):
+            raise StorageFull(f"no space left for {sums.path}", outcome="unknown") from error
+        raise
+
+
+def close_writer(db: Database, path: Path) -> None:
+    """Close the writer's connection.
+
+    A part of the log that could not be copied stays there. SQLite would copy it when the last connection closes,
+    without new checksums. So a read-only connection, which never copies anything, is opened before and closed last.
+    """
+    with suppress(StorageFull, CorruptData, *SQLITE_ERRORS):
+        copy_log(db, path, wait=False)
+    try:
+        last = open_reader(path)
+    except (RaftfsError, *SQLITE_ERRORS):
+        db.close()
+        return
+    db.close()
+    last.close()
+
+
+def open_reader(path: Path) -> Database:
+    """Open an existing database, read-only. Raises DataTooNew, DataTooOld, CorruptData.
+
+    A read-only connection never copies the write-ahead log into the database; only the writer does.
+    """
+    return _open(path, "ro", writer=False)
+
+
+def _connect(path: Path, how: str) -> Database:
+    """Open a connection. ``how``: parameters of SQLite's URI."""
+    try:
+        db = sqlite3.connect(
+            f"{path.absolute().as_uri()}?{how}",
+            uri=True,
+            isolation_level=None,
+            timeout=_BUSY_S,
+            check_same_thread=False,
+            cached_statements=_STATEMENTS_CACHED,
+            factory=Database,
+        )
+    except SQLITE_ERRORS as error:
+        raise translate(path, error) from error
+    db.packs = Packs(path)
+    return db
+
+
+def _open(path: Path, mode: str, *, writer: bool, version: int = UNDECIDED) -> Database:
+    db = _connect(path, f"mode={mode}")
+    try:
+        if writer:
+            _prepare_writer(db, version)
+        else:
+            db.execute(f"PRAGMA cache_size = -{STATE_READER_CACHE_BYTES // 1024}")
+        _check_format(db, path)
+        load_meta(db)
+    except SQLITE_ERRORS as error:
+        db.close()
+        raise translate(path, error) from error
+    except BaseException:
+        db.close()
+        raise
+    return db
+
+
+def _prepare_writer(db: sqlite3.Connection, version: int) -> None:
+    if not _pragma(db, "auto_vacuum"):  # a new database; in others, SQLite would write the same value again
+        db.execute("PRAGMA auto_vacuum = INCREMENTAL")  # see shrink_file
+    db.execute("PRAGMA journal_mode = WAL")
+    db.execute("PRAGMA synchronous = NORMAL")
+    db.execute(f"PRAGMA cache_size = -{STATE_WRITER_CACHE_BYTES // 1024}")
+    db.execute("PRAGMA wal_autocheckpoint = 0")  # see copy_log
+    db.execute(f"PRAGMA journal_size_limit = {STATE_WAL_BYTES}")
+    db.execute("PRAGMA cell_size_check = ON")
+    db.execute("PRAGMA secure_delete = ON")  # the default depends on how SQLite was built
+    db.execute("PRAGMA temp_store = MEMORY")  # so that a rollback needs no room on another disk
+    if db.execute("SELECT count(*) FROM sqlite_master").fetchone()[0] or _pragma(db, "application_id"):
+        return
+    db.execute("BEGIN IMMEDIATE")
+    for statement in _TABLES:
+        db.execute(statement)
+    set_version(db, UNDECIDED, version)
+    db.execute("COMMIT")
+
+
+def refuse_newer(path: Path, version: int) -> None:
+    """Raises DataTooNew if this release does not support ``version``, the format of the database at ``path``."""
+    if version > FORMAT_VERSION:
+        raise DataTooNew(
+            f"{path} has data format {version}, but this release supports formats up to {FORMAT_VERSION}: install a "
+            f"release that supports format {version}"
+        )
+
+
+def _check_format(db: sqlite3.Connection, path: Path) -> None:
+    if _pragma(db, "application_id") != _APPLICATION_ID:
+        raise CorruptData(f"{path} is not a raftfs state database")
+    found = _pragma(db, "user_version")
+    refuse_newer(path, found)
+    if UNDECIDED < found < FORMAT_VERSION_MIN:
+        raise DataTooOld(
+            f"{path} has data format {found}, but this release supports formats {FORMAT_VERSION_MIN} to "
+            f"{FORMAT_VERSION}: upgrade the cluster step by step, starting with a release that supports format "
+            f"{found + 1}"
+        )
+
+
+def shrink_file(db: sqlite3.Connection, pages_max: int, *, keeps_spare: bool) -> bool:
+    """Move up to ``pages_max`` pages from the end of the file to free places, and shorten the file. Return False if
+    there is nothing to do. ``keeps_spare``: keep some free pages for the next writes."""
+    if _pragma(db, "auto_vacuum") == 0:
+        return False
+    kept = max(STATE_SPARE_BYTES // PAGE_BYTES, _pragma(db, "page_count") // 8) if keeps_spare else 0
+    pages = min(_pragma(db, "freelist_count") - kept, pages_max)
+    if pages > 0:
+        db.executescript(f"PRAGMA incremental_vacuum({pages})")  # execute would move one
+    return pages > 0
+
+
+def _pragma(db: sqlite3.Connection, name: str) -> int:
+    return int(db.execute(f"PRAGMA {name}").fetchone()[0])
+
+
+def translate(path: Path, error: Exception) -> Exception:
+    """Return the exception for an error of SQLite: CorruptData, StorageFull, or the error itself if it is a bug.
+
+    Ends the process if SQLite could not write or fsync. SQLite would try again, and the kernel may then report success
+    for data that never reached the disk.
+    """
+    if isinstance(error, UnicodeDecodeError):
+        return CorruptData(f"{path} is corrupt: its schema is not valid text")
+    code = getattr(error, "sqlite_errorcode", None)
+    if code in (sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_DIR_FSYNC):
+        fsync.failed(path, error)
+    if code == sqlite3.SQLITE_IOERR_WRITE:
+        return _refused_write(path, error)
+    primary = None if code is None else code & 0xFF
+    # If there is no room for the log's index, SQLite reports an I/O error.
+    if primary == sqlite3.SQLITE_FULL or code == sqlite3.SQLITE_IOERR_SHMSIZE:
+        return StorageFull(f"no space left for {path}", outcome="unknown")
+    missing = "no such table" in str(error) or "no such column" in str(error)
+    if primary in (None, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) or missing:
+        return CorruptData(f"{path} is corrupt: {error}")
+    return error
+
+
+def _refused_write(path: Path, error: Exception) -> StorageFull:
+    """Find out why SQLite could not write: it reports an I/O error even if a disk quota is exceeded. So a test file is
+    written. Return StorageFull if that fails for want of space; end the process otherwise."""
+    probe = beside(path, "-probe")
+    try:
+        with fsync.writing(path):
+            probe.write_bytes(bytes(PAGE_BYTES))
+    except OSError as reason:
+        return StorageFull(f"no space left for {path}: {reason.strerror}", outcome="unknown")
+    finally:
+        probe.unlink(missing_ok=True)
+    fsync.failed(path, error, "writing")

@@ -1,0 +1,76 @@
+"""The revisions at which the minutes of the past began, so that a read can name a time instead of a revision.
+
+Events know the time of each change exactly, but only of the latest ones. The table ``minute`` has a row for each minute
+in which the tree changed, for as long as history is kept. So a time that the events do not reach is rounded down to its
+minute.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from bisect import bisect_right
+from typing import Final
+
+from raftfs.errors import Pruned
+from raftfs.server.state.commands import SetClock
+from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.rules import Rules
+
+MINUTES_SINCE: Final = COMMANDS_SINCE[SetClock]
+"""The first data format with the table ``minute``."""
+
+_MINUTE_MS: Final = 60_000
+
+
+def note_minute(db: sqlite3.Connection, clock_ms: int, revision: int) -> int:
+    """Remember that the tree had this revision when the present minute began, unless it has changed in it before.
+    Return the time at which the minute ends."""
+    db.execute("INSERT OR IGNORE INTO minute VALUES (?, ?)", (_start(clock_ms), revision))
+    return _start(clock_ms) + _MINUTE_MS
+
+
+def forget_minutes(db: sqlite3.Connection, oldest: int) -> None:
+    """Delete the minutes of revisions before ``oldest``. The last one of them stays, as ``oldest`` was the present
+    revision after it."""
+    kept = db.execute("SELECT start_ms FROM minute WHERE revision > ? ORDER BY start_ms LIMIT 1", (oldest,)).fetchone()
+    if kept:
+        db.execute("DELETE FROM minute WHERE start_ms < (SELECT max(start_ms) FROM minute WHERE start_ms < ?)", kept)
+
+
+def find_revision(db: sqlite3.Connection, time_ms: int, rules: Rules) -> int:
+    """Return the revision that was the present one at ``time_ms``, or when its minute began if the events do not reach
+    that far. Raises Pruned if neither is known."""
+    current, clock_ms, version = db.execute(
+        "SELECT revision, clock_ms, user_version FROM meta, pragma_user_version"
+    ).fetchone()
+    oldest = db.execute("SELECT since FROM event ORDER BY revision LIMIT 1").fetchone()
+    first = int(current if oldest is None else oldest[0])  # the event that led to this revision is deleted
+
+    def made_ms(revision: int) -> int:
+        query = "SELECT time_ms FROM event WHERE revision >= ? ORDER BY revision LIMIT 1"
+        return int(db.execute(query, (revision,)).fetchone()[0])
+
+    later = bisect_right(range(first + 1, current + 1), time_ms, key=made_ms)
+    if later or not first:
+        return first + later
+    if version >= MINUTES_SINCE and (found := _at_minute(db, time_ms, current)) is not None:
+        return found
+    if time_ms < clock_ms - rules.event_age_ms_max or current - first >= rules.events_max:
+        raise Pruned("the revision at that time is no longer known; look up a revision in the file's history instead")
+    return first
+
+
+def _at_minute(db: sqlite3.Connection, time_ms: int, current: int) -> int | None:
+    """Return the revision at the beginning of a minute; None if that was before the first minute that is known."""
+    first = db.execute("SELECT start_ms, revision FROM minute ORDER BY start_ms LIMIT 1").fetchone()
+    start = _start(time_ms)
+    if first is None or (start < first[0] and first[1]):
+        return None
+    next_one = db.execute(
+        "SELECT revision FROM minute WHERE start_ms >= ? ORDER BY start_ms LIMIT 1", (start,)
+    ).fetchone()
+    return current if next_one is None else int(next_one[0])
+
+
+def _start(time_ms: int) -> int:
+    return time_ms - time_ms % _MINUTE_MS

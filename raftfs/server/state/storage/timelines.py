@@ -1,0 +1,83 @@
+"""Timelines: they identify the history to which a revision belongs, so that clients can detect a rollback.
+
+A revision number alone is ambiguous: a cluster that was recovered, or restored from older disks, assigns the same
+numbers again. It cannot do so without an election, or a clock step if its memory was restored too. So the first change
+after either starts a new timeline. Its id is taken from the state hash, which covers every command and its timestamp,
+and therefore differs between any two histories. The first timeline covers all revisions from before the table existed.
+
+The id of the first timeline is also the *identity* of the cluster, which never changes. It is random, because the hash
+covers the nonce of the command that switched to this format.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+from raftfs.server.state.storage.schema import Meta
+
+TIMELINES_SINCE: Final = 5
+"""The first data format with the table ``timeline``."""
+
+_ID_BYTES: Final = 16
+_ENDED: Final = -1  # instead of a term: the next change starts a new timeline
+
+
+def find_timeline(db: sqlite3.Connection, revision: int) -> str | None:
+    """Return the id of the timeline that contains a revision; None if that timeline is no longer kept."""
+    query = "SELECT id FROM timeline WHERE first_revision <= ? ORDER BY first_revision DESC LIMIT 1"
+    row = db.execute(query, (revision,)).fetchone()
+    return None if row is None else str(row[0].hex())
+
+
+def load_identity(db: sqlite3.Connection) -> str | None:
+    """Return the identity of the cluster; None before the first entry."""
+    row = db.execute("SELECT identity FROM cluster_identity").fetchone()
+    return None if row is None else str(row[0].hex())
+
+
+class Timelines:
+    """Adds and deletes the rows of the table."""
+
+    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+        self._db, self._meta = db, meta
+        self._term: int | None = None  # of the current timeline, cached so that a write costs no query
+
+    def discard(self) -> None:
+        """Drop the cache, because an entry was rolled back."""
+        self._term = None
+
+    def end(self) -> None:
+        """Make the next change start a new timeline."""
+        if self._meta.version >= TIMELINES_SINCE:
+            self._db.execute(
+                "UPDATE timeline SET term = ? WHERE first_revision = (SELECT max(first_revision) FROM timeline)",
+                (_ENDED,),
+            )
+            self._term = None
+
+    def note_entry(self, revision_before: int) -> None:
+        """Start a timeline if the entry that was just applied needs one. Its term and hash must be in ``Meta``."""
+        meta = self._meta
+        if meta.version < TIMELINES_SINCE:
+            return
+        if self._term is None:
+            row = self._db.execute("SELECT term FROM timeline ORDER BY first_revision DESC LIMIT 1").fetchone()
+            if row is None:
+                self._db.execute("INSERT INTO cluster_identity VALUES (1, ?)", (meta.state_hash[:_ID_BYTES],))
+                self._start(0, _ENDED)
+                return
+            self._term = row[0]
+        if meta.revision != revision_before and meta.applied_term != self._term:
+            self._start(revision_before + 1, meta.applied_term)
+
+    def _start(self, first_revision: int, term: int) -> None:
+        self._db.execute(
+            "INSERT INTO timeline VALUES (?, ?, ?)", (first_revision, term, self._meta.state_hash[:_ID_BYTES])
+        )
+        self._db.execute(
+            "DELETE FROM timeline WHERE first_revision <="
+            " (SELECT first_revision FROM timeline ORDER BY first_revision DESC LIMIT 1 OFFSET ?)",
+            (self._meta.rules.timelines_max,),
+        )
+        self._term = term
