@@ -59,7 +59,7 @@ test-cluster:  ## all else that needs real processes, playbook lint and the docu
 test-clients:  ## real S3 clients of each SDK family do their everyday job: 1 minute
 	@$(ENVIRONMENT) test clients
 	@scripts/clients.sh
-	@$(BIN)/python -m pytest tests/clients --numprocesses 2 --dist worksteal $(PYTEST)
+	@$(BIN)/python -m pytest tests/system/s3_clients --numprocesses 2 --dist worksteal $(PYTEST)
 
 test-deep:  ## long searches, planted faults, power cuts, machines that boot, other Pythons and libraries: hours, and root
 	@$(ENVIRONMENT) test deploy tox
@@ -119,7 +119,7 @@ check-docs:
 	@$(BIN)/sphinx-build -q -W --keep-going -b html docs docs/_build/html
 
 check-api:
-	@$(BIN)/python -m tests.conformance
+	@$(BIN)/python -m tests.system.conformance
 
 # One after the other, as the tests that run at the same time need the cores, too.
 check-more:

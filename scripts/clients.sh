@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Install the S3 clients and servers of tests/clients that come from npm and conda-forge into .venv/clients; with --deep,
+# Install the S3 clients and servers of tests/system/s3_clients that come from npm and conda-forge into .venv/clients; with --deep,
 # also SeaweedFS. If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
 # RAFTFS_TEST_ALL=1.
 set -euo pipefail

@@ -10,18 +10,18 @@ bin=$PWD/.venv/bin
 
 searches() {  # all tests marked `deep` that need neither network namespaces nor FUSE
     RAFTFS_TEST_DAMAGE=360 RAFTFS_TEST_SEED=0 "$bin/python" -m pytest -m deep --hypothesis-profile search \
-        --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/nemesis --ignore tests/power \
+        --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/system/nemesis --ignore tests/system/powercut \
         --ignore tests/follow/test_nemesis.py
 }
 
-general() { RAFTFS_LANE=off "$bin/python" -m pytest tests/api tests/frontend tests/fuzz tests/s3 tests/security; } # no lane
+general() { RAFTFS_LANE=off "$bin/python" -m pytest tests/http tests/server/api tests/server/frontend tests/system/fuzz tests/s3 tests/system/security; } # no lane
 
 power() {
     [ -c /dev/fuse ] || modprobe fuse
-    "$bin/python" -m pytest -m deep tests/power
+    "$bin/python" -m pytest -m deep tests/system/powercut
 }
 
-planted() { "$bin/python" -m pytest -m deep tests/nemesis; }
+planted() { "$bin/python" -m pytest -m deep tests/system/nemesis; }
 
 nemesis() {
     "$bin/raftfs-nemesis" --nodes 3 --duration 180 --seed 1 &&
@@ -34,14 +34,14 @@ sites() { # two sites under the nemesis, and replicators that are broken on purp
     "$bin/python" -m tests.follow.nemesis && "$bin/python" -m pytest -m deep tests/follow/test_nemesis.py
 }
 
-providers() { scripts/clients.sh --deep && "$bin/python" -m pytest -m deep tests/clients; } # replication to SeaweedFS
+providers() { scripts/clients.sh --deep && "$bin/python" -m pytest -m deep tests/system/s3_clients; } # replication to SeaweedFS
 
 mounts() {
     [ -c /dev/fuse ] || modprobe fuse
-    "$bin/python" -m tests.mount.checker --minutes 20
+    "$bin/python" -m tests.mount.model_checking.checker --minutes 20
 }
 
-syncs() { "$bin/python" -m tests.sync.model --minutes 20; }
+syncs() { "$bin/python" -m tests.client.synchronization.two_way.model --minutes 20; }
 
 machines() { "$bin/python" -m tests.deploy; }
 

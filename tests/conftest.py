@@ -10,7 +10,10 @@ import pytest
 from hypothesis import settings
 
 HERE = Path(__file__).parent
-CLUSTER_FOLDERS = tuple(HERE / name for name in ("damage", "fsspec", "mount", "system"))
+CLUSTER_FOLDERS = tuple(HERE / name for name in ("dashboard", "fsspec", "mount"))
+CLUSTER_FOLDERS += tuple(
+    HERE / "system" / name for name in ("corruption", "faults", "install", "operations", "upgrades")
+)
 
 # The same examples in every run: one that nobody has seen may find something old on a day when something else is to be
 # judged. `--hypothesis-profile search` draws others.
@@ -33,7 +36,9 @@ def state_of_clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(key=lambda item: item.path.name != "test_main_job.py")  # it takes longest, so it begins first
+    items.sort(
+        key=lambda item: item.path.name != "system/smoke/test_end_to_end.py"
+    )  # it takes longest, so it begins first
     for item in items:
         if any(folder in item.path.parents for folder in CLUSTER_FOLDERS):
             item.add_marker(pytest.mark.cluster)

@@ -20,8 +20,7 @@ from raftfs.backup.store import BACKUPS, UNFINISHED, BackupDirectory, writing
 from raftfs.client import AsyncClient, Progress
 from raftfs.client.export_pages import TreePage
 from raftfs.server.chunks import hash_chunk
-
-from .making import CHUNK, files_of, plant, tree
+from tests.backup.builders import CHUNK, files_of, plant, tree
 
 
 class Interrupted(Exception):

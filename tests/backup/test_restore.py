@@ -12,8 +12,7 @@ import pytest
 from raftfs import backup, errors
 from raftfs.backup.store import OBJECTS
 from raftfs.client import AsyncClient, Slice
-
-from .making import CHUNK, plant, tree
+from tests.backup.builders import CHUNK, plant, tree
 
 
 @contextmanager

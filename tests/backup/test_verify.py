@@ -14,8 +14,7 @@ from raftfs import backup
 from raftfs.backup.store import BACKUPS, MARKER, OBJECTS
 from raftfs.client import AsyncClient
 from raftfs.errors import CorruptData, DataTooNew, InvalidRequest, NotFound
-
-from .making import plant
+from tests.backup.builders import plant
 
 Check = Callable[[Path], backup.Report]
 

@@ -13,7 +13,7 @@ import pytest
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.main import run
-from tests.system.clusters import CALM
+from tests.support.clusters import CALM
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ Raftfs = Callable[..., Done]
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Tests that ask for the cluster of this folder need real processes."""
     for item in items:
-        if item.path.parent == Path(__file__).parent and "cluster" in getattr(item, "fixturenames", ()):
+        if Path(__file__).parent in item.path.parents and "cluster" in getattr(item, "fixturenames", ()):
             item.add_marker(pytest.mark.cluster)
 
 

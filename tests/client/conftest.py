@@ -14,8 +14,7 @@ from raftfs import AsyncClient, Client
 from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
-
-from .scripted import ScriptedServer
+from tests.support.scripted_server import ScriptedServer
 
 _numbers = itertools.count(1)
 
@@ -23,7 +22,9 @@ _numbers = itertools.count(1)
 @contextmanager
 def _node(folder: Path) -> Iterator[str]:
     """A node that is a cluster of its own, on a loop thread of this process."""
-    if sys.platform != "linux":  # so it seems (tests/othersystem), but servers run as usual, in their own process
+    if (
+        sys.platform != "linux"
+    ):  # so it seems (tests/support/platform_emulation), but servers run as usual, in their own process
         with LocalCluster(nodes=1, dir=folder) as cluster:
             yield cluster.node_urls["n1"]
         return

@@ -19,13 +19,12 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.fault_injection.nemesis.machine import CannotRun
-
-from . import wheels
-from .base import tree
-from .fleet import Fleet, check_machine, remove_leftovers
-from .machines import ALL, FRONTENDS, NODES
-from .phases import STEPS, chosen
-from .trial import Report, Trial, say
+from tests.deploy.harness import wheels
+from tests.deploy.harness.base_system import tree
+from tests.deploy.harness.fleet import Fleet, check_machine, remove_leftovers
+from tests.deploy.machines import ALL, FRONTENDS, NODES
+from tests.deploy.scenario.phases import STEPS, chosen
+from tests.deploy.scenario.runner import Report, Trial, say
 
 _FAILED: Final = 1
 _CANNOT_RUN: Final = 2

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from .fleet import Fleet, remove_leftovers
-from .machines import FRONTENDS, NODES
+from tests.deploy.harness.fleet import Fleet, remove_leftovers
+from tests.deploy.machines import FRONTENDS, NODES
 
 
 @pytest.fixture

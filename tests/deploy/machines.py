@@ -21,10 +21,9 @@ import msgspec
 
 from raftfs.errors import NotFound, RaftfsError
 from raftfs.fault_injection.nemesis.machine import is_alive
-
-from . import interpreter
-from .base import ADMINISTRATOR
-from .fleet import TOOL, Fleet, remove_leftovers
+from tests.deploy.harness import interpreter
+from tests.deploy.harness.base_system import ADMINISTRATOR
+from tests.deploy.harness.fleet import TOOL, Fleet, remove_leftovers
 
 NODES: Final = ("n1", "n2", "n3")
 FRONTENDS: Final = ("f1",)

@@ -6,14 +6,15 @@ from __future__ import annotations
 import importlib.util
 import re
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 from jinja2 import Environment, nodes
 
-DEPLOY = Path(__file__).parents[2] / "deploy"
+from tests.support.repository import ROOT
+
+DEPLOY = ROOT / "deploy"
 PLAYBOOKS = [*DEPLOY.glob("*.yml"), *DEPLOY.glob("plays/*.yml"), *DEPLOY.glob("roles/*/tasks/*.yml")]
 WORDS = {"when", "until", "failed_when", "changed_when", "that"}
 BOOLEAN_NAMES = {"ansible_check_mode"}

@@ -19,9 +19,9 @@ from raftfs.config import FrontendConfig, MemberConfig, NodeConfig
 from raftfs.net.addresses import split_address
 from raftfs.server.node import Node
 from raftfs.testing.processes import raftfs_environment
-from tests.consensus.ports import free_address
+from tests.support.ports import free_address
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "deploy" / "containers"
 CONTAINERFILE = (FOLDER / "Containerfile").read_text()
 COMPOSE: dict[str, Any] = yaml.safe_load((FOLDER / "compose.yaml").read_text())

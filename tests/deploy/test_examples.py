@@ -12,8 +12,8 @@ import yaml
 
 from raftfs.config import FrontendConfig, NodeConfig
 from raftfs.net.addresses import is_loopback
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
 EXAMPLE = DEPLOY / "example-3"
 NODES = sorted(EXAMPLE.glob("n?.toml"))

@@ -5,13 +5,14 @@ from __future__ import annotations
 import importlib.util
 import json
 import time
-from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 import pytest
 
-PLUGIN = Path(__file__).parents[2] / "deploy" / "filter_plugins" / "raftfs.py"
+from tests.support.repository import ROOT
+
+PLUGIN = ROOT / "deploy" / "filter_plugins" / "raftfs.py"
 DEFAULTS = {"client_port": 7401, "peer_port": 7411, "scheme": "https"}
 
 

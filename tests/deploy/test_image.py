@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from .image import FOLDER, PLACES, Project, build
-from .wheels import ROOT
+from tests.deploy.harness.image import FOLDER, PLACES, Project, build
+from tests.deploy.harness.wheels import ROOT
 
 pytestmark = pytest.mark.deep
 

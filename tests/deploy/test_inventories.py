@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.machine import not_shown
+from tests.support.host_resources import not_shown
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
 PLAYBOOKS = sorted(path.name for path in DEPLOY.glob("*.yml"))
 GOOD = "all: {children: {raftfs_nodes: {hosts: {n1: {ansible_host: 192.0.2.1}}}}}\n"

@@ -9,11 +9,10 @@ import shutil
 import pytest
 
 import raftfs
-
-from . import package, wheels
-from .fleet import DATA
-from .machines import NODES
-from .site import Site
+from tests.deploy.harness import package, wheels
+from tests.deploy.harness.fleet import DATA
+from tests.deploy.harness.managed_cluster import Site
+from tests.deploy.machines import NODES
 
 pytestmark = pytest.mark.deep
 

@@ -14,7 +14,7 @@ import pytest
 
 import raftfs
 from scripts.debian import COMPLETIONS, changelog, write_help
-from tests.system.machine import not_shown
+from tests.support.host_resources import not_shown
 
 MARKDOWN = """# Changelog
 

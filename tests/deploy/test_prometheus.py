@@ -26,10 +26,11 @@ from raftfs.limits import DOCTOR_LAG_ENTRIES_MAX
 from raftfs.models.replication import Lag
 from raftfs.net.certificates import issue, make_ca
 from raftfs.server.node import Node
-from tests.consensus.ports import free_address
-from tests.system.machine import not_shown
+from tests.support.host_resources import not_shown
+from tests.support.ports import free_address
+from tests.support.repository import ROOT
 
-FOLDER = Path(__file__).parents[2] / "deploy" / "prometheus"
+FOLDER = ROOT / "deploy" / "prometheus"
 RULES: list[dict[str, Any]] = yaml.safe_load((FOLDER / "alerts.yml").read_text())["groups"][0]["rules"]
 EXPRESSIONS = {rule["alert"]: rule["expr"] for rule in RULES}
 PANELS: list[dict[str, Any]] = json.loads((FOLDER / "grafana.json").read_text())["panels"]

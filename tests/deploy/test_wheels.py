@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.deploy.wheels import BAD
-from tests.system.other_release import HASTY, NEXT, make_release
+from tests.deploy.harness.wheels import BAD
+from tests.support.next_release import HASTY, NEXT, make_release
 
 
 def test_the_edits_fit_the_code(tmp_path: Path) -> None:

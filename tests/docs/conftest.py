@@ -31,7 +31,7 @@ import pytest
 
 from raftfs.testing.layout import Layout
 from raftfs.testing.ports import free_block
-from tests.system.machine import not_shown
+from tests.support.host_resources import not_shown
 
 DOCUMENTED_PORTS = range(7400, 7420)
 TASK_S_MAX = 120.0

@@ -6,17 +6,16 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.docs.conftest import DocumentationLies, Examples, blocks, require_mounts, unmount_below
-from tests.system.machine import not_shown, require_aws
+from tests.support.host_resources import not_shown, require_aws
+from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.cluster
 
-ROOT = Path(__file__).parents[2]
 
 PAGES = (
     "README.md",
@@ -44,7 +43,7 @@ PAGES = (
 """Every page with examples that run, in the order of docs/index.md."""
 
 ELSEWHERE = {
-    "docs/how-to/fsspec.md": "tests/ecosystem/test_libraries.py",
+    "docs/how-to/fsspec.md": "tests/system/ecosystem/test_libraries.py",
     "docs/reference/python.md": "signatures, no examples",
 }
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.docs.conftest import blocks
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[2]
 GENERATED = re.compile(r"<!-- made by .*?<!-- end of .*?-->", re.DOTALL)
 CONFIG = """
 [mypy]

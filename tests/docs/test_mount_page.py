@@ -14,11 +14,12 @@ import pytest
 from raftfs import LocalCluster
 from raftfs_cli.main import run
 from tests.docs.conftest import blocks
-from tests.system.machine import not_shown
+from tests.support.host_resources import not_shown
+from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.cluster
 
-PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "mount.md"
+PAGE = ROOT / "docs" / "how-to" / "mount.md"
 
 # In a mount namespace of its own, so that this machine's fstab and programs stay as they are.
 MOUNT_AS_AT_BOOT = """set -eu

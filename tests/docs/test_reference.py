@@ -7,7 +7,6 @@ import inspect
 import re
 from collections.abc import Iterable, Iterator
 from itertools import chain
-from pathlib import Path
 from typing import Any, Literal, get_args, get_origin
 
 import raftfs
@@ -21,8 +20,7 @@ from raftfs.client.http.body import Body, SeekableBody
 from raftfs.client.options import Configured
 from raftfs.http.request import Peer
 from raftfs.settings import FrontendSettings, NodeSettings, RaftTimes, Table
-
-ROOT = Path(__file__).parents[2]
+from tests.support.repository import ROOT
 
 
 def undescribed(kind: type[object]) -> set[str]:
@@ -148,38 +146,38 @@ def test_each_claim_of_the_threat_model_has_its_test() -> None:
 
 MOUNT_FEATURES = {
     "`close`, `fsync`, `msync`": [
-        "test_files.py::test_what_is_closed_is_read_elsewhere_at_once",
-        "test_files.py::test_what_is_synced_is_read_by_who_has_it_open",
+        "handlers/test_files.py::test_what_is_closed_is_read_elsewhere_at_once",
+        "handlers/test_files.py::test_what_is_synced_is_read_by_who_has_it_open",
     ],
-    "`O_EXCL`": ["test_files.py::test_only_one_creates"],
-    "`O_APPEND`": ["test_together.py::test_an_append_is_saved_whole"],
-    "Concurrent writers": ["test_together.py::test_pages_that_two_machines_change_at_once"],
+    "`O_EXCL`": ["handlers/test_files.py::test_only_one_creates"],
+    "`O_APPEND`": ["content/test_concurrent_writers.py::test_an_append_is_saved_whole"],
+    "Concurrent writers": ["content/test_concurrent_writers.py::test_pages_that_two_machines_change_at_once"],
     "`rename`, `unlink`": [
-        "test_files.py::test_what_is_open_outlives_its_name",
-        "test_files.py::test_a_file_that_moves_while_it_is_written",
-        "test_renamed_directories.py::test_calls_go_to_the_renamed_directory",
+        "handlers/test_files.py::test_what_is_open_outlives_its_name",
+        "handlers/test_files.py::test_a_file_that_moves_while_it_is_written",
+        "handlers/test_renamed_directories.py::test_calls_go_to_the_renamed_directory",
     ],
-    "Directory entries": ["test_directories.py::test_what_comes_and_goes_is_seen_elsewhere_at_once"],
-    "`stat`": ["test_kept.py::test_an_open_gets_what_was_closed"],
+    "Directory entries": ["handlers/test_directories.py::test_what_comes_and_goes_is_seen_elsewhere_at_once"],
+    "`stat`": ["cache/test_kernel_cache.py::test_an_open_gets_what_was_closed"],
     "`flock`, `fcntl`": [
-        "test_locks.py::test_flock",
-        "test_locks.py::test_ranges_end_with_their_holder",
-        "test_locks.py::test_a_lock_of_an_open_file_ends_with_it",
-        "test_locks.py::test_a_lock_follows_its_file",
-        "test_locks.py::test_sqlite_from_two_machines",
-        "test_fencing.py::test_a_file_is_fenced_until_the_last_descriptor_is_closed",
-        "test_directory_locks.py::test_the_flock_command_excludes_other_machines",
+        "locking/test_file_locks.py::test_flock",
+        "locking/test_file_locks.py::test_ranges_end_with_their_holder",
+        "locking/test_file_locks.py::test_a_lock_of_an_open_file_ends_with_it",
+        "locking/test_file_locks.py::test_a_lock_follows_its_file",
+        "locking/test_file_locks.py::test_sqlite_from_two_machines",
+        "locking/test_fencing.py::test_a_file_is_fenced_until_the_last_descriptor_is_closed",
+        "locking/test_directory_locks.py::test_the_flock_command_excludes_other_machines",
     ],
-    "Random writes": ["test_files.py::test_a_change_in_the_middle_of_a_large_file"],
+    "Random writes": ["handlers/test_files.py::test_a_change_in_the_middle_of_a_large_file"],
     "`truncate`, holes, `mmap`, symbolic links, named pipes": [
-        "test_files.py::test_truncate_and_holes",
-        "test_files.py::test_mapped_files",
-        "test_files.py::test_links_and_special_files",
+        "handlers/test_files.py::test_truncate_and_holes",
+        "handlers/test_files.py::test_mapped_files",
+        "handlers/test_files.py::test_links_and_special_files",
     ],
-    "Modes, owners, times": ["test_files.py::test_modes_owners_and_times"],
-    "Extended attributes": ["test_xattrs.py::test_all_names_survive_a_write_and_a_rename"],
-    "File names": ["test_files.py::test_names"],
-    "`df`": ["test_files.py::test_space"],
+    "Modes, owners, times": ["handlers/test_files.py::test_modes_owners_and_times"],
+    "Extended attributes": ["handlers/test_xattrs.py::test_all_names_survive_a_write_and_a_rename"],
+    "File names": ["handlers/test_files.py::test_names"],
+    "`df`": ["handlers/test_files.py::test_space"],
 }
 """The tests in tests/mount that verify each row of the POSIX compatibility table."""
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 import ast
 import inspect
 import re
-from pathlib import Path
 
 from raftfs import errors
 from raftfs_cli.terminal import exit_codes
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "operations" / "troubleshooting.md").read_text(encoding="utf-8")
 
 

@@ -12,7 +12,7 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import Rate, follow
 from raftfs.server.state import SwitchVersion
-from tests.follow.sites import tree, wait_for_status
+from tests.follow.standby_checker import tree, wait_for_status
 
 
 class Clusters(AsyncExitStack):

@@ -31,7 +31,7 @@ from raftfs.fault_injection.nemesis.schedule import draw
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, Servers
 from raftfs.follow import read_status
 from raftfs.testing.processes import raftfs_command, raftfs_environment, spawn
-from tests.follow.sites import REFUSALS, Witness, add_any, tree
+from tests.follow.standby_checker import REFUSALS, Witness, add_any, tree
 
 NODES = ("n1", "n2", "n3")
 REPLICATORS = ("r1", "r2")

@@ -19,8 +19,8 @@ from raftfs.follow.target import Target
 from raftfs.models.replication import Marker
 from raftfs_cli.main import run
 from tests.follow.clusters import files, interrupt_large_change
-from tests.follow.provider import MARKER, running_provider
-from tests.follow.sites import catch_up
+from tests.follow.fake_s3_provider import MARKER, running_provider
+from tests.follow.standby_checker import catch_up
 from tests.follow.test_skipped_files import write_long_path
 
 BUCKET = "s3://copy"

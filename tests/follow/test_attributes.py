@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from raftfs.follow import go_back, promote
-
-from .sites import catch_up, tree
+from tests.follow.standby_checker import catch_up, tree
 
 PRIVATE = {"mode": "0100600", "uid": "1000", "gid": "100"}
 

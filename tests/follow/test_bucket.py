@@ -15,7 +15,7 @@ from raftfs.client import AsyncClient, Slice, Transaction
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import Rate
 from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
-from tests.follow.sites import REFUSALS, add_any, tree
+from tests.follow.standby_checker import REFUSALS, add_any, tree
 from tests.s3.conftest import bucket, endpoint, s3  # noqa: F401
 
 CHUNK = limits.CHUNK_BYTES

@@ -13,7 +13,10 @@ pytestmark = pytest.mark.deep
 
 @pytest.mark.parametrize(
     ("name", "complaint"),
-    [("shows_parts", "the target differs from revision"), ("merges_nothing", "acknowledged writes are lost")],
+    [
+        ("partial_changes_visible", "the target differs from revision"),
+        ("no_failback_merge", "acknowledged writes are lost"),
+    ],
 )
 def test_a_broken_replicator_is_caught(name, complaint, tmp_path):
     with pytest.raises(AssertionError, match=complaint):

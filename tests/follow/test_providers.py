@@ -15,8 +15,8 @@ from raftfs.follow import read_status
 from raftfs.follow.bucket import follow_to_bucket, read_record
 from raftfs.follow.bucket.object_headers import legacy_form
 from raftfs.follow.tree_comparison import Side
-from tests.follow.provider import MARKER, Object, Rejected, Request, etag_of, running_provider
-from tests.follow.sites import tree
+from tests.follow.fake_s3_provider import MARKER, Object, Rejected, Request, etag_of, running_provider
+from tests.follow.standby_checker import tree
 from tests.follow.test_bucket import catch_up, source  # noqa: F401
 
 # ruff: noqa: F811

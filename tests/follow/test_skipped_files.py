@@ -17,7 +17,7 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import change_sites, follow, go_back, read_status
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.follow import test_bucket
-from tests.follow.sites import catch_up, tree
+from tests.follow.standby_checker import catch_up, tree
 from tests.follow.test_providers import data, provider, target  # noqa: F401
 
 # ruff: noqa: F811

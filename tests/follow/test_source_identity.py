@@ -11,7 +11,7 @@ from raftfs import errors
 from raftfs.client.doctor import diagnose
 from raftfs.follow import Rate, change_sites, detach, follow, go_back, measure_lag, promote, read_status
 from tests.follow.clusters import files
-from tests.follow.sites import catch_up, tree, wait_for_status
+from tests.follow.standby_checker import catch_up, tree, wait_for_status
 
 FORMATS = pytest.mark.parametrize("formats", [(5, 5), (4, 5), (5, 4), (4, 4)])
 

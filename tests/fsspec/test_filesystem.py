@@ -20,8 +20,8 @@ from fsspec.implementations.local import LocalFileSystem
 
 from raftfs import LocalCluster, errors
 from raftfs.fsspec import RaftfsFile, RaftfsFileSystem
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[2]
 TREE = ("a.csv", "b.txt", "x/c.csv", "x/y/d.csv", "x/y/z/e.txt", "x-1/f.csv", "one/two/three/g.csv")
 
 

@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from tests.mount.conftest import Place
-from tests.stages import first
+from tests.support.stages import first
 
 ADA, BOB = 1000, 1001
 NOW, OMIT = (1 << 30) - 1, (1 << 30) - 2  # of utimensat

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.mount.content.test_writeback import place  # noqa: F401
 from tests.mount.test_posix import (  # noqa: F401  pytest collects what is here, with the fixtures below
     ON_PATHS,
     compare,
@@ -21,7 +22,6 @@ from tests.mount.test_posix import (  # noqa: F401  pytest collects what is here
     test_who_may_do_what,
 )
 from tests.mount.test_posix import test_paths_that_do_not_fit as check_paths
-from tests.mount.test_writeback import place  # noqa: F401
 
 
 @pytest.mark.deep  # the kernel finds most of these faults itself, as it does without writeback

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.mount.conftest import Place
+from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.cluster
 
@@ -54,7 +55,7 @@ def make_tree(folder: Path) -> None:
 
 def test_git(place: Place, tmp_path: Path) -> None:
     source = tmp_path / "source"
-    shutil.copytree(Path(__file__).parents[2] / "raftfs" / "mount", source, ignore=shutil.ignore_patterns("__*"))
+    shutil.copytree(ROOT / "raftfs" / "mount", source, ignore=shutil.ignore_patterns("__*"))
 
     def git(folder: Path, *words: str | Path) -> str:
         return run("git", "-c", "user.name=Ada", "-c", "user.email=ada@example.org", *words, cwd=folder)

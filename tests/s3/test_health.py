@@ -8,9 +8,8 @@ import pytest
 import urllib3
 
 from raftfs import LocalCluster
-
-from .conftest import Endpoint
-from .test_notify import wait_for
+from tests.s3.conftest import Endpoint
+from tests.s3.test_notifications import wait_for
 
 LIVENESS = ("/livez", "/minio/health/live")
 READINESS = ("/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")

@@ -12,9 +12,8 @@ import pytest
 from standardwebhooks import Webhook as Verifier
 
 from raftfs_cli.main import run
-
-from .conftest import Endpoint
-from .test_notify import Receiver, configure, notifying, receiver, rule
+from tests.s3.conftest import Endpoint
+from tests.s3.test_notifications import Receiver, configure, notifying, receiver, rule
 
 __all__ = ["receiver"]  # a fixture
 

@@ -13,8 +13,7 @@ from raftfs.net.tokens import make_token
 from raftfs.testing.ports import free_ports
 from raftfs.webdav.callers import Callers
 from raftfs.webdav.server import WebdavConfig, WebdavServer
-
-from .conftest import Cluster, Drive
+from tests.webdav.conftest import Cluster, Drive
 
 
 def test_a_password_is_needed(cluster: Cluster, folder: str) -> None:

@@ -17,7 +17,7 @@ import pytest
 from raftfs import LocalCluster
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.system.machine import MIB, memory_bytes, not_shown
+from tests.support.host_resources import MIB, memory_bytes, not_shown
 
 pytestmark = pytest.mark.cluster
 

@@ -6,7 +6,7 @@ Microsoft, and sabre.io/dav/clients.
 
 from __future__ import annotations
 
-from .conftest import Cluster, Drive
+from tests.webdav.conftest import Cluster, Drive
 
 XML = '<?xml version="1.0" encoding="utf-8"?>\n'
 FINDER_LOOKS = (

@@ -12,8 +12,7 @@ from urllib.parse import quote, urlsplit
 import pytest
 
 from raftfs import Slice
-
-from .conftest import Cluster, Drive
+from tests.webdav.conftest import Cluster, Drive
 
 NAMES = ["a b", "#1", "100%", "what?", "a;b", "q&a=1+1", "ü", "u\u0308", "😀", 'it\'s "so" <b>', "back\\slash", "%41"]
 

@@ -10,8 +10,7 @@ from xml.etree import ElementTree
 import pytest
 
 from raftfs.errors import LeaseHeld
-
-from .conftest import LOCK, Cluster, Drive
+from tests.webdav.conftest import LOCK, Cluster, Drive
 
 
 def test_one_holder_at_all_servers(drive: Drive, other: Drive, folder: str, cluster: Cluster) -> None:

@@ -12,8 +12,7 @@ from raftfs.webdav import properties, xml
 from raftfs.webdav.conditions import IfHeader
 from raftfs.webdav.errors import DavError
 from raftfs.webdav.locks import Lock, Locks
-
-from .conftest import Cluster, Drive
+from tests.webdav.conftest import Cluster, Drive
 
 PROPFIND = '<propfind xmlns="DAV:"><prop>{}</prop></propfind>'
 

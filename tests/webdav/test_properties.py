@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from .conftest import Cluster, Drive
+from tests.webdav.conftest import Cluster, Drive
 
 DAV = "{DAV:}"
 ASK = '<D:propfind xmlns:D="DAV:" xmlns:x="urn:x">{}</D:propfind>'

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from raftfs.webdav.reading import METHODS
-
-from .conftest import LOCK, Answer, Cluster, Drive
+from tests.webdav.conftest import LOCK, Answer, Cluster, Drive
 
 SECRET = "planted"
 PATCH = '<propertyupdate xmlns="DAV:"><set><prop><a xmlns="urn:a">1</a></prop></set></propertyupdate>'

@@ -1,0 +1,108 @@
+"""TAB, pressed in real shells: the word that it completes is one that only the store knows."""
+
+from __future__ import annotations
+
+import os
+import pty
+import re
+import select
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from raftfs.testing.processes import raftfs_command
+from tests.cli.conftest import Raftfs
+from tests.support.host_resources import not_shown
+
+PROMPT = "ready> "
+WAIT_S_MAX = 60.0
+SHELLS = {
+    "bash": ["bash", "-i"],
+    "zsh": ["zsh", "-i"],
+    "fish": ["fish", "-i", "-C", f"function fish_prompt; echo -n '{PROMPT}'; end"],
+}
+
+
+class Terminal:
+    """A program at a terminal, with a user who types."""
+
+    def __init__(self, terminal: int) -> None:
+        self._terminal, self.shown = terminal, ""
+
+    def wait(self, pattern: str) -> None:
+        """Until this has been shown since the last wait."""
+        ends_s = time.monotonic() + WAIT_S_MAX
+        while (found := re.search(pattern, self.shown)) is None:
+            ready = select.select([self._terminal], [], [], max(0.0, ends_s - time.monotonic()))[0]
+            assert ready, f"{pattern!r} was never shown, but {self.shown!r}"
+            self.shown += os.read(self._terminal, 65536).decode(errors="replace")
+        self.shown = self.shown[found.end() :]
+
+    def type(self, text: str) -> None:
+        os.write(self._terminal, text.encode())
+
+
+@contextmanager
+def running(command: list[str], home: Path) -> Iterator[Terminal]:
+    """The program, at whose prompt one can type."""
+    environment = os.environ | {
+        "HOME": str(home), "TERM": "xterm", "PS1": PROMPT, "COLUMNS": "200",
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+    }  # fmt: skip
+    ours, theirs = pty.openpty()
+    command = ["setsid", "--ctty", *command]  # it has to be this terminal that the shell controls its jobs with
+    with subprocess.Popen(command, env=environment, cwd=home, stdin=theirs, stdout=theirs, stderr=theirs) as child:
+        os.close(theirs)
+        try:
+            terminal = Terminal(ours)
+            terminal.wait("(ready|raftfs)> ")
+            yield terminal
+            terminal.type("exit\r")
+            child.wait(WAIT_S_MAX)
+        finally:
+            child.kill()
+            os.close(ours)
+
+
+@pytest.fixture
+def only(raftfs: Raftfs, home: Path) -> str:
+    """A directory with one file of five bytes in a directory, the only thing there."""
+    top = f"/{home.name}"
+    (home / "five").write_text("12345")
+    assert raftfs("put", "five", f"{top}/deep/well-known.txt").code == 0
+    return top
+
+
+@pytest.mark.parametrize("name", SHELLS)
+def test_a_shell_completes_commands_options_and_paths_of_the_store(name: str, only: str, home: Path) -> None:
+    if shutil.which(name) is None:
+        not_shown(f"completion in {name}, which is not installed")
+    (home / ".bashrc").write_text(f"PS1='{PROMPT}'\n")  # Debian's own file for all users sets another one
+    with running(SHELLS[name], home) as shell:
+        shell.type("raftfs --install-completion\r")
+        shell.wait("completion installed in")
+    with running(SHELLS[name], home) as shell:
+        if name == "zsh":
+            shell.type("raftfs \t\x15")  # its first TAB only loads the completion; then the line is cleared
+        shell.type(f"raftfs sta\t --consis\t stale {only}/de\twe\t\r")
+        shell.wait(r"size\W+5\b")
+        shell.type(f"raftfs stat raftfs:{only}/de\twe\t\r")
+        shell.wait(r"size\W+5\b")
+
+
+def test_the_shell_of_raftfs_completes_too_and_remembers(only: str, home: Path) -> None:
+    with running([*raftfs_command(), "shell"], home) as shell:
+        shell.type(f"sta\t{only}/de\twe\t\r")
+        shell.wait(r"size\W+5\b")
+        shell.type(f"put fi\t{only}/\r")  # a file of this machine
+        shell.type(f"ls {only}\r")
+        shell.wait(r"deep/\s+five")
+    with running([*raftfs_command(), "shell"], home) as shell:
+        shell.type("\x10\x10\x10\x10\r")  # four lines up
+        shell.wait(r"size\W+5\b")

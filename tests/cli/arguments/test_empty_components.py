@@ -1,0 +1,22 @@
+"""A path or pattern that was built from an empty variable does not cover more than it says."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from raftfs.testing import LocalCluster
+from tests.cli.conftest import Raftfs
+
+
+def test_slashes_are_not_dropped(raftfs: Raftfs, cluster: LocalCluster, home: Path) -> None:
+    (home / "empty").mkdir()
+    with cluster.client() as fs:
+        for path in ("/users/1/photo", "/users/list"):
+            fs.write(path, b"kept", parents=True)
+        for word in ("/users//", "/users//*", "//*", "/users/*//", "raftfs:/users//*", "/users//1", "/users/./*"):
+            for command in (["rm", "-rf", word], ["mv", word, "/moved"]):
+                assert raftfs(*command).code != 0, command
+        assert raftfs("sync", "--delete", "empty", "raftfs:/users//").code != 0
+        assert [entry.path for entry in fs.glob("/*/*")] == ["/users/1", "/users/list"]
+        assert raftfs("rm", "-r", "/users/*/").code == 0
+        assert [entry.path for entry in fs.glob("/*/*")] == ["/users/list"]

@@ -1,0 +1,120 @@
+"""Every command that reads a revision takes a time, too."""
+
+from __future__ import annotations
+
+import json
+import time
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+
+from raftfs_cli.commands.servers import mount
+from raftfs_cli.terminal import exit_codes
+from tests.cli.conftest import Raftfs
+
+
+@pytest.fixture
+def then(raftfs: Raftfs, home: Path) -> str:
+    """A time, after which a file was changed, another one removed and a third one made."""
+    (home / "old").write_text("old")
+    (home / "new").write_text("newer")
+    for name in ("changed", "gone"):
+        raftfs("put", "old", f"/then{home.name}/{name}")
+    time.sleep(0.05)
+    then = datetime.now().isoformat()
+    time.sleep(0.05)
+    raftfs("put", "new", f"/then{home.name}/changed")
+    raftfs("rm", f"/then{home.name}/gone")
+    raftfs("put", "new", f"/then{home.name}/made")
+    return then
+
+
+def test_all_commands_that_read_a_revision(raftfs: Raftfs, home: Path, then: str) -> None:
+    top = f"/then{home.name}"
+    assert raftfs("ls", top, "--at", then).out == "changed\ngone\n"
+    assert raftfs("ls", top, "--at", "now").out == "changed\nmade\n"
+    assert raftfs("cat", f"{top}/changed", "--at", then).out == "old"
+    assert raftfs("find", top, "--at", then, "--name", "gone").out == f"{top}/gone\n"
+    assert raftfs("du", "-s", top, "--at", then).out.split()[0] == "6"
+    assert raftfs("diff", top, "--at", then).out == "~ changed\n- gone\n+ made\n"
+    assert "-old\n+newer\n" in raftfs("diff", f"{top}/changed", "--at", then).out.replace(
+        "\\ No newline at end of file\n", ""
+    )
+    assert raftfs("get", "-r", f"{top}", "copy", "--at", then).code == 0
+    assert raftfs("sync", "-q", f"raftfs:{top}", "synced", "--at", then).code == 0
+    for folder in ("copy", "synced"):
+        assert {path.name: path.read_text() for path in (home / folder).iterdir()} == {"changed": "old", "gone": "old"}
+    assert len(raftfs("history", f"{top}/changed", "--at", then).out.splitlines()) == 2
+    assert raftfs("snapshot", "create", home.name, "--at", then).code == 0
+    assert raftfs("undelete", f"{top}/changed", f"{top}/again", "--at", then).code == 0
+    assert raftfs("cat", f"{top}/again").out == "old"
+
+
+@pytest.mark.parametrize("option", ["--at", "--revision"])
+def test_snapshot_names_select_a_revision(raftfs: Raftfs, home: Path, then: str, option: str) -> None:
+    top, name = f"/then{home.name}", f"before-{home.name}"
+    revision = json.loads(raftfs("snapshot", "create", name, "--at", then, "--json").out)["snapshots"][0]["revision"]
+    assert raftfs("ls", top, option, name).out == "changed\ngone\n"
+    assert raftfs("cat", f"{top}/g*", option, name).out == "old"
+    assert raftfs("du", "-s", top, option, name).out.split()[0] == "6"
+    assert raftfs("diff", top, option, name).out == "~ changed\n- gone\n+ made\n"
+    assert raftfs("get", "-r", top, "copy", option, name).code == 0
+    assert raftfs("sync", "-q", f"raftfs:{top}", "synced", "--at", name).code == 0
+    for folder in ("copy", "synced"):
+        assert {path.name: path.read_text() for path in (home / folder).iterdir()} == {"changed": "old", "gone": "old"}
+    assert len(raftfs("history", f"{top}/changed", "--at", name).out.splitlines()) == 2
+    assert raftfs("snapshot", "create", f"{name}-2", option, name).out.splitlines()[1].split()[1] == str(revision)
+    assert raftfs("undelete", f"{top}/changed", f"{top}/again", option, name).code == 0
+    assert raftfs("cat", f"{top}/again").out == "old"
+    assert mount._past(*((name, None) if option == "--revision" else (None, name)), {}) == {"revision": revision}
+
+
+def test_numbers_and_times_take_precedence_over_snapshot_names(raftfs: Raftfs, home: Path, then: str) -> None:
+    top = f"/then{home.name}"
+    current = str(json.loads(raftfs("ls", top, "--json").out)["revision"])
+    for name in (current, "now"):
+        assert raftfs("snapshot", "create", name, "--at", then).code == 0
+    assert raftfs("ls", top, "--revision", current).out == raftfs("ls", top, "--at", "now").out == "changed\nmade\n"
+    assert raftfs("ls", top, "--at", current).out == raftfs("ls", top, "--revision", "now").out == "changed\ngone\n"
+
+
+def test_the_root_directory_has_no_times(raftfs: Raftfs, then: str) -> None:
+    shown = dict(line.split(maxsplit=1) for line in raftfs("stat", "/").out.splitlines())
+    assert (shown["created"], shown["modified"]) == ("-", "-")
+    assert json.loads(raftfs("stat", "/", "--json").out)["created_ms"] == 0
+    assert "1970-" not in raftfs("history", "/").out + raftfs("ls", "-l", "/").out
+
+
+def test_what_was_deleted_anywhere_below(raftfs: Raftfs, home: Path) -> None:
+    top = f"/deleted{home.name}"
+    (home / "file").write_text("12345")
+    for name in ("a/first", "b/c/second.txt", "b/d/third"):
+        raftfs("put", "file", f"{top}/{name}")
+    for name in ("a/first", "b/c/second.txt", "b/d"):
+        raftfs("rm", "-r", f"{top}/{name}")
+    done = raftfs("ls", "--deleted", top)
+    heads, *rows = (line.split() for line in done.out.splitlines())
+    assert heads == ["DELETED", "SIZE", "REVISION", "PATH"]
+    assert [(row[-3], row[-1]) for row in rows] == [
+        ("-", f"{top}/b/d/"), ("5", f"{top}/b/c/second.txt"), ("5", f"{top}/a/first")
+    ]  # fmt: skip
+    assert done.err == "to restore an entry, run `raftfs undelete PATH`\n"
+    assert raftfs("ls", "--deleted", "-0", "--glob", "*.txt", top).out == f"{top}/b/c/second.txt\0"
+    (found,) = json.loads(raftfs("ls", "--deleted", "--json", f"{top}/a").out)["entries"]
+    assert (found["path"], found["removed"]) == (f"{top}/a/first", True)
+    assert raftfs("undelete", f"{top}/b/d").code == 0
+    assert f"{top}/b/d" not in raftfs("ls", "--deleted", top).out
+    assert raftfs("ls", "--deleted", "--at", "1h", top).code == exit_codes.USAGE
+    assert raftfs("ls", "--deleted", "/nothing").code == exit_codes.NOT_FOUND
+
+
+def test_times_that_cannot_be_meant(raftfs: Raftfs) -> None:
+    done = raftfs("ls", "--at", "soon")
+    assert done.code == exit_codes.USAGE
+    assert done.err.startswith("raftfs: --at 'soon' is neither a time nor a snapshot name (use a time such as 1h30m, ")
+    done = raftfs("ls", "--revision", "soon")
+    assert done.code == exit_codes.USAGE
+    assert done.err.startswith("raftfs: --revision 'soon' is neither a revision number nor a snapshot name (")
+    assert raftfs("ls", "--at", "1h", "--revision", "1").code == exit_codes.USAGE
+    assert raftfs("sync", "--at", "1h", ".", "raftfs:/x").code == exit_codes.USAGE

@@ -1,0 +1,319 @@
+"""``raftfs doctor`` against real clusters with something really wrong, and its judgement on answers that none gives."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from signal import SIGCONT, SIGSTOP
+from typing import Any
+
+import pytest
+
+from raftfs import limits
+from raftfs.client.doctor import Finding, View, examine
+from raftfs.fault_injection.nemesis import clock
+from raftfs.fault_injection.nemesis.machine import CannotRun, faketime
+from raftfs.models import ClusterStatus
+from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command, raftfs_environment
+from raftfs_cli.terminal import exit_codes
+from tests.support.clusters import level, running, wait_until
+from tests.support.host_resources import not_shown
+from tests.support.http_requests import status_of
+
+
+def doctor(cluster: LocalCluster, *options: str) -> tuple[int, dict[str, Any]]:
+    """Its exit code and its JSON, asked through the frontend."""
+    ca = [] if cluster.ca is None else ["--ca", str(cluster.ca)]
+    done = subprocess.run(
+        [*raftfs_command(), "-e", cluster.url, *ca, "doctor", "--json", *options],
+        env=raftfs_environment(), capture_output=True, text=True, timeout=120, check=False,
+    )  # fmt: skip
+    assert done.stdout, done.stderr
+    return done.returncode, json.loads(done.stdout)
+
+
+OF_THE_MACHINE = ("disk", "fsync")
+"""What the doctor may rightly find on any machine that runs this: a disk that is nearly full, or busy."""
+
+
+def nothing_wrong(cluster: LocalCluster) -> dict[str, Any]:
+    """The doctor's answer as soon as it finds nothing that has to do with the cluster."""
+    seen: list[dict[str, Any]] = []
+
+    def good() -> dict[str, Any] | None:
+        code, answer = doctor(cluster)
+        assert (code == exit_codes.OK) == answer["ok"]
+        seen[:] = [finding for finding in answer["findings"] if finding["about"] not in OF_THE_MACHINE]
+        return None if seen else answer
+
+    try:
+        return wait_until("nothing to be wrong", good)
+    except AssertionError as error:
+        raise AssertionError(f"found until the end: {seen}") from error
+
+
+def found(answer: dict[str, Any], about: str) -> list[dict[str, Any]]:
+    assert all(finding["what"] and finding["do"] for finding in answer["findings"])
+    return [finding for finding in answer["findings"] if finding["about"] == about]
+
+
+def follower(cluster: LocalCluster) -> str:
+    return next(node for node in cluster.nodes if node != cluster.leader())
+
+
+def wait_for(cluster: LocalCluster, about: str, where: list[str]) -> dict[str, Any]:
+    """The doctor's answer as soon as its findings about one thing are at these places: a busy machine may be late."""
+
+    def good() -> dict[str, Any] | None:
+        code, answer = doctor(cluster)
+        assert code == (exit_codes.OK if answer["ok"] else exit_codes.FAILURE)
+        return answer if sorted(finding["where"] for finding in found(answer, about)) == sorted(where) else None
+
+    return wait_until(f"findings about {about} at {where}", good, timeout_s=180)
+
+
+@pytest.mark.cluster
+def test_nothing_is_wrong_until_nodes_freeze_and_die() -> None:
+    with running() as cluster:
+        answer = nothing_wrong(cluster)
+        assert [member["id"] for member in answer["members"]] == ["n1", "n2", "n3"]
+        assert all(member["answers"] and member["node"]["total_bytes"] > 0 for member in answer["members"])
+        assert all(member["node"]["fsync_ms"] > 0 and member["peer_error"] is None for member in answer["members"])
+
+        frozen = follower(cluster)
+        cluster.kill(frozen, SIGSTOP)
+        answer = wait_for(cluster, "member", [frozen])
+        [finding] = found(answer, "member")
+        assert finding["severity"] == "warning"
+        assert "its peer port accepts connections; the cluster cannot tolerate another failure" in finding["what"]
+        cluster.kill(frozen, SIGCONT)
+        nothing_wrong(cluster)
+
+        # The leader last: before, the two that are left could elect the third, which would lead for a moment more.
+        leader = cluster.leader()
+        left, other = (node for node in cluster.nodes if node != leader)
+        dead = [other, leader]
+        for node in dead:
+            cluster.kill(node)
+        wait_until("the third to be without a leader", lambda: not status_of(cluster.node_urls[left])["quorum"])
+        answer = wait_for(cluster, "member", dead)
+        assert answer["findings"][0]["severity"] == "critical"
+        assert "1 of 3 voting members" in found(answer, "quorum")[0]["what"]
+        assert all("its peer port is also unreachable: " in finding["what"] for finding in found(answer, "member"))
+        assert found(answer, "leader")
+
+        cluster.kill(left)
+        done = subprocess.run(
+            [*raftfs_command(), "-e", cluster.url, "--timeout", "3", "doctor"],
+            env=raftfs_environment(), capture_output=True, text=True, timeout=120, check=False,
+        )  # fmt: skip
+        assert (done.returncode, done.stdout) == (exit_codes.UNAVAILABLE, "")
+
+
+@pytest.mark.cluster
+def test_nothing_is_wrong_while_files_are_written() -> None:
+    with running() as cluster:
+        nothing_wrong(cluster)
+        stop = threading.Event()
+        with ThreadPoolExecutor() as pool:
+            writer = pool.submit(write_files, cluster, stop)
+            try:
+                wait_until("chunks that lack somewhere", lambda: lacking(cluster))
+                nothing_wrong(cluster)
+            finally:
+                stop.set()
+            assert writer.result() > 0
+
+
+def write_files(cluster: LocalCluster, stop: threading.Event) -> int:
+    """Write files with a chunk of their own each until ``stop``. Returns how many."""
+    count = 0
+    with cluster.client() as client:
+        while not stop.is_set():
+            client.write(f"/f{count % 8}", os.urandom(limits.INLINE_BYTES_MAX + 1))
+            count += 1
+    return count
+
+
+def lacking(cluster: LocalCluster) -> bool:
+    with cluster.client() as client:
+        return any(member.missing_chunks for member in client.cluster_status().members)
+
+
+@pytest.mark.cluster
+def test_members_that_speak_tls_are_asked_too_and_a_configuration_is_looked_at(tmp_path: Path) -> None:
+    with running(tls=True) as cluster:
+        answer = nothing_wrong(cluster)
+        good = cluster.dir / "n1" / "raftfs.toml"
+        assert not found(doctor(cluster, "--config", str(good))[1], "config")
+        bad = tmp_path / "raftfs.toml"
+        bad.write_text(good.read_text().replace(answer["cluster_id"], "another"))
+        code, judged = doctor(cluster, "--config", str(bad))
+        [finding] = found(judged, "config")
+        assert (code, finding["severity"], finding["where"]) == (exit_codes.FAILURE, "critical", str(bad))
+        assert "belongs to member 'n1' of cluster" in finding["what"]
+        for member in answer["members"]:
+            assert {certificate["name"] for certificate in member["node"]["certificates"]} == {"client", "peer"}
+            assert all(certificate["expires_ms"] > SOON_MS for certificate in member["node"]["certificates"])
+
+
+def own_clock(offset: Path) -> list[str]:
+    """What to write before a command so that its clock is off by what the file says."""
+    try:
+        words = ["unshare", "--mount", *clock.before(faketime(), offset)]
+    except CannotRun as error:
+        not_shown(f"clocks that are apart; {error}")
+    done = subprocess.run([*words, "true"], capture_output=True, text=True, check=False)
+    if done.returncode:
+        not_shown(f"clocks that are apart; this user may not: {done.stderr.strip()}")
+    return words
+
+
+@pytest.mark.cluster
+def test_a_clock_that_is_wrong_is_found(tmp_path: Path) -> None:
+    offset = tmp_path / "offset"
+    offset.write_text("-90")
+    program = own_clock(offset)
+    with running() as cluster:
+        level(cluster)
+        late = follower(cluster)
+        cluster.stop(late)
+        cluster.start(late, program=[*program, *raftfs_command()])
+        [finding] = found(wait_for(cluster, "clock", [late]), "clock")
+        assert "behind" in finding["what"]
+
+        offset.write_text("+5184000")  # 60 days, and now it is to lead
+        with cluster.client() as client:
+            assert client.cluster_status().time_ahead_ms == 0
+            client.cluster_transfer(late)
+            dated = [client.write("/dated", b"").modified_ms for _ in range(3)]
+            wait_until("another one to lead", lambda: cluster.leader() != late)
+            dated.append(client.write("/dated", b"").modified_ms)
+            assert all(abs(found_ms / 1000 - time.time()) < 3600 for found_ms in dated)
+
+
+# --- the judgement on answers that a healthy cluster does not give ---------------------------------------------------
+
+
+def status(me: str, **changes: Any) -> ClusterStatus:
+    members = [
+        {"id": f"n{i}", "url": f"http://n{i}", "peer": f"n{i}:1", "role": "leader" if i == 1 else "follower",
+         "reachable": True, "applied_index": 7, "lag": 0, "missing_chunks": 0, "formats": {"min": 1, "max": 1}}
+        for i in (1, 2, 3)
+    ]  # fmt: skip
+    checks = [{"name": "quorum", "ok": True, "text": "fine"}]
+    node = {"id": me, "version": "1", "time_ms": 1_000_000, "data_dir": "/d", "free_bytes": 2 * 10**9,
+            "total_bytes": 10**10, "checks": checks}  # fmt: skip
+    values = {
+        "cluster_id": "c", "revision": 1, "term": 3, "leader": {"id": "n1", "url": "http://n1"}, "members": members,
+        "quorum": True, "state_hash": "aa", "applied_index": 7, "format": 1, "node": node,
+    }  # fmt: skip
+    for key, value in changes.items():
+        where, _, field = key.partition("__")
+        if not field:
+            values[where] = value
+        elif where == "node":
+            node[field] = value
+        else:
+            next(member for member in members if member["id"] == where)[field] = value
+    return ClusterStatus.model_validate(values)
+
+
+SOON_MS = int(time.time() * 1000) + 86_400_000
+
+
+def judge(n1: dict[str, Any] | None = None, n2: dict[str, Any] | None = None) -> list[Finding]:
+    """Findings about three members that answer, the first two with changes."""
+    views = [
+        View(name, f"http://{name}", status(name, **changes or {}), "", 999_990.0, 1_000_010.0)
+        for name, changes in (("n1", n1), ("n2", n2), ("n3", {}))
+    ]
+    first = views[0].status
+    assert first is not None
+    return examine(first, views)
+
+
+def test_equal_members_have_no_findings() -> None:
+    assert judge() == []
+
+
+@pytest.mark.parametrize(
+    ("n1", "n2", "about", "where", "severity"),
+    [
+        ({"n3__lag": 5000}, {}, "lag", "n3", "warning"),
+        ({"n2__missing_chunks": 4}, {}, "chunks", "n2", "warning"),
+        ({"n2__lost_chunks": 1}, {}, "lost", "n2", "critical"),
+        ({"n2__damaged_contents": 1}, {}, "damaged", "n2", "critical"),
+        ({"slots_short": 3}, {}, "slots", "cluster", "warning"),
+        ({"n2__role": "learner"}, {}, "learner", "n2", "warning"),
+        ({"n3__rejoining": "the log"}, {}, "rejoining", "n3", "warning"),
+        ({"n3__refused": "an empty disk"}, {}, "refused", "n3", "warning"),
+        ({"n3__reachable": False}, {}, "peer", "n3", "warning"),
+        ({"n1__formats": {"min": 1, "max": 2}}, {}, "format", "cluster", "warning"),
+        ({"format": 0}, {}, "format", "cluster", "critical"),
+        ({}, {"node__version": "2"}, "version", "cluster", "warning"),
+        ({}, {"node__time_ms": 1_005_000}, "clock", "n2", "warning"),
+        ({"time_ahead_ms": 11_000}, {}, "clock", "cluster", "warning"),
+        ({}, {"node__free_bytes": 9 * 10**8}, "disk", "n2", "warning"),
+        ({}, {"node__full": True}, "disk", "n2", "critical"),
+        ({}, {"node__fsync_ms": 120.0}, "fsync", "n2", "warning"),
+        ({}, {"n3__reachable": False}, "peer", "n3", "warning"),
+        ({}, {"node__certificates": [{"name": "client", "expires_ms": 1000}]}, "certificate", "n2", "critical"),
+        ({}, {"node__certificates": [{"name": "client", "expires_ms": SOON_MS}]}, "certificate", "n2", "warning"),
+        ({}, {"node__checks": [{"name": "quorum", "ok": False, "text": "x"}]}, "ready", "n2", "warning"),
+        ({}, {"state_hash": "bb"}, "states", "n1,n2,n3", "critical"),
+        ({"n2__differs": True}, {}, "states", "n1,n2", "critical"),
+        ({}, {"leader": {"id": "n2", "url": "http://n2"}}, "leader", "cluster", "critical"),
+        ({}, {"leader": None}, "leader", "n2", "warning"),
+        ({}, {"quorum": False}, "leader", "n2", "warning"),
+        ({}, {"term": 2}, "leader", "n2", "warning"),
+        ({}, {"cluster_id": "other"}, "member", "n2", "critical"),
+        ({}, {"node__id": "n3"}, "member", "n2", "critical"),
+    ],
+)
+def test_each_thing_that_is_wrong_is_found(
+    n1: dict[str, Any], n2: dict[str, Any], about: str, where: str, severity: str
+) -> None:
+    findings = judge(n1, n2)
+    assert (about, where, severity) in [(finding.about, finding.where, finding.severity) for finding in findings]
+    assert all(finding.what and finding.do for finding in findings)
+
+
+@pytest.mark.parametrize(
+    ("complete", "applied", "goal", "lacks"),
+    [
+        (7, 9, 7, False),  # all that was there at the first look
+        (6, 9, 7, True),
+        (9, 9, 7, True),  # it has looked at all there is, and somebody who has them is missing
+        (7, 9, None, True),  # the first look
+        (None, 9, 7, True),  # of an older release
+    ],
+)
+def test_chunks_that_came_later_are_not_waited_for(complete: int | None, applied: int, goal: int, lacks: bool) -> None:
+    changes = {"n2__missing_chunks": 2, "n2__complete_index": complete, "n2__applied_index": applied}
+    view = View("n2", "http://n2", status("n2", **changes), "", 999_990.0, 1_000_010.0)
+    assert view.status is not None
+    assert ("chunks" in [finding.about for finding in examine(view.status, [view], goal)]) is lacks
+
+
+def test_what_the_way_of_an_answer_explains_is_no_wrong_clock() -> None:
+    slow = View("n2", "http://n2", status("n2", node__time_ms=1_003_000), "", 999_000.0, 1_007_000.0)
+    quick = [View(name, f"http://{name}", status(name), "", 999_990.0, 1_000_010.0) for name in ("n1", "n3")]
+    assert examine(status("n1"), [quick[0], slow, quick[1]]) == []
+
+
+@pytest.mark.parametrize(
+    ("times", "wrong"), [((1_000_000,), []), ((6_000_000,), ["n1"]), ((6_000_000, 1_000_000), ["n1"])]
+)
+def test_of_few_members_the_clock_of_this_machine_says_which_is_wrong(times: tuple[int, ...], wrong: list[str]) -> None:
+    views = [
+        View(f"n{i}", f"http://n{i}", status(f"n{i}", node__time_ms=time_ms), "", 999_990.0, 1_000_010.0)
+        for i, time_ms in enumerate(times, 1)
+    ]
+    assert [finding.where for finding in examine(status("n1"), views) if finding.about == "clock"] == wrong

@@ -1,0 +1,48 @@
+"""``raftfs cluster capacity`` and ``place``."""
+
+from __future__ import annotations
+
+import json
+
+from raftfs.models import Member
+from raftfs_cli.commands.admin.cluster import _progress_text
+from raftfs_cli.terminal import exit_codes
+from tests.cli.conftest import Raftfs
+
+
+def test_large_files_are_placed_on_two_of_three_members_and_back(raftfs: Raftfs) -> None:
+    said = raftfs("cluster", "capacity").out
+    assert said.startswith("large files are stored on every member: ")
+    assert "with one more member: capacity " in said
+    planned = raftfs("cluster", "place", "--copies", "2", "--dry-run")
+    assert (planned.code, "with replication factor 2: " in planned.out) == (0, True)
+    assert json.loads(raftfs("cluster", "capacity", "--json").out)["copies"] == 0
+
+    assert raftfs("cluster", "place", "--copies", "2", "--without", "n3").code == 0
+    now = json.loads(raftfs("cluster", "capacity", "--json").out)
+    assert (now["copies"], [member["slots"] for member in now["members"]]) == (2, [256, 256, 0])
+    assert "draining" in raftfs("cluster", "capacity").out
+    assert raftfs("cluster", "place", "--with", "n3", "--without", "n2").code == 0
+    members = json.loads(raftfs("cluster", "capacity", "--json").out)["members"]
+    assert [member["leaving"] for member in members] == [False, True, False]
+    assert raftfs("cluster", "place", "--copies", "all", "--with-all").code == 0
+    assert raftfs("cluster", "capacity").out.startswith("large files are stored on every member: ")
+
+
+def test_mistakes_are_named(raftfs: Raftfs) -> None:
+    for words, reason in (
+        (("--copies", "two"), '--copies takes a number or "all"'),
+        (("--copies", "4"), "factor of 4 requires 4 members"),
+        (("--copies", "1"), "a replication factor of 1 would lose data"),
+        (("--without", "n9"), "not a member: n9"),
+        (("--without", "n1", "--with-all"), "cannot be used together"),
+    ):
+        done = raftfs("cluster", "place", *words)
+        assert (done.code != exit_codes.OK, reason in done.err) == (True, True), done
+
+
+def test_the_progress_of_a_member_that_has_not_counted_its_chunks() -> None:
+    member = Member(
+        id="n4", url="u", peer="p", role="learner", reachable=True, applied_index=0, lag=7, missing_chunks=None
+    )
+    assert _progress_text(member) == "n4: 7 log entries behind, missing chunks not counted yet"

@@ -1,0 +1,74 @@
+"""``raftfs token revoke`` offers to revoke the token's shares."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+
+from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command
+from tests.cli.conftest import CALM, Raftfs
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=1, auth=True, **CALM) as cluster:
+        yield cluster
+
+
+@pytest.fixture(autouse=True)
+def _stolen(raftfs: Raftfs, cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("RAFTFS_TOKEN", f"@{cluster.token}")
+    raftfs("token", "revoke", "--shares", "stolen")
+    assert raftfs("token", "create", "stolen", "writer:/", "--file", "stolen").code == 0
+    assert raftfs("--token", "@stolen", "share", "/").code == 0
+
+
+def _share_count(raftfs: Raftfs) -> int:
+    return len(json.loads(raftfs("share", "--list", "--json").out)["shares"])
+
+
+def test_the_flag_revokes_the_shares(raftfs: Raftfs) -> None:
+    assert raftfs("token", "revoke", "--shares", "stolen").out == "stolen: revoked, with 1 share\n"
+    assert _share_count(raftfs) == 0
+
+
+def test_without_a_terminal_a_hint_names_a_command_that_works(raftfs: Raftfs) -> None:
+    done = raftfs("token", "revoke", "stolen")
+    assert (done.code, done.out, _share_count(raftfs)) == (0, "stolen: revoked\n", 1)
+    assert raftfs(*done.err.partition("run: raftfs ")[2].split()).code == 0
+    assert _share_count(raftfs) == 0
+
+
+def test_shares_are_kept_on_request(raftfs: Raftfs) -> None:
+    done = raftfs("token", "revoke", "--keep-shares", "--json", "stolen")
+    assert (len(json.loads(done.out)["kept_shares"]), done.err, _share_count(raftfs)) == (1, "", 1)
+
+
+@pytest.mark.parametrize(("typed", "left"), [(b"y\n", 0), (b"n\n", 1)])
+def test_a_terminal_is_asked(raftfs: Raftfs, typed: bytes, left: int) -> None:
+    ours, theirs = pty.openpty()
+    try:
+        os.write(ours, typed)
+        command = [*raftfs_command(), "token", "revoke", "stolen"]
+        subprocess.run(command, stdin=theirs, stderr=theirs, stdout=subprocess.DEVNULL, check=True, timeout=60)
+        assert b"stolen created 1 share" in os.read(ours, 65536)
+    finally:
+        os.close(ours)
+        os.close(theirs)
+    assert _share_count(raftfs) == left
+    assert "stolen" not in raftfs("token", "list").out
+
+
+@pytest.mark.parametrize(
+    ("words", "is_shortened"), [([], True), (["--public"], True), (["--for", "2h"], True), (["--for", "1m"], False)]
+)
+def test_share_reports_that_it_expires_with_the_token(raftfs: Raftfs, words: list[str], is_shortened: bool) -> None:
+    assert raftfs("token", "create", "brief", "writer:/", "--expires", "1h", "--file", "brief").code == 0
+    assert ("expires with your token" in raftfs("--token", "@brief", "share", "/", *words).err) == is_shortened
+    assert raftfs("token", "revoke", "--shares", "brief").out == "brief: revoked, with 1 share\n"

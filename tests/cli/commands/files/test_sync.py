@@ -1,0 +1,206 @@
+"""``raftfs sync`` and ``diff`` of directories: here, in a store, and between two stores."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command
+from raftfs_cli.commands.files.sync import Place, read_place
+from raftfs_cli.terminal import exit_codes
+from tests.cli.conftest import Done, Raftfs
+from tests.support.clusters import CALM
+
+
+@pytest.fixture
+def photos(home: Path) -> Path:
+    (home / "photos" / "a").mkdir(parents=True)
+    (home / "photos" / "a" / "one.jpg").write_text("one")
+    (home / "photos" / "two *.jpg").write_text("two")
+    return home / "photos"
+
+
+def test_a_directory_goes_there_and_comes_back(raftfs: Raftfs, photos: Path, home: Path) -> None:
+    done = raftfs("sync", "--dry-run", "photos", "raftfs:/there")
+    assert (done.code, done.out) == (0, "would send a/one.jpg\nwould send two *.jpg\n")
+    assert raftfs("ls", "/there").code == exit_codes.NOT_FOUND
+    done = raftfs("sync", "photos", "raftfs:/there")
+    assert sorted(done.out.splitlines()[:2]) == ["sent /there/a/one.jpg", "sent /there/two *.jpg"]
+    assert raftfs("diff", "photos", "raftfs:/there") == Done(0, "", "")
+
+    (photos / "a" / "one.jpg").write_text("ONE")
+    (photos / "two *.jpg").unlink()
+    done = raftfs("diff", "raftfs:/there", "photos")
+    assert (done.code, done.out) == (1, "~ a/one.jpg\n- two *.jpg\n")
+    assert raftfs("diff", "photos", "raftfs:/there").out == "~ a/one.jpg\n+ two *.jpg\n"
+    done = raftfs("sync", "--delete", "--json", "photos", "raftfs:/there")
+    found = json.loads(done.out)
+    assert (found["changed"], found["removed"], found["unchanged"]) == (["a/one.jpg"], ["two *.jpg"], 0)
+    assert raftfs("sync", "-q", "raftfs:/there", "back").out == ""
+    assert (home / "back" / "a" / "one.jpg").read_text() == "ONE"
+
+
+def test_the_first_pattern_that_fits_decides(raftfs: Raftfs, photos: Path) -> None:
+    def sent(*patterns: str) -> list[str]:
+        return raftfs("sync", "--dry-run", *patterns, "photos", "raftfs:/patterns").out.splitlines()
+
+    (photos / "a" / "notes.txt").touch()
+    assert sent("--include", "*/", "--include=*.jpg", "--exclude", "*") == [
+        "would send a/one.jpg",
+        "would send two *.jpg",
+    ]
+    assert sent("--exclude", "a/", "--include", "*/", "--include=*.jpg", "--exclude=*") == ["would send two *.jpg"]
+    assert sent("--exclude=one.*") == ["would send a/notes.txt", "would send two *.jpg"]
+    done = raftfs("sync", "--exclude", "/", "photos", "raftfs:/patterns")
+    assert (done.code, done.err) == (exit_codes.USAGE, "raftfs: the pattern '/' cannot match any name\n")
+
+
+def test_both_ways(raftfs: Raftfs, photos: Path, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(home / "state"))
+    assert raftfs("sync", "--both", "photos", "raftfs:/both", "--dry-run").out == (
+        "would send a/one.jpg\nwould send two *.jpg\n"
+    )
+    done = raftfs("sync", "--both", "photos", "raftfs:/both")
+    assert (done.code, done.out.splitlines()[:2]) == (0, ["sent a/one.jpg", "sent two *.jpg"])
+    (photos / "a" / "one.jpg").unlink()
+    raftfs("put", "photos/two *.jpg", "/both/three.jpg")
+    lines = raftfs("sync", "--both", "raftfs:/both", "photos").out.splitlines()
+    assert lines[:2] == ["fetched three.jpg", "removed a/one.jpg in the store"]
+    done = raftfs("sync", "--both", "--delete", "photos", "raftfs:/both")
+    assert (done.code, "omit --delete" in done.err) == (exit_codes.USAGE, True)
+    assert raftfs("sync", "--both", "raftfs:/both", "raftfs:/x").code == exit_codes.USAGE
+
+
+def test_nothing_is_removed_if_something_could_not_be_read(raftfs: Raftfs, photos: Path) -> None:
+    raftfs("sync", "photos", "raftfs:/kept")
+    (photos / "a" / "one.jpg").unlink()
+    (photos / "link").symlink_to("gone")
+    done = raftfs("sync", "--delete", "photos", "raftfs:/kept")
+    assert done.code == exit_codes.FAILURE
+    assert done.err.splitlines() == [
+        "raftfs: not sent: photos/link: No such file or directory",
+        "raftfs: 1 path could not be uploaded, so --delete was skipped and these entries remain in DST: a/one.jpg",
+    ]
+    assert raftfs("cat", "/kept/a/one.jpg").out == "one"
+
+
+def test_diff_fails_if_something_cannot_be_compared(raftfs: Raftfs, photos: Path) -> None:
+    raftfs("sync", "photos", "raftfs:/compared")
+    (photos / "link").symlink_to("gone")
+    said = "raftfs: not compared: photos/link: No such file or directory\n"
+    assert raftfs("diff", "raftfs:/compared", "photos") == Done(1, "", said)
+    assert raftfs("diff", "photos", "raftfs:/compared") == Done(1, "", said)
+    done = raftfs("diff", "--json", "raftfs:/compared", "photos")
+    assert (done.code, json.loads(done.out)["skipped"]) == (
+        1, [{"local": "photos/link", "detail": "photos/link: No such file or directory"}],
+    )  # fmt: skip
+
+
+def test_one_that_was_killed_goes_on(raftfs: Raftfs, home: Path) -> None:
+    (home / "many").mkdir()
+    for number in range(400):
+        (home / "many" / f"{number}").write_bytes(os.urandom(40_000))
+    with subprocess.Popen([*raftfs_command(), "sync", "-q", "-j", "1", "many", "raftfs:/many"]) as child:
+        while len(raftfs("ls", "/many").out.splitlines()) < 5:
+            assert child.poll() is None
+            time.sleep(0.02)
+        child.send_signal(signal.SIGKILL)
+    there = len(raftfs("ls", "/many").out.splitlines())
+    assert there < 400
+    found = json.loads(raftfs("sync", "--json", "many", "raftfs:/many").out)
+    assert there <= found["unchanged"] < 400, "its last request may have arrived later"
+    assert len(found["added"]) == 400 - found["unchanged"]
+
+
+def test_to_another_store_which_is_not_told_the_token_of_this_one(
+    raftfs: Raftfs, photos: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with LocalCluster(nodes=1, auth=True, **CALM) as other:
+        assert other.token is not None
+        there = f"{other.url}:/from/here"
+        raftfs("sync", "photos", "raftfs:/photos")
+        assert raftfs("sync", "raftfs:/photos", there).code == exit_codes.DENIED
+        monkeypatch.setenv("RAFTFS_TOKEN", f"@{other.token}")
+        assert raftfs("sync", "raftfs:/photos", there).code == exit_codes.DENIED
+        done = raftfs("sync", "--other-token", f"@{other.token}", "raftfs:/photos", there)
+        assert done.code == 0, done.err
+        assert raftfs("sync", there, "back").code == 0, "the only store that takes part"
+    assert (photos.parent / "back" / "two *.jpg").read_text() == "two"
+
+
+def test_one_side_is_in_a_store(raftfs: Raftfs, photos: Path) -> None:
+    done = raftfs("sync", "photos", "/photos")
+    assert done.code == exit_codes.USAGE
+    assert "raftfs:/PATH" in done.err
+
+
+@pytest.mark.parametrize(
+    ("word", "place"),
+    [
+        ("a b", Place(Path("a b"))),
+        ("/a", Place(Path("/a"))),
+        ("raftfs:/a", Place(path="/a")),
+        ("raftfs:///a", Place(path="/a")),
+        ("https://h:7400:/a", Place(path="/a", url="https://h:7400")),
+        ("http://h/store:/a:/b", Place(path="/a:/b", url="http://h/store")),
+    ],
+)
+def test_what_a_word_names(word: str, place: Place) -> None:
+    assert read_place(word) == place
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
+def test_patterns_from_a_file(raftfs: Raftfs, photos: Path, home: Path, encoding: str) -> None:
+    for name in ("größe.txt", "#1", "keep.txt"):
+        (photos / name).touch()
+    (home / "patterns").write_bytes("a/ \r\n\r\n# two*\r\n; two*\r\n+ keep.*\r\n*.txt\r\n- #1".encode(encoding))
+    done = raftfs("sync", "-n", "--include=größe*", "--exclude-from", "patterns", "photos", "raftfs:/from-file")
+    assert done.out == "would send größe.txt\nwould send keep.txt\nwould send two *.jpg\n"
+
+
+def test_wrong_arguments_change_nothing(raftfs: Raftfs, photos: Path, home: Path) -> None:
+    (home / "gitignore").write_text("*.log\n!keep.log\n")
+    (home / "ansi").write_bytes("größe".encode("cp1252"))
+    for words, reason in (
+        (["--exclude-from=gitignore"], "gitignore, line 2: '!keep.log' is a .gitignore-style negation"),
+        (["--exclude-from=ansi"], "save it as UTF-8"),
+        (["--exclude-from=missing"], "missing: No such file"),
+        (["--both", "--max-delete=200"], "not a percentage"),
+        (["--max-delete=10"], "requires --delete or --both"),
+        (["--resync"], "require --both"),
+    ):
+        done = raftfs("sync", *words, "photos", "raftfs:/wrong")
+        assert (done.code != 0, reason in done.err) == (True, True), done.err
+    for places in (["raftfs:/wrong", ""], ["photos", "raftfs:/wrong//"]):
+        assert "shell variable" in raftfs("sync", "--delete", *places).err
+    assert raftfs("ls", "/wrong").code == exit_codes.NOT_FOUND
+
+
+def test_a_mass_deletion_and_the_ways_out(raftfs: Raftfs, photos: Path) -> None:
+    both = ("sync", "--both", "photos", "raftfs:/mass")
+    raftfs(*both)
+    raftfs("rm", "-r", "/mass/a")
+    done = raftfs(*both, "--max-delete", "10%")
+    assert (done.code, "1 of 2 files in photos" in done.err) == (exit_codes.USAGE, True)
+    assert raftfs(*both, "--resync", "--dry-run").out == "would send a/one.jpg\n"
+    trash = raftfs(*both, "--trash-days=1").err.removeprefix("replaced and deleted files are in the trash: ")
+    assert Path(trash.strip(), "a", "one.jpg").read_text() == "one"
+
+
+def test_two_way_sync_writes_nothing_through_a_link(raftfs: Raftfs, photos: Path, home: Path) -> None:
+    (photos / "a").rename(home / "outside")
+    (photos / "a").symlink_to(home / "outside")
+    raftfs("sync", "--both", "photos", "raftfs:/linked")
+    raftfs("put", "photos/two *.jpg", "/linked/a/new.jpg")
+    done = raftfs("sync", "--both", "photos", "raftfs:/linked")
+    assert (done.code, "the path contains a symbolic link: a/new.jpg" in done.err) == (exit_codes.FAILURE, True)
+    assert os.listdir(home / "outside") == ["one.jpg"]
+    assert raftfs("get", "-r", "/linked/a/.", "photos/a").code == 0
+    assert sorted(os.listdir(home / "outside")) == ["new.jpg", "one.jpg"]

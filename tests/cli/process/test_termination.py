@@ -1,0 +1,109 @@
+"""A signal that asks a command to end leaves nothing half made, and its parent sees the signal."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+
+from raftfs.testing.processes import raftfs_command, raftfs_environment
+from tests.support.scripted_server import ScriptedServer, silence
+
+
+async def half_a_file(request: web.BaseRequest) -> web.StreamResponse:
+    """The answer to HEAD is whole, that to GET stops in the middle and stays open, also when the rest is asked for."""
+    headers = {"ETag": '"r5"', "Raftfs-Revision": "9", "Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "2"}
+    rest = "Range" in request.headers
+    headers |= {"Content-Length": "500", "Content-Range": "bytes 500-999/1000"} if rest else {"Content-Length": "1000"}
+    response = web.StreamResponse(status=206 if rest else 200, headers=headers | {"Raftfs-Type": "file"})
+    await response.prepare(request)
+    if request.method != "HEAD":
+        if not rest:
+            await response.write(bytes(500))
+        await asyncio.Event().wait()
+    return response
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
+async def test_a_download_that_is_ended_leaves_no_part(tmp_path: Path, number: signal.Signals) -> None:
+    async with ScriptedServer([half_a_file]) as server:
+        words = [*raftfs_command(), "get", "--quiet", "--endpoint", server.url, "/f", f"{tmp_path}/f"]
+        running = await asyncio.create_subprocess_exec(*words, env=raftfs_environment(), stderr=subprocess.DEVNULL)
+        while not list(tmp_path.iterdir()):  # noqa: ASYNC110 - another process makes it
+            await asyncio.sleep(0.01)
+        running.send_signal(number)
+        code = await running.wait()
+    assert code == (130 if number == signal.SIGINT else -number)
+    assert list(tmp_path.iterdir()) == []
+
+
+async def takes_all(request: web.BaseRequest) -> web.StreamResponse:
+    """Nothing is there, and the body of a PUT may be of any length."""
+    if request.method == "PUT":
+        return await silence(request)
+    return web.Response(status=404, headers={"Raftfs-Error": "not_found"})
+
+
+@pytest.mark.parametrize("source", ["-", "/dev/stdin", "pipe"])
+async def test_while_nothing_more_comes_to_be_sent(tmp_path: Path, source: str) -> None:
+    """It ends by the signal itself: a thread that still waited would have to be cut off, with another exit code."""
+    os.mkfifo(tmp_path / "pipe")
+    pipe = os.open(tmp_path / "pipe", os.O_RDWR)
+    async with ScriptedServer([takes_all]) as server:
+        words = [*raftfs_command(), "put", "--endpoint", server.url, source, "/f"]
+        running = await asyncio.create_subprocess_exec(
+            *words, env=raftfs_environment(), cwd=tmp_path, stdin=pipe, stderr=subprocess.DEVNULL
+        )
+        os.write(pipe, b"x")
+        while not any(seen.body for seen in server.seen):  # noqa: ASYNC110 - another process sends it
+            await asyncio.sleep(0.01)
+        running.send_signal(signal.SIGTERM)
+        assert await running.wait() == -signal.SIGTERM
+    os.close(pipe)
+
+
+PROGRAM = """
+import signal, sys, time
+from raftfs_cli import starting, termination
+{before}
+starting.own_process()
+with termination.in_order():
+    try:
+        print("ready", flush=True)
+        while True:
+            time.sleep(0.1)
+    finally:
+        print("cleaned up", flush=True)
+"""
+
+
+def started(before: str = "") -> subprocess.Popen[str]:
+    program = subprocess.Popen(
+        [sys.executable, "-c", PROGRAM.format(before=before)], env=raftfs_environment(), text=True,
+        stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+    )  # fmt: skip
+    assert program.stdout is not None
+    assert program.stdout.readline() == "ready\n"
+    return program
+
+
+def test_what_is_done_without_a_server_cleans_up_too() -> None:
+    with started() as program:
+        program.terminate()
+        out, err = program.communicate(timeout=60)
+    assert (program.returncode, out, err) == (-signal.SIGTERM, "cleaned up\n", "")
+
+
+def test_a_signal_that_is_ignored_stays_so() -> None:
+    """As after nohup."""
+    with started("signal.signal(signal.SIGHUP, signal.SIG_IGN)") as program:
+        os.kill(program.pid, signal.SIGHUP)
+        program.terminate()
+        program.communicate(timeout=60)
+    assert program.returncode == -signal.SIGTERM

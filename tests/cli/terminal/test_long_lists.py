@@ -1,0 +1,58 @@
+"""A list of any length as one JSON document, which is printed as it comes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+from aiohttp import web
+
+from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs_cli.main import run
+from raftfs_cli.terminal import exit_codes
+from tests.support.scripted_server import ENTRY, ScriptedServer, Step, problem
+
+
+@pytest.fixture
+def server() -> Iterator[ScriptedServer]:
+    thread = LoopThread()
+    server = thread.run(ScriptedServer().start())
+    yield server
+    thread.run(server.stop())
+    thread.stop()
+
+
+def page(*names: str, following: str | None) -> Step:
+    async def step(request: web.BaseRequest) -> web.StreamResponse:
+        entries = [{**ENTRY, "path": f"/{name}", "name": name} for name in names]
+        return web.json_response({"entries": entries, "next": following, "revision": 7})
+
+    return step
+
+
+@pytest.mark.parametrize("command", [["ls", "-r"], ["tree"]])
+def test_pages_become_one_document(
+    server: ScriptedServer, capfd: pytest.CaptureFixture[str], command: list[str]
+) -> None:
+    words = [*command, "--json", "--endpoint", server.url]
+    for pages, names in (
+        ([page("a", "ä", following="1"), page(following="2"), page("c", following=None)], ["a", "ä", "c"]),
+        ([page(following=None)], []),
+    ):
+        server.play(*pages)
+        assert run(words) == 0
+        out = capfd.readouterr().out
+        entries = [{**ENTRY, "path": f"/{name}", "name": name} for name in names]
+        assert out == json.dumps({"entries": entries, "next": None, "revision": 7}) + "\n"
+
+
+def test_it_is_printed_as_it_comes(server: ScriptedServer, capfd: pytest.CaptureFixture[str]) -> None:
+    server.play(page("a", following="1"), problem(410, "pruned"))
+    assert run(["ls", "-r", "--json", "--endpoint", server.url]) == exit_codes.NOT_FOUND
+    out, err = capfd.readouterr()
+    assert out.startswith('{"entries": [{"path": "/a"')
+    assert json.loads(err)["code"] == "pruned"
+    server.play(problem(404, "not_found"))
+    assert run(["ls", "-r", "--json", "--endpoint", server.url]) == exit_codes.NOT_FOUND
+    assert capfd.readouterr().out == ""

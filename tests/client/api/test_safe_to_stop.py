@@ -1,0 +1,81 @@
+"""Waiting until a member may be stopped."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftfs import AsyncClient, errors
+from raftfs.client.api.cluster import unsettled
+from raftfs.models import ClusterStatus
+from tests.support.scripted_server import ScriptedServer, raw
+
+
+def _status(changed: dict[str, Any] | None = None, **whole: Any) -> ClusterStatus:
+    """Three members that have everything up to entry 90; n2 differs as ``changed`` says."""
+    members = [
+        {"id": name, "url": f"http://{name}:7401", "peer": f"{name}:7411", "role": role, "reachable": True,
+         "applied_index": 90, "lag": 0, "missing_chunks": 0, "complete_index": 90}
+        for name, role in (("n1", "leader"), ("n2", "follower"), ("n3", "follower"))
+    ]  # fmt: skip
+    members[1] |= changed or {}
+    values = {"cluster_id": "c", "revision": 5, "term": 2, "leader": {"id": "n1", "url": "http://n1:7401"}, "format": 1}
+    return ClusterStatus.model_validate(values | {"quorum": True, "members": members} | whole)
+
+
+@pytest.mark.parametrize(
+    ("change", "word"),
+    [
+        ({"reachable": False}, "not reachable"),
+        ({"role": "learner"}, "is not a voter"),
+        ({"rejoining": "half"}, "rejoining: half"),
+        ({"applied_index": 89}, "applied 89 of 90"),
+        ({"applied_index": None}, "applied 0 of 90"),
+        ({"complete_index": 89}, "all chunks only up to log entry 89"),
+    ],
+)
+def test_a_member_that_has_not_everything_is_waited_for(change: dict[str, Any], word: str) -> None:
+    (problem,) = unsettled(_status(change), (), 90)
+    assert word in problem
+    assert "n2" in problem
+    assert list(unsettled(_status(change), ["n2"], 90)) == []
+
+
+def test_what_came_later_is_not_waited_for() -> None:
+    busy = {"applied_index": 88, "lag": 2, "complete_index": 80, "missing_chunks": 3}
+    assert list(unsettled(_status(busy), (), 80)) == []
+
+
+@pytest.mark.parametrize(
+    "whole",
+    [
+        {"quorum": False},
+        {"leader": None},
+        {"format": 0},
+        {"node": {"id": "n1", "version": "1", "time_ms": 0, "data_dir": "/d", "free_bytes": 1, "total_bytes": 2,
+                  "checks": [{"name": "disk", "ok": False, "text": "1 bytes are free"}]}},
+    ],
+)  # fmt: skip
+def test_a_cluster_that_does_not_serve_is_not_at_rest(whole: dict[str, Any]) -> None:
+    assert len(list(unsettled(_status(**whole), (), 90))) == 1
+
+
+async def test_it_waits_for_what_was_there_when_it_was_asked() -> None:
+    def answer(status: ClusterStatus) -> Any:
+        body = status.model_dump_json().encode()
+        return raw(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+    more = {"applied_index": 95, "complete_index": 90}
+    async with ScriptedServer() as server, AsyncClient(server.url) as client:
+        server.play(answer(_status({"complete_index": 89})), answer(_status(more)))
+        assert (await client.cluster_wait()).members[1].applied_index == 95
+        server.play(*[answer(_status({"reachable": False}))] * 100)
+        with pytest.raises(errors.DeadlineExceeded, match="n2 is not reachable"):
+            await client.cluster_wait(timeout=0.5)
+        server.play(answer(_status({"reachable": False})))
+        assert (await client.cluster_wait(["n2"])).quorum
+
+
+async def test_a_real_one_comes_to_rest(fs: AsyncClient) -> None:
+    assert (await fs.cluster_wait()).quorum

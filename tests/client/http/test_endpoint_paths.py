@@ -1,0 +1,44 @@
+"""Endpoints with a path: a folder that a proxy gives the store, or an address that was copied with too much in it."""
+
+from __future__ import annotations
+
+import pytest
+from aiohttp import web
+
+from raftfs import AsyncClient, errors
+from tests.support.scripted_server import ScriptedServer, body_of, drop, entry
+
+LEADS = {"cluster_id": "c1", "leader": None, "term": 3, "node": "n1", "members": []}
+
+
+@pytest.mark.parametrize("path", ["/v1/files", "/v1/files/reports", "/v1/dirs", "/ui", "/v1"])
+async def test_an_address_of_a_file_is_no_endpoint(server_url: str, fs: AsyncClient, path: str) -> None:
+    async with AsyncClient(server_url + path) as wrong:
+        with pytest.raises(
+            errors.ConfigError, match=f"use {server_url} as the endpoint, not {server_url}{path}"
+        ) as caught:
+            await wrong.write("/misplaced", b"x", parents=True)
+        assert caught.value.outcome == "not_applied"
+        with pytest.raises(errors.ConfigError):
+            await wrong.read("/misplaced")
+    assert [found async for found in fs.glob("/**/misplaced")] == []
+
+
+async def leads(request: web.BaseRequest) -> web.StreamResponse:
+    return web.json_response(LEADS)
+
+
+async def unknown(request: web.BaseRequest) -> web.StreamResponse:
+    """As a proxy answers that lets through files alone."""
+    await body_of(request)
+    return web.Response(status=404)
+
+
+async def test_a_folder_of_a_proxy_is_asked_about_once(scripted: ScriptedServer) -> None:
+    for answer in (leads, unknown):
+        scripted.play(drop, answer, entry(201))
+        async with AsyncClient(f"{scripted.url}/store/") as client:
+            await client.write("/f", b"x")
+            await client.write("/f", b"x")
+        asked, written = "/store/v1/cluster/leader", "/store/v1/files/f"
+        assert [seen.target for seen in scripted.seen] == [asked, asked, written, written]

@@ -1,0 +1,57 @@
+"""A machine that lost its power says nothing, not even that the connection is gone."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import socket
+import struct
+
+import pytest
+from aiohttp import web
+
+from raftfs import AsyncClient
+from raftfs.limits import CLIENT_UNACKED_S
+from tests.support.scripted_server import ScriptedServer, entry
+
+_FOREVER_S = 1000.0
+_SO_ATTACH_FILTER = 26
+_DROP_ALL = struct.pack("HBBI", 0x06, 0, 0, 0)  # the classic BPF program "return 0"
+
+
+def _pull_the_cable(request: web.BaseRequest) -> None:
+    """From now on the kernel drops whatever comes in over the connection of this request."""
+    program = ctypes.create_string_buffer(_DROP_ALL)
+    sock = request.get_extra_info("socket")
+    sock.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", 1, ctypes.addressof(program)))
+
+
+@pytest.mark.parametrize("after_the_request", [False, True])
+async def test_a_machine_that_is_gone_is_not_waited_for(after_the_request: bool) -> None:
+    async def answer_and_go(request: web.BaseRequest) -> web.StreamResponse:
+        answer = await entry(201)(request)
+        if after_the_request:
+            _pull_the_cable(request)
+            await asyncio.Event().wait()
+        asyncio.get_running_loop().call_later(0.1, _pull_the_cable, request)
+        return answer
+
+    async with ScriptedServer([answer_and_go]) as gone, ScriptedServer([entry(201)]) as other:
+        urls = [gone.url, other.url]
+        async with AsyncClient(urls, deadline_s=_FOREVER_S, attempt_s=_FOREVER_S) as client, asyncio.timeout(60):
+            await client.write("/f", b"x")
+            await asyncio.sleep(0 if after_the_request else 0.5)
+            await client.write("/g", b"x")
+    assert len(gone.seen) == 1
+    assert [seen.target for seen in other.seen][-1].endswith("/g")
+
+
+async def test_a_machine_that_has_no_room_for_more_is_waited_for() -> None:
+    async def busy(request: web.BaseRequest) -> web.StreamResponse:
+        await asyncio.sleep(CLIENT_UNACKED_S + 2)  # far more than fits into the buffers is on its way meanwhile
+        return await entry(201)(request)
+
+    data = b"x" * 8 * 1024 * 1024
+    async with ScriptedServer([busy]) as server, AsyncClient(server.url, attempt_s=_FOREVER_S) as client:
+        await client.write("/f", data)
+    assert [len(seen.body) for seen in server.seen] == [len(data)]

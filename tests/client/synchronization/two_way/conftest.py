@@ -1,0 +1,89 @@
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftfs import BothSummary, Client
+from raftfs.fault_injection.nemesis.machine import CannotRun, call
+from tests.client.synchronization.two_way.store import Store
+from tests.support.host_resources import not_shown
+
+_numbers = itertools.count(1)
+
+
+def write(top: Path, files: Mapping[str, str]) -> None:
+    for name, text in files.items():
+        (top / name).parent.mkdir(parents=True, exist_ok=True)
+        (top / name).write_text(text)
+
+
+def read(top: Path) -> dict[str, str]:
+    """Return the text of each file below a directory, without following links to directories."""
+    return {path.relative_to(top).as_posix(): path.read_text() for path in top.rglob("*") if path.is_file()}
+
+
+def numbered(count: int, prefix: str = "") -> dict[str, str]:
+    return {f"{prefix}{number}": f"text {prefix}{number}" for number in range(count)}
+
+
+@dataclass
+class Pair:
+    """A local folder and its directory in the store."""
+
+    fs: Client
+    here: Path
+    top: str
+    state: Path
+
+    def sync(self, **options: Any) -> BothSummary:
+        return self.fs.sync_both(self.here, self.top, **options)
+
+    def start(self, files: Mapping[str, str]) -> None:
+        write(self.here, files)
+        self.sync()
+
+    def put(self, name: str, text: str) -> None:
+        self.fs.write(f"{self.top}/{name}", text.encode(), parents=True)
+
+    def remove(self, name: str) -> None:
+        self.fs.remove(f"{self.top}/{name}", recursive=True)
+
+    def stored(self) -> dict[str, str]:
+        files = [entry.path for entry in self.fs.list(self.top, recursive=True) if entry.type == "file"]
+        return {path.removeprefix(f"{self.top}/"): self.fs.read(path).decode() for path in files}
+
+
+@pytest.fixture(scope="package")
+def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
+    with Store(tmp_path_factory.mktemp("store")) as running:
+        yield running
+
+
+@pytest.fixture
+def pair(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pair:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    (tmp_path / "here").mkdir()
+    return Pair(store.client, tmp_path / "here", f"/test-{next(_numbers)}", tmp_path / "state" / "raftfs")
+
+
+@pytest.fixture
+def mount() -> Iterator[Callable[..., None]]:
+    """Runs ``mount`` with these arguments, and unmounts the last of them after the test."""
+    mounted: list[Path] = []
+
+    def run(*words: str | Path) -> None:
+        Path(words[-1]).mkdir(exist_ok=True)
+        try:
+            call("mount", *map(str, words))
+        except CannotRun as error:
+            not_shown(f"a second file system: {error}")
+        mounted.append(Path(words[-1]))
+
+    yield run
+    for path in reversed(mounted):
+        call("umount", "--lazy", str(path), check=False)

@@ -1,0 +1,147 @@
+"""An unmounted disk or a mass deletion stops a sync before it changes anything."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from raftfs import errors
+from raftfs.fault_injection.nemesis.machine import call
+from tests.client.synchronization.two_way.conftest import Pair, numbered, read, write
+
+
+def assert_stops(pair: Pair, reason: str, **options: object) -> None:
+    before = read(pair.here), pair.stored()
+    for _ in range(2):  # a timer does not wear the guard down
+        with pytest.raises(errors.InvalidRequest, match=f"{reason}.*--max-delete 100.*--resync"):
+            pair.sync(**options)
+    assert (read(pair.here), pair.stored()) == before
+
+
+@pytest.mark.parametrize("count", [1, 20])
+@pytest.mark.parametrize("strays", [[".DS_Store"], ["Thumbs.db", "logs/app.log"], ["0", "other"]], ids=str)
+def test_stray_files_in_a_mount_point(pair: Pair, tmp_path: Path, count: int, strays: list[str]) -> None:
+    pair.start(numbered(count) | {".DS_Store": "", "last": "last"})
+    pair.here.rename(tmp_path / "disk")
+    write(pair.here, dict.fromkeys(strays, ""))
+    assert_stops(pair, "not mounted")
+    shutil.rmtree(pair.here)
+    (tmp_path / "disk").rename(pair.here)
+    assert pair.sync().unchanged == count + 2
+
+
+@pytest.mark.parametrize("kind", ["tmpfs", "bind"])
+def test_a_disk_in_a_subfolder(pair: Pair, mount: Callable[..., None], tmp_path: Path, kind: str) -> None:
+    (tmp_path / "bound").mkdir()
+    mount(*(("-t", "tmpfs", "tmpfs") if kind == "tmpfs" else ("--bind", tmp_path / "bound")), pair.here / "my disk")
+    pair.start(numbered(10) | numbered(3, "my disk/"))
+    pair.put("my disk/0", "changed")
+    pair.remove("my disk/1")
+    (trash,) = pair.sync().trash
+    assert Path(trash).parent == pair.here / "my disk" / ".raftfs-trash"
+    assert read(Path(trash)) == numbered(2, "my disk/")
+    call("umount", str(pair.here / "my disk"))
+    write(pair.here, {"my disk/stray.log": ""})
+    assert_stops(pair, "my disk is not the directory of the last run")
+    shutil.rmtree(pair.here / "my disk")
+    assert_stops(pair, "my disk is not the directory of the last run")
+    assert pair.sync(resync=True).fetched == ["my disk/0", "my disk/2"]
+
+
+def test_a_link_to_a_mount_point(pair: Pair, tmp_path: Path) -> None:
+    write(tmp_path / "mnt", numbered(2))
+    (pair.here / "link").symlink_to(tmp_path / "mnt")
+    pair.start(numbered(10))
+    (tmp_path / "mnt").rename(tmp_path / "disk")
+    (tmp_path / "mnt").mkdir()
+    assert_stops(pair, "not mounted")
+    (pair.here / "link").unlink()
+    assert pair.sync().removed_there == ["link", "link/0", "link/1"]
+
+
+def test_a_folder_that_was_moved_to_another_disk_is_accepted(pair: Pair, tmp_path: Path) -> None:
+    pair.start(numbered(4))
+    shutil.copytree(pair.here.rename(tmp_path / "old"), pair.here)
+    (pair.here / "0").unlink()
+    assert pair.sync().removed_there == ["0"]
+
+
+@pytest.mark.parametrize("side", ["here", "there"])
+def test_more_than_half_needs_consent(pair: Pair, side: str) -> None:
+    def delete(name: str) -> None:
+        shutil.rmtree(pair.here / name) if side == "here" else pair.remove(name)
+
+    pair.start(numbered(13, "a/") | numbered(7, "b/") | numbered(6, "c/"))
+    delete("a")
+    assert_stops(pair, "13 of 26 files", max_delete=49)
+    pair.sync()
+    delete("b")
+    assert_stops(pair, "7 of 13 files")
+    pair.sync(max_delete=60)
+    assert read(pair.here) == pair.stored() == numbered(6, "c/")
+
+
+def test_a_small_folder_may_lose_most_files_but_not_all(pair: Pair) -> None:
+    pair.start(numbered(6))
+    for name in "0123":
+        (pair.here / name).unlink()
+    assert len(pair.sync().removed_there) == 4
+    for name in "45":
+        (pair.here / name).unlink()
+    write(pair.here, {"stray": ""})
+    assert_stops(pair, "2 of 2 files")
+    assert pair.sync(max_delete=100).removed_there == ["4", "5"]
+
+
+def test_an_emptied_store(pair: Pair) -> None:
+    pair.start({"only": "one"})
+    pair.remove("only")
+    pair.put(".DS_Store", "")
+    assert_stops(pair, "is empty")
+    assert pair.sync(resync=True).sent == ["only"]
+
+
+def test_a_renamed_directory_is_not_a_deletion(pair: Pair) -> None:
+    pair.start(numbered(12, "old/"))
+    (pair.here / "old").rename(pair.here / "new")
+    assert len(pair.sync(max_delete=0).sent) == 12
+    pair.fs.rename(f"{pair.top}/new", f"{pair.top}/newer")
+    assert len(pair.sync(max_delete=0).fetched) == 12
+
+
+def test_one_copy_does_not_excuse_many_deletions(pair: Pair) -> None:
+    pair.start(dict.fromkeys(numbered(12, "old/"), "same") | {"copy": "same"})
+    shutil.rmtree(pair.here / "old")
+    assert_stops(pair, "11 of 13 files")
+
+
+@pytest.mark.parametrize(("count", "stray"), [(1, ".DS_Store"), (1, ".cache/x"), (10, "app.log")])
+def test_one_way_with_only_stray_files(pair: Pair, count: int, stray: str) -> None:
+    fs, bare = pair.fs, pair.here.with_name("bare")
+    pair.start(numbered(count) | {".DS_Store": ""})
+    write(bare, {stray: ""})
+    fs.sync_put(bare, f"{pair.top}-bare")
+    for sync, source, target in (
+        (fs.sync_put, bare, pair.top),
+        (fs.sync_get, f"{pair.top}-bare", pair.here),
+        (fs.sync_copy, f"{pair.top}-bare", pair.top),
+    ):
+        with pytest.raises(errors.InvalidRequest, match="not mounted"):
+            sync(source, target, delete=True)
+        planned = sync(source, target, delete=True, dry_run=True)
+        assert (planned.removed, "0" in planned.kept, "not mounted" in planned.refusal) == ([], True, True)
+    assert read(pair.here) == pair.stored() == numbered(count) | {".DS_Store": ""}
+    fs.sync_put(bare, pair.top, delete=True, max_delete=100)
+    assert pair.stored() == {stray: ""}
+
+
+def test_one_way_has_a_percentage_only_on_request(pair: Pair) -> None:
+    pair.start(numbered(20, "old/") | {"index": "index"})
+    shutil.rmtree(pair.here / "old")
+    with pytest.raises(errors.InvalidRequest, match="20 of 21 files"):
+        pair.fs.sync_put(pair.here, pair.top, delete=True, max_delete=50)
+    pair.fs.sync_put(pair.here, pair.top, delete=True)
+    assert pair.stored() == {"index": "index"}

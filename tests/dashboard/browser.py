@@ -1,0 +1,167 @@
+"""Headless Chromium, driven by selenium, as the tests of the dashboard look at it."""
+
+from __future__ import annotations
+
+import base64
+import os
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from selenium.common.exceptions import StaleElementReferenceException
+from selenium.webdriver import Chrome, ChromeOptions
+from selenium.webdriver.chrome.service import Service
+from selenium.webdriver.common.action_chains import ActionChains
+from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.remote.webelement import WebElement
+
+from tests.support.clusters import wait_until
+from tests.support.host_resources import not_shown
+
+_FLAGS = (
+    "--headless=new", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+    "--disable-component-update", "--disable-sync", "--window-size=1360,900", "--lang=en-GB",
+)  # fmt: skip
+
+
+@contextmanager
+def chromium(folder: Path) -> Iterator[Browser]:
+    """One with an empty profile; downloads go to ``folder / "downloads"``. Skips, or fails under RAFTFS_TEST_ALL=1,
+    where Chromium is not installed."""
+    program, driver = shutil.which("chromium"), shutil.which("chromedriver")
+    if program is None or driver is None:
+        not_shown("the dashboard in a browser (Debian's packages chromium and chromium-driver are not here)")
+    options = ChromeOptions()
+    options.binary_location = program
+    root = ("--no-sandbox",) if os.geteuid() == 0 else ()  # it does not start as root otherwise
+    for flag in (*_FLAGS, *root, f"--user-data-dir={folder / 'profile'}"):
+        options.add_argument(flag)
+    options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+    options.add_experimental_option("prefs", {"download.default_directory": str(folder / "downloads")})
+    chrome = Chrome(options=options, service=Service(driver))
+    try:
+        yield Browser(chrome, folder / "downloads")
+    finally:
+        chrome.quit()
+
+
+class Browser:
+    """One page. What is looked for is waited for: the page goes on by itself."""
+
+    def __init__(self, chrome: Chrome, downloads: Path) -> None:
+        self.chrome = chrome
+        self._downloads = downloads
+
+    def open(self, url: str) -> None:
+        self.chrome.get(url)
+
+    def all(self, css: str) -> list[WebElement]:
+        return self.chrome.find_elements(By.CSS_SELECTOR, css)
+
+    def texts(self, css: str) -> list[str]:
+        """Of all elements, in one step: the page may draw itself anew between two."""
+        found: list[str] = self.run(f"return [...document.querySelectorAll({css!r})].map(one => one.innerText.trim())")
+        return found
+
+    def wait(self, what: str, check: Callable[[], Any]) -> Any:
+        """The first true value of ``check``, which may look at what the page or the browser is just replacing."""
+
+        def steady() -> Any:
+            try:
+                return check()
+            except (StaleElementReferenceException, FileNotFoundError):
+                return None
+
+        return wait_until(what, steady)
+
+    def one(self, css: str, text: str = "") -> WebElement:
+        """The first visible element with this text in it."""
+        found = self.wait(
+            f"{css} with {text!r}", lambda: [e for e in self.all(css) if e.is_displayed() and text in e.text]
+        )
+        element: WebElement = found[0]
+        return element
+
+    def gone(self, css: str, text: str = "") -> None:
+        self.wait(f"no {css} with {text!r}", lambda: not [e for e in self.all(css) if text in e.text])
+
+    def click(self, css: str, text: str = "") -> None:
+        self.wait(f"a click on {css} with {text!r}", lambda: self.one(css, text).click() or True)
+
+    def press(self, *keys: str) -> None:
+        """Keys as a keyboard sends them: to the page, which knows where its focus is. Control, Shift and Alt stay down
+        until the end."""
+        actions, held = ActionChains(self.chrome), []
+        for key in "".join(keys):
+            actions.key_down(key)
+            if key in (Keys.CONTROL, Keys.SHIFT, Keys.ALT):
+                held.append(key)
+            else:
+                actions.key_up(key)
+        for key in held:
+            actions.key_up(key)
+        actions.perform()
+
+    def hold(self, key: str, code: int, repeats: int) -> None:
+        """Go on holding a key that is down, as the keyboard tells it; then let it go."""
+        about = {"key": key, "code": key, "windowsVirtualKeyCode": code}
+        text = {"text": "\r"} if key == "Enter" else {}
+        for _ in range(repeats):
+            self.tell("Input.dispatchKeyEvent", type="keyDown", autoRepeat=True, **about, **text)
+        self.tell("Input.dispatchKeyEvent", type="keyUp", **about)
+
+    def focused(self) -> str:
+        """Label or text of what has the focus."""
+        element = self.chrome.switch_to.active_element
+        return element.get_attribute("aria-label") or element.text
+
+    def run(self, script: str) -> Any:
+        return self.chrome.execute_script(script)  # type: ignore[no-untyped-call]
+
+    def tell(self, command: str, **arguments: Any) -> Any:
+        """A command of the DevTools protocol."""
+        return self.chrome.execute_cdp_cmd(command, arguments)  # type: ignore[no-untyped-call]
+
+    def drop(self, css: str, *paths: Path) -> None:
+        """Drag files from outside and let them go over an element, as the system would."""
+        place = self.one(css).rect
+        x, y = place["x"] + place["width"] / 2, place["y"] + min(place["height"], 200) / 2
+        data = {"items": [], "files": [str(path) for path in paths], "dragOperationsMask": 1}
+        for kind in ("dragEnter", "dragOver", "drop"):
+            self.tell("Input.dispatchDragEvent", type=kind, x=x, y=y, data=data)
+
+    def downloaded(self) -> bytes:
+        """The next download, when it is whole; it is removed. Chromium has ideas of its own about names, and keeps one
+        free with an empty file until it has the bytes."""
+
+        def whole() -> list[Path]:
+            found = [path for path in self._downloads.glob("[!.]*") if path.suffix not in (".crdownload", ".tmp")]
+            return [path for path in found if path.stat().st_size]
+
+        path = self.wait("a download", whole)[0]
+        data: bytes = path.read_bytes()
+        path.unlink()
+        return data
+
+    def look(self, *, dark: bool = False, phone: bool = False) -> None:
+        """As which device the page is shown."""
+        self.tell("Emulation.setScrollbarsHidden", hidden=True)
+        scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
+        self.tell("Emulation.setEmulatedMedia", features=[scheme])
+        if phone:
+            size = {"width": 390, "height": 844, "deviceScaleFactor": 2, "mobile": True}
+            self.tell("Emulation.setDeviceMetricsOverride", **size)
+        else:
+            self.tell("Emulation.clearDeviceMetricsOverride")
+
+    def picture(self, path: Path) -> None:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(base64.b64decode(self.tell("Page.captureScreenshot", format="png")["data"]))
+
+    def complaints(self) -> list[str]:
+        """What scripts and the security policy had to say. Answers with an error status are the page's business."""
+        log = self.chrome.get_log("browser")  # type: ignore[no-untyped-call]
+        return [entry["message"] for entry in log if entry["source"] not in ("network", "recommendation")]

@@ -1,0 +1,99 @@
+"""What the tests of the dashboard have in common: a browser, a cluster that asks who calls, and the way in."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from selenium.webdriver.common.keys import Keys
+
+from raftfs.client import Client
+from raftfs.testing import LocalCluster
+from tests.dashboard.browser import Browser, chromium
+from tests.support.clusters import running
+from tests.support.host_resources import not_shown
+from tests.support.repository import ROOT
+
+AXE = ROOT / ".venv/node_modules/axe-core/axe.min.js"
+ROW = "#rows [role=row]"
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    with chromium(tmp_path_factory.mktemp("browser")) as browser:
+        yield browser
+
+
+@pytest.fixture(scope="module")
+def cluster(browser: Browser) -> Iterator[LocalCluster]:
+    with running(auth=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def client(cluster: LocalCluster) -> Iterator[Client]:
+    with cluster.client() as client:
+        yield client
+
+
+def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: str = "") -> None:
+    """Open a view or a directory, with the cluster's token, or another one, if it is asked for."""
+    browser.open(f"{cluster.url}/#{address}")
+    browser.run("location.reload()")
+    assert cluster.token is not None
+    browser.wait("the page or the question who we are", lambda: browser.all("dialog[open], #members li"))
+    if browser.all("dialog[open]"):
+        browser.one("#token").send_keys(token or cluster.token.read_text().strip(), Keys.ENTER)
+    browser.one("#state", "Online")
+    browser.one("#views a[aria-current]")
+
+
+def wait_for_events(browser: Browser) -> None:
+    """Until then, the page reads a list anew after a change."""
+    browser.wait("events", lambda: browser.run("return import('./ui/events.js').then(events => events.isLive())"))
+
+
+def choose_folder(browser: Browser, path: Path) -> None:
+    browser.chrome.find_element("id", "picked-folder").send_keys(str(path))
+
+
+def choose(browser: Browser, *paths: Path) -> None:
+    """Choose files in the dialog that the button opens."""
+    browser.chrome.find_element("id", "picked").send_keys("\n".join(map(str, paths)))
+
+
+def row(name: str) -> str:
+    """Selects the row of a file by what its buttons are called."""
+    return f'{ROW}:has([aria-label="Select {name}"])'
+
+
+def act(browser: Browser, name: str, action: str) -> None:
+    """Select a file or directory, and do something with it."""
+    browser.click(f"{ROW} .name", name)
+    browser.click("#selection button", action)
+
+
+def show_details(browser: Browser, name: str) -> None:
+    """Open the panel for a file of the list."""
+    browser.click(f"{row(name)} .size")
+    if not browser.all("#panel:not([hidden])"):
+        browser.click("#about")
+    browser.one("#panel-title", name)
+
+
+def requests(browser: Browser, target: str) -> int:
+    """How many the page has made since it was opened."""
+    found: list[str] = browser.run("return performance.getEntriesByType('resource').map(entry => entry.name)")
+    return sum(target in name for name in found)
+
+
+def violations(browser: Browser) -> Any:
+    """What axe-core finds on the page."""
+    if not AXE.exists():
+        not_shown("that axe-core finds nothing on the dashboard (npm was not there when .venv was made)")
+    return browser.run(
+        AXE.read_text(encoding="utf-8") + "; return axe.run().then(found => found.violations.map(each => "
+        "[each.id, each.nodes.map(node => node.html).slice(0, 3)]))"
+    )

@@ -1,0 +1,186 @@
+"""The dashboard with what other programs have stored (tables, times and modes), and when its requests fail."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+from selenium.webdriver.common.keys import Keys
+
+from raftfs import connect
+from raftfs.client import Client
+from raftfs.disk.file_attributes import for_new_contents, modification_ms
+from raftfs.testing import LocalCluster
+from tests.dashboard.browser import Browser
+from tests.dashboard.helpers import ROW, browser, client, cluster, log_in, row, wait_for_events
+from tests.support.clusters import wait_until
+
+__all__ = ["browser", "client", "cluster"]  # fixtures
+
+TABLES = {
+    "0,5;2,25\n1,5;3,75\n": [["0,5", "2,25"], ["1,5", "3,75"]],
+    "0,5;2,25": [["0,5", "2,25"]],
+    "a;b\n0,5;2,25\n1;2\n": [["a", "b"], ["0,5", "2,25"], ["1", "2"]],
+    "0,5\t2,25\n1,5\t3,75\n": [["0,5", "2,25"], ["1,5", "3,75"]],
+    "Name, first;Sum, net\nDoe, J;1,5\n": [["Name, first", "Sum, net"], ["Doe, J", "1,5"]],
+    "Report, May\n\na;b\n0,5;2,25\n": [["Report, May"], ["a", "b"], ["0,5", "2,25"]],
+    "weight\n0,5\n12\n1,25\n": [["weight"], ["0,5"], ["12"], ["1,25"]],
+    "1,2\n3,4\n": [["1", "2"], ["3", "4"]],
+    "id,tags\n1,a;b;c;d\n2,e;f;g;h\n": [["id", "tags"], ["1", "a;b;c;d"], ["2", "e;f;g;h"]],
+    '1,"a;b"\n2,"c;d"\n': [["1", "a;b"], ["2", "c;d"]],
+    'a, b\n1, "x, y"\n': [["a", " b"], ["1", "x, y"]],
+    'size;name\n5" disk;a,b\n': [["size", "name"], ['5" disk', "a,b"]],
+    "a|b\n1,5|\n": [["a", "b"], ["1,5", ""]],
+    "a,b\n1,": [["a", "b"], ["1", ""]],
+    "sep=;\na,b,c;d\n": [["a,b,c", "d"]],
+    '"SEP=,"\na;b,c\n': [["a;b", "c"]],
+    "sep=^\na^b\n": [["a", "b"]],
+    "sep=\t\na,b\tc\n": [["a,b", "c"]],
+    "sep=;\n": [],
+    "\n\n": [],
+}
+TIMES = [
+    {"mtime": "1600000000"},
+    {"mtime": "1600000000.123456789"},
+    {"mtime": "2020-09-13T14:26:40.123456789+02:00"},
+    {"mtime": "0"},
+    {"mtime": "-2.5"},
+    {"mc-attrs": "atime:1#0/gid:0/mode:33188/mtime:1600000000#5000000/uid:0"},
+    {"s3cmd-attrs": "atime:1/mtime:1500000000/uid:0"},
+    *({"mtime": text} for text in ("", "soon", "1e9", "999999999999", "9" * 400, "2020-13-45T00:00:00Z")),
+]
+
+
+def call(browser: Browser, module: str, function: str, *arguments: object) -> object:
+    return browser.run(f"return import('./ui/{module}.js').then(found => found.{function}(...{json.dumps(arguments)}))")
+
+
+@contextmanager
+def failing(browser: Browser, pattern: str) -> Iterator[None]:
+    """Let the browser's requests that match fail, as those of a proxy do that rejects them."""
+    browser.run(
+        "const real = window.realFetch = window.fetch;"
+        f"window.fetch = (target, options) => String(target).includes({json.dumps(pattern)})"
+        """ ? Promise.resolve(new Response('{"detail": "blocked"}', {status: 403})) : real(target, options)"""
+    )
+    try:
+        yield
+    finally:
+        browser.run("window.fetch = window.realFetch")
+
+
+def test_separators_are_recognized(browser: Browser, cluster: LocalCluster) -> None:
+    log_in(browser, cluster)
+    assert {text: call(browser, "separated", "parseTable", text, "a.csv") for text in TABLES} == TABLES
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+def test_a_table_from_excel(browser: Browser, cluster: LocalCluster, client: Client, encoding: str) -> None:
+    data = "sep=;\r\nGröße;€\r\n0,5;2,25\r\n".encode(encoding)
+    client.write(f"/tables/{encoding}.csv", data, parents=True, content_type="text/csv; charset=undefined")
+    log_in(browser, cluster, f"/tables/{encoding}.csv")
+    browser.one("#viewer .sheet td")
+    assert browser.texts("#viewer .sheet :is(th, td)") == ["Größe", "€", "0,5", "2,25"]
+
+
+def test_times_are_read_as_the_command_reads_them(browser: Browser, cluster: LocalCluster) -> None:
+    log_in(browser, cluster)
+    for metadata in TIMES:
+        found = call(browser, "attributes", "preservedTime", metadata)
+        assert (42 if found is None else found) == modification_ms(metadata, 42), metadata
+
+
+def test_the_list_shows_and_sorts_by_preserved_times(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    for name, text in (("nonsense", "999999999999"), ("2020", "1600000000"), ("2001", "1000000000")):
+        client.write(f"/times/{name}", b"", metadata={"mtime": text}, parents=True)
+    log_in(browser, cluster, "/times")
+    browser.one(f'{row("2001")} time[datetime^="2001-09-09"]')
+    wait_for_events(browser)
+    browser.click("[data-column=changed] button")
+
+    def is_sorted(*names: str) -> None:
+        browser.wait(f"the order {names}", lambda: browser.texts(f"{ROW} .name") == list(names))
+
+    is_sorted("nonsense", "2020", "2001")
+    client.write("/times/2011", b"", metadata={"mc-attrs": "mtime:1300000000#0"})
+    is_sorted("nonsense", "2020", "2011", "2001")
+    client.write("/times/2001", b"new")
+    is_sorted("2001", "nonsense", "2020", "2011")
+
+
+def test_an_edit_keeps_the_owner_but_not_the_time(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    metadata = {"mode": "35264", "uid": "7", "mtime": "5", "note": "ä", "mc-attrs": "mode:1/mtime:5#0", "s3:sums": "1"}
+    client.write("/edited/a.txt", b"old", metadata=metadata, parents=True)
+    log_in(browser, cluster, "/edited/a.txt")
+    browser.click("#viewer button", "Edit")
+    browser.one("#viewer textarea").send_keys("new", Keys.CONTROL, "s")
+    wait_until("the edit", lambda: b"new" in client.read("/edited/a.txt"))
+    expected = {"mode": "0100700", "uid": "7", "note": "ä", "mc-attrs": "mode:1"}
+    assert client.stat("/edited/a.txt").metadata == expected == for_new_contents(metadata)
+
+
+def test_no_count_of_files_under_an_error(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    def shows_only_the_error() -> None:
+        browser.one("#files-problem:not([hidden])")
+        assert browser.texts("#files-note") in ([], [""])
+        assert not browser.all("#invite *")
+
+    client.write("/counted/a", b"", parents=True)
+    log_in(browser, cluster, "/counted")
+    browser.one("#files-note", "1 item")
+    wait_for_events(browser)
+    browser.run("location.hash = '#/missing'")
+    shows_only_the_error()
+    browser.click("[data-column=size] button")  # draws the list again
+    shows_only_the_error()
+    client.mkdir("/missing")
+    browser.one("#files-note", "This folder is empty")
+    browser.gone("#files-problem:not([hidden])")
+    client.rmdir("/missing")
+    shows_only_the_error()
+
+
+@pytest.mark.parametrize(
+    ("view", "target"),
+    [("shared", "shares"), ("snapshots", "snapshots"), ("quotas", "quotas"), ("tokens", "tokens")],
+)
+def test_no_empty_table_under_an_error(browser: Browser, cluster: LocalCluster, view: str, target: str) -> None:
+    shown = ".view:not([hidden]) :is(.inviting, .wide):not([hidden])"
+    log_in(browser, cluster, view)
+    browser.one(".view:not([hidden]) .inviting:not([hidden])")
+    with failing(browser, f"v1/{target}"):
+        browser.click("#views a", "Files")
+        browser.click(f'#views a[href="#{view}"]')
+        browser.one(".notice.bad", "blocked")
+        assert not browser.all(shown)
+
+
+def test_no_figures_of_the_cluster_under_an_error(browser: Browser, cluster: LocalCluster) -> None:
+    log_in(browser, cluster, "cluster")
+    browser.one("#missing", "under-replicated")
+    with failing(browser, "v1/cluster"):
+        browser.one("#state", "blocked")
+        browser.one("#missing", "status is unavailable")
+        assert not browser.all("#members li")
+    browser.one("#members li")
+    assert not browser.complaints()
+
+
+@pytest.mark.parametrize("with_shares", [True, False])
+def test_revoking_a_token_offers_to_revoke_its_shares(
+    browser: Browser, cluster: LocalCluster, client: Client, with_shares: bool
+) -> None:
+    name = f"sharer-{with_shares}"
+    path = client.write(f"/{name}", b"").path
+    with connect(cluster.url, token=client.token_create(name, ["writer:/"])) as sharer:
+        sharer.share(path)
+    log_in(browser, cluster, "tokens")
+    browser.click(f'[aria-label="Revoke {name}"]')
+    offer = browser.one("dialog[open] label", "Also revoke the 1 share")
+    if not with_shares:
+        offer.click()
+    browser.click("dialog button", "Revoke")
+    browser.gone(".table tr", name)
+    assert (path in [share.path for share in client.shares()]) is not with_shares

@@ -1,0 +1,92 @@
+"""Links to shared paths in a browser, as a person without a token uses them."""
+
+from __future__ import annotations
+
+import io
+import os
+import zipfile
+from pathlib import Path
+
+import pytest
+from selenium.webdriver.common.keys import Keys
+
+from raftfs.client import Client
+from raftfs.testing import LocalCluster
+from tests.dashboard.browser import Browser
+from tests.dashboard.helpers import browser as browser
+from tests.dashboard.helpers import client as client
+from tests.dashboard.helpers import cluster as cluster
+from tests.dashboard.helpers import violations
+
+pytestmark = pytest.mark.cluster
+
+PICTURE = (
+    b'<svg xmlns="http://www.w3.org/2000/svg" width="600" height="300"><rect width="600" height="300" fill="teal"/>'
+    b"<script>document.title = 'run'</script></svg>"
+)
+ODD = "<b>Ärger<b> & 100% #1?.txt"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def files(client: Client) -> None:
+    client.write("/photos/2026/sea.svg", PICTURE, content_type="image/svg+xml", parents=True)
+    client.write(
+        "/photos/page.html", b"<script>document.title = 'run'</script><h1>stored</h1>", content_type="text/html"
+    )
+    client.write(f"/photos/{ODD}", "Grüße".encode("latin-1"), content_type="text/plain; charset=iso-8859-1")
+    client.write("/photos/report.pdf", bytes(3_000_000))
+
+
+def look_at(browser: Browser, name: str) -> None:
+    """Check the page as on a desk and on a phone, and keep pictures of it where RAFTFS_PICTURES says."""
+    for phone in (False, True):
+        for dark in (False, True):
+            browser.look(dark=dark, phone=phone)
+            assert violations(browser) == []
+            assert browser.run("return document.documentElement.scrollWidth <= innerWidth")
+            if folder := os.environ.get("RAFTFS_PICTURES"):
+                browser.picture(
+                    Path(folder) / f"{name}-{'phone' if phone else 'desk'}-{'dark' if dark else 'light'}.png"
+                )
+    browser.look()
+
+
+def test_a_directory_and_its_files(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    browser.open(client.share("/photos"))
+    assert browser.texts("li bdi") == ["2026", ODD, "page.html", "report.pdf"]
+    look_at(browser, "directory")
+    browser.click("li a", "2026")
+    browser.click("li a", "sea.svg")
+    browser.wait("the picture", lambda: browser.run("return document.querySelector('img').naturalWidth") == 600)
+    assert browser.texts("h1") == ["photos2026sea.svg"], "with slashes from the style"
+    look_at(browser, "picture")
+    browser.click("a", "Download")
+    assert browser.downloaded() == PICTURE
+    browser.click("h1 a", "photos")
+    browser.click("li a", ODD)
+    assert browser.texts("pre") == ["Grüße"]
+    browser.click("h1 a", "photos")
+    browser.click(".button", "ZIP")
+    with zipfile.ZipFile(io.BytesIO(browser.downloaded())) as archive:
+        assert f"photos/{ODD}" in archive.namelist()
+    browser.click("li a", "page.html")
+    assert "<script>" in browser.texts("pre")[0]
+    browser.open(browser.chrome.current_url + "?view")
+    assert browser.texts("h1") == ["stored"]
+    assert browser.chrome.title != "run"
+
+
+def test_a_password_is_asked_for_once(browser: Browser, client: Client) -> None:
+    link = client.share("/photos", password="sesame")
+    browser.open(f"{link}/report.pdf")
+    look_at(browser, "password")
+    browser.one("input").send_keys("open", Keys.ENTER)
+    browser.one("p", "The password is incorrect")
+    browser.one("input").send_keys("sesame", Keys.ENTER)
+    browser.one("h1", "report.pdf")
+    browser.open(link)
+    assert len(browser.texts("li bdi")) == 4
+    client.unshare(link)
+    browser.open(link)
+    browser.one("h1", "Not found")
+    look_at(browser, "nothing")

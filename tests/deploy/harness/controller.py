@@ -1,0 +1,126 @@
+"""Where the administrator sits: runs the playbooks of ``deploy/`` as a person would, and keeps what they said."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from tests.deploy.harness import interpreter
+from tests.deploy.harness.fleet import Fleet
+from tests.deploy.harness.wheels import ROOT
+from tests.deploy.machines import Groups, inventory
+
+DEPLOY: Final = ROOT / "deploy"
+_PLAYBOOK_S_MAX: Final = 900.0
+_SHOWN_LINES: Final = 60
+_RECAP: Final = re.compile(r"^(\S+)\s+: ok=(\d+)\s+changed=(\d+)\s+unreachable=(\d+)\s+failed=(\d+)", re.MULTILINE)
+
+_CHANGED: Final = re.compile(r"^changed: \[([^\] ]+)", re.MULTILINE)
+
+
+class PlaybookFailed(Exception):
+    """A playbook ended otherwise than it should have."""
+
+
+@dataclass(frozen=True)
+class Recap:
+    """What a playbook came to. ``touched``: machines on which something is reported as changed."""
+
+    code: int
+    said: str
+
+    @property
+    def changed(self) -> dict[str, int]:
+        return {name: int(changed) for name, _, changed, _, _ in _RECAP.findall(self.said)}
+
+    @property
+    def touched(self) -> dict[str, int]:
+        return {name: count for name, count in self.changed.items() if count}
+
+    def did(self, task: str) -> list[str]:
+        """The hosts on which this task changed something, in the order in which it did."""
+        parts = re.split(r"^(?:PLAY|TASK) \[", self.said, flags=re.MULTILINE)
+        return [host for part in parts if part.startswith(f"{task}] ") for host in _CHANGED.findall(part)]
+
+
+class Controller:
+    """``folder`` gets an inventory and the output of every run."""
+
+    def __init__(self, fleet: Fleet, folder: Path) -> None:
+        self._fleet, self._folder = fleet, folder
+        self._count = 0
+        folder.mkdir(parents=True, exist_ok=True)
+
+    async def play(
+        self, playbook: str, groups: Groups, variables: Mapping[str, Any], *options: str,
+        extra: Mapping[str, Any], refused: bool,
+    ) -> Recap:  # fmt: skip
+        """Run a playbook with an inventory of these groups. ``variables`` are those of all hosts, ``extra`` stand above
+        all others. Raises PlaybookFailed if it fails, or, with ``refused``, if it does not."""
+        where = self._folder / f"{self._count + 1:02}.inventory.yml"
+        where.write_text(inventory(groups, self._fleet.ssh_config, variables))
+        return await self.play_with(where, playbook, *options, extra=extra, refused=refused)
+
+    async def play_with(
+        self, where: Path, playbook: str, *options: str, extra: Mapping[str, Any], refused: bool = False
+    ) -> Recap:
+        """The same with an inventory that is there. The way to its machines is in the environment."""
+        self._count += 1
+        name = f"{self._count:02}-{playbook.removesuffix('.yml')}"
+        program = str(Path(sys.executable).with_name("ansible-playbook"))
+        command = [program, "-i", str(where), "--diff", str(DEPLOY / playbook), *options]
+        if extra:
+            command += ["--extra-vars", json.dumps(extra)]
+        log = self._folder / f"{name}.log"
+        code = await self._run(command, log)
+        said = log.read_text(errors="replace")
+        if code is None or (code != 0) != refused:
+            end = "\n".join(said.splitlines()[-_SHOWN_LINES:])
+            how = f"not done in {_PLAYBOOK_S_MAX:g} s" if code is None else f"exit code {code}"
+            raise PlaybookFailed(f"{playbook} {' '.join(options)}: {how}; {log}\n{end}")
+        return Recap(code, said)
+
+    async def _run(self, command: Sequence[str], log: Path) -> int | None:
+        """The exit code; None if it had to be ended. Whatever ends this ends the program as well."""
+        with log.open("wb") as out:
+            process = await asyncio.create_subprocess_exec(
+                *self._fleet.inside,
+                *command,
+                cwd=DEPLOY,
+                env=self._environment(log),
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=out,
+                stderr=asyncio.subprocess.STDOUT,
+            )
+            try:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_PLAYBOOK_S_MAX):
+                        await process.wait()
+                return process.returncode
+            finally:
+                if process.returncode is None:
+                    process.kill()
+                    await process.wait()
+
+    def _environment(self, log: Path) -> dict[str, str]:
+        own = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
+        home = str(self._folder / "ansible")
+        return own | {
+            "ANSIBLE_CONFIG": str(DEPLOY / "ansible.cfg"),
+            "ANSIBLE_HOME": home,
+            "ANSIBLE_LOG_PATH": str(log.with_suffix(".timed")),
+            "ANSIBLE_NOCOLOR": "1",
+            "ANSIBLE_PYTHON_INTERPRETER": interpreter.PROGRAM,
+            "ANSIBLE_SSH_COMMON_ARGS": f"-F {self._fleet.ssh_config}",
+            "ANSIBLE_SSH_CONTROL_PATH_DIR": str(self._fleet.folder / "kept"),
+            "LC_ALL": "C.UTF-8",
+            "PATH": f"{Path(sys.executable).parent}:{own.get('PATH', '')}",
+        }

@@ -1,0 +1,156 @@
+"""Builds an image by the steps of the Containerfile in ``deploy/containers``, and runs the services of
+``compose.yaml`` in containers of systemd-nspawn, as there may be no container engine.
+
+The base image is not Docker's ``python``, but a Debian of the same release with its own Python.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+from pathlib import Path
+from string import Template
+from typing import Any, Final
+
+import yaml
+
+from tests.deploy.harness.fleet import TOOL, Fleet, nspawn
+from tests.deploy.harness.wheels import ROOT
+
+FOLDER: Final = ROOT / "deploy/containers"
+COMPOSE: Final[dict[str, Any]] = yaml.safe_load((FOLDER / "compose.yaml").read_text())
+PLACES: Final = {"n1": "n1", "n2": "n2", "n3": "n3", "frontend": "f1"}
+"""The machine of the fleet whose network a service has."""
+_STOP_S_MAX: Final = 30.0
+_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+class Image:
+    """A stage of the Containerfile: its files, and the settings of its processes."""
+
+    def __init__(self, fleet: Fleet, name: str) -> None:
+        self.fleet, self.name = fleet, name
+        self.folder, self.user = "/", "root"
+        self.environment = {"PATH": _PATH}
+        self.words: dict[str, list[str]] = {}
+        """Those of ENTRYPOINT, CMD and HEALTHCHECK."""
+        upper, work, self.root = (fleet.folder / "images" / name / part for part in ("upper", "work", "root"))
+        for part in (upper, work, self.root):
+            part.mkdir(parents=True)
+        layers = f"lowerdir={fleet.tree},upperdir={upper},workdir={work}"
+        subprocess.run(["mount", "-t", "overlay", "-o", layers, "overlay", self.root], check=True)
+        (self.root / "usr/local/bin/python").symlink_to("/usr/bin/python3")
+        (self.root / "var/lib/raftfs").rmdir()  # where the fleet's machines have a disk
+
+    def command(self, name: str, options: list[str], words: list[str]) -> list[str]:
+        """Return the command that runs ``words`` in a container of this image."""
+        settings = [f"--setenv={key}={value}" for key, value in self.environment.items()]
+        options = [f"--user={self.user}", f"--chdir={self.folder}", *settings, *options]
+        # What nspawn gives its containers, and an engine does not: a /tmp of their own, and a socket to notify.
+        words = ["env", "--unset=NOTIFY_SOCKET", *words]
+        command = nspawn(f"{TOOL.prefix}-{self.fleet.run}-{name}", self.root, *options, *words)
+        return ["env", "SYSTEMD_NSPAWN_TMPFS_TMP=0", *command]
+
+
+def build(fleet: Fleet, wheels: Path) -> Image:
+    """Take all steps of the Containerfile, and return the last stage. pip takes what it needs from ``wheels``."""
+    stages: dict[str, Image] = {}
+    text = re.sub(r"^\s*#.*\n", "", (FOLDER / "Containerfile").read_text(), flags=re.MULTILINE)
+    for line in filter(None, text.replace("\\\n", " ").splitlines()):
+        step, _, rest = line.partition(" ")
+        match step:
+            case "FROM":
+                name = rest.partition(" AS ")[2] or "last"
+                image = stages[name] = Image(fleet, name)
+            case "RUN":
+                offline = [f"--bind-ro={wheels}:/wheels", "--setenv=PIP_NO_INDEX=1", "--setenv=PIP_FIND_LINKS=/wheels"]
+                words = ["/bin/sh", "-c", rest]
+                subprocess.run(image.command("build", ["--private-network", *offline], words), check=True, timeout=600)
+            case "COPY":
+                _copy(image, stages, rest.split())
+            case "ENV":
+                pairs = [word.partition("=") for word in shlex.split(rest)]
+                image.environment |= {key: Template(value).substitute(image.environment) for key, _, value in pairs}
+            case "WORKDIR":
+                image.folder = rest
+                (image.root / rest[1:]).mkdir(parents=True, exist_ok=True)
+            case "USER":
+                image.user = rest.partition(":")[0]
+            case "HEALTHCHECK" | "ENTRYPOINT" | "CMD":
+                image.words[step] = json.loads(rest[rest.index("[") :])
+            case "VOLUME" | "EXPOSE" | "STOPSIGNAL":
+                pass  # compose.yaml has the volumes and ports, and SIGTERM is the usual signal
+            case _:
+                raise ValueError(f"a step that this does not know: {line}")
+    return image
+
+
+def _copy(image: Image, stages: dict[str, Image], words: list[str]) -> None:
+    source = ROOT
+    if words[0].startswith("--from="):
+        source = stages[words.pop(0).removeprefix("--from=")].root
+    *names, target = words
+    into = image.root / os.path.join(image.folder, target)[1:]
+    for name in names:
+        path = source / name.lstrip("/")
+        if path.is_dir():  # its content is copied, and not the folder
+            shutil.copytree(path, into, symlinks=True, dirs_exist_ok=True, ignore=shutil.ignore_patterns("__pycache__"))
+        else:
+            shutil.copy(path, into)
+
+
+class Project:
+    """The services of ``compose.yaml``. ``folder``: where it lies, with certificates in ``certs/``."""
+
+    def __init__(self, image: Image, folder: Path) -> None:
+        self._image, self._folder = image, folder
+        self._running: dict[str, subprocess.Popen[bytes]] = {}
+        machines = image.fleet.machines
+        names = [f"{machines[place].address} {name}\n" for name, place in PLACES.items()]
+        (folder / "hosts").write_text("".join(["127.0.0.1 localhost\n", *names]))
+
+    def up(self) -> None:
+        """Start all."""
+        words = self._image.words
+        for name in PLACES:
+            command = [*words["ENTRYPOINT"], *COMPOSE["services"][name].get("command", words["CMD"])]
+            with (self._folder / f"{name}.log").open("ab") as log:
+                self._running[name] = subprocess.Popen(
+                    self._command(name, name, command), stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                )
+
+    def down(self) -> dict[str, int]:
+        """Stop all, and return their exit codes."""
+        for process in self._running.values():
+            process.terminate()
+        return {name: process.wait(_STOP_S_MAX) for name, process in self._running.items()}
+
+    def log(self, name: str) -> str:
+        return (self._folder / f"{name}.log").read_text()
+
+    def execute(self, name: str, *words: str) -> str:
+        """Run a command in the container of a service, or rather in one that has the same files and network, and return
+        its output. Raises subprocess.CalledProcessError."""
+        command = self._command(name, f"{name}-too", list(words))
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+    def _command(self, name: str, container: str, words: list[str]) -> list[str]:
+        service, fleet = COMPOSE["services"][name], self._image.fleet
+        options = [f"--network-namespace-path=/run/netns/{fleet.network.namespace(PLACES[name])}"]
+        options += ["--read-only", "--drop-capability=all", "--no-new-privileges=yes", "--kill-signal=SIGTERM"]
+        options += [f"--setenv={key}={value}" for key, value in service["environment"].items()]
+        for volume in ("./hosts:/etc/hosts:ro", *service["volumes"]):
+            source, target, *read_only = volume.split(":")
+            path, inside = self._folder / source, self._image.root / target[1:]
+            if read_only:
+                inside.parent.mkdir(parents=True, exist_ok=True)
+                inside.touch()
+            elif not path.exists():  # a volume begins as the folder of the image
+                shutil.copytree(inside, path)
+                os.chown(path, inside.stat().st_uid, inside.stat().st_gid)
+            options.append(f"--bind{'-ro' if read_only else ''}={path}:{target}")
+        return self._image.command(container, options, words)

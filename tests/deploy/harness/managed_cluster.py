@@ -1,0 +1,131 @@
+"""A cluster as its administrator has it: an inventory, a folder of certificates, and playbooks."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from raftfs import AsyncClient
+from tests.deploy.harness.controller import Controller, Recap
+from tests.deploy.harness.fleet import DATA, Fleet, Machine
+from tests.deploy.harness.trusted_cas import Trust
+from tests.deploy.harness.wheels import Wheels
+from tests.deploy.scenario.traffic import Cluster
+
+CLIENT_PORT: Final = 7401
+FRONTEND_PORT: Final = 7400
+SETTLE_S_MAX: Final = 120.0
+PROMETHEUS: Final = "/srv"
+
+
+class Wrong(Exception):
+    """Something is not as a phase left it, or found it."""
+
+
+class Site:
+    """``places``: the machine of each host. A member keeps its name (that of its first machine) when another
+    machine takes its place. ``variables`` are those of all hosts, and may be changed."""
+
+    def __init__(
+        self, fleet: Fleet, wheels: Wheels, folder: Path, cluster_id: str, *,
+        members: Iterable[str], frontends: Iterable[str] = (), backups: Iterable[str] = (), pki: Path | None = None,
+        replicators: Iterable[str] = (),
+    ) -> None:  # fmt: skip
+        self.fleet, self.cluster_id = fleet, cluster_id
+        self.members, self.frontends, self.backups = list(members), list(frontends), list(backups)
+        self.replicators = list(replicators)
+        self.trust = Trust(pki or folder / "pki", folder / "trusted.crt")
+        self.variables: dict[str, Any] = {
+            "raftfs_cluster_id": cluster_id,
+            "raftfs_wheel": str(wheels.first),
+            "raftfs_wheelhouse": str(wheels.house),
+            "raftfs_tls_dir": str(self.trust.folder),
+            "raftfs_tls_command": str(Path(sys.executable).with_name("raftfs")),
+            "raftfs_data_mount": DATA,
+            # The containers share this machine's clock, which is not theirs to set.
+            "raftfs_check_time_sync": False,
+            # A member that starts again is waited for until it has looked for missing chunks.
+            "raftfs_node_settings": {"backfill_period_s": 1.0},
+            "raftfs_backup_delay_s_max": 0,
+            # The clients, and all machines, at whatever address they send from.
+            "raftfs_client_sources": ["192.0.2.0-192.0.2.254", "localhost"],
+            # There is no Prometheus; what it would be given is tried out.
+            "raftfs_prometheus_dir": PROMETHEUS,
+            "raftfs_prometheus_group": "root",
+        }
+        self.places = {name: name for name in self.replicators}
+        self.cluster = Cluster({}, self.members, self.frontends, self.trust.context)
+        self._controller = Controller(fleet, folder / "playbooks")
+        for name in (*self.members, *self.frontends):
+            self.place(name, name)
+
+    def place(self, name: str, machine: str) -> None:
+        """From now on this member (or frontend) is on this machine."""
+        self.places[name] = machine
+        port = FRONTEND_PORT if name in self.frontends else CLIENT_PORT
+        self.cluster.urls[name] = f"https://{self.fleet.machines[machine].address}:{port}"
+
+    def machine(self, name: str) -> Machine:
+        return self.fleet.machines[self.places[name]]
+
+    def connect(self, token: str | None = None) -> AsyncClient:
+        """A client of the library, as users make it; by default with the administrator's token."""
+        token = token or f"@{self.trust.folder / 'root.token'}"
+        return AsyncClient(self.cluster.endpoints, ca=self.trust.bundle, token=token)
+
+    def connect_to(self, url: str) -> AsyncClient:
+        """A client that asks one server only."""
+        return AsyncClient([url], ca=self.trust.bundle, token=f"@{self.trust.folder / 'root.token'}", direct=False)
+
+    async def play(
+        self, playbook: str, *options: str, members: Iterable[str] | None = None,
+        hosts: Mapping[str, Mapping[str, Any]] | None = None, variables: Mapping[str, Any] | None = None,
+        refused: bool = False,
+    ) -> Recap:  # fmt: skip
+        """Run a playbook. ``members``: others than those of the cluster; ``hosts``: variables of single ones;
+        ``variables``: extra ones. Raises PlaybookFailed if it fails, or, with ``refused``, if it does not."""
+        groups = {
+            "nodes": members or self.members,
+            "frontends": self.frontends,
+            "s3": self.frontends,
+            "webdav": self.frontends,
+            "clients": self.frontends,
+            "backups": self.backups,
+            "replicators": self.replicators,
+            "prometheus": self.frontends,
+        }
+        inventory = {
+            f"raftfs_{group}": {
+                name: {"ansible_host": self.machine(name).address, **(hosts or {}).get(name, {})} for name in names
+            }
+            for group, names in groups.items()
+        }
+        recap = await self._controller.play(
+            playbook, inventory, self.variables, *options, extra=variables or {}, refused=refused
+        )
+        self.trust.refresh()
+        return recap
+
+    async def play_example(self, where: Path) -> None:
+        """Deploy what an inventory says that nothing was changed in. Extra variables are about the test's machines."""
+        given = ("raftfs_wheelhouse", "raftfs_check_time_sync")
+        extra = {name: self.variables[name] for name in given}
+        await self._controller.play_with(where, "site.yml", extra=extra)
+        self.trust.refresh()
+
+    async def run(self, name: str, command: str, *, check: bool = True) -> str:
+        """Run a shell command as root on a host's machine. What it printed. Raises Wrong if it fails."""
+        done = await asyncio.to_thread(self.machine(name).run, command, check=False)
+        if check and done.returncode:
+            raise Wrong(f"{name}: {command}: exit code {done.returncode}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    async def settled(self) -> None:
+        """Every member has a vote, and has everything that was there when this was called, while others write more."""
+        async with self.connect() as client:
+            status = await client.cluster_wait(timeout=SETTLE_S_MAX)
+        if found := {member.id for member in status.members} ^ set(self.members):
+            raise Wrong(f"these should be members and are none, or are and should not: {', '.join(sorted(found))}")

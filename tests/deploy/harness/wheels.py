@@ -1,0 +1,84 @@
+"""What the machines install, as wheels: raftfs from this checkout, a second version of it, and all that both need."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import raftfs
+from raftfs.fault_injection.nemesis.machine import CannotRun
+from tests.deploy.harness import base_system
+from tests.support.next_release import NEXT, Edit, make_release
+from tests.support.repository import ROOT
+
+FIRST_VERSION: Final = raftfs.__version__
+BAD_VERSION: Final = f"{FIRST_VERSION}.post1"
+SECOND_VERSION: Final = f"{FIRST_VERSION}.post2"
+_MAKE_S_MAX: Final = 600.0
+
+
+BAD: Final[Sequence[Edit]] = [
+    ("disk/fsync.py", f"os.{call}(fd)", 'raise OSError(5, "planted")') for call in ("fdatasync", "fsync")
+]
+"""A release whose nodes end when they start, as if their disk failed."""
+
+
+@dataclass(frozen=True)
+class Wheels:
+    """``first`` is this checkout. ``second`` is the next release: a newer format and something new behind it, as
+    the tests of upgrades have it. ``bad`` does not start. ``house`` holds everything that they need."""
+
+    first: Path
+    second: Path
+    bad: Path
+    house: Path
+
+
+def check_python() -> None:
+    """Some wheels hold compiled code, so they are made with the Python that the machines have. Raises CannotRun if this
+    is another one."""
+    if sys.version_info[:2] != base_system.python():
+        wanted = ".".join(map(str, base_system.python()))
+        raise CannotRun(
+            f"the machines have Python {wanted}, and wheels for it are made with it: make PYTHON=python{wanted}"
+        )
+
+
+def make(folder: Path) -> Wheels:
+    """Raises CannotRun where they cannot be made."""
+    house = folder / "wheelhouse"
+    return Wheels(
+        first=_wheel(ROOT, house),  # as docs/operations/first-cluster.md says
+        second=_other(folder / "second", SECOND_VERSION, NEXT),
+        bad=_other(folder / "bad", BAD_VERSION, BAD),
+        house=house,
+    )
+
+
+def _other(folder: Path, version: str, edits: Sequence[Edit]) -> Path:
+    """The wheel of a release that is made from this one."""
+    source = folder / "source"
+    number = ("__init__.py", f'__version__ = "{FIRST_VERSION}"', f'__version__ = "{version}"')
+    make_release(source, *edits, number)
+    (source / "raftfs_cli").rename(source / "cli")
+    for name in ("pyproject.toml", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, source / name)
+    return _wheel(source, folder, "--no-deps")
+
+
+def _wheel(source: Path, folder: Path, *options: str) -> Path:
+    _pip("wheel", *options, "--wheel-dir", str(folder), str(source))
+    (found,) = folder.glob("raftfs-*.whl")
+    return found
+
+
+def _pip(*arguments: str) -> None:
+    command = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=_MAKE_S_MAX, check=False)
+    if done.returncode:
+        raise CannotRun(f"{' '.join(command)}: {done.stderr.strip()}")

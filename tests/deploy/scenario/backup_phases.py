@@ -1,0 +1,103 @@
+"""Phases of the trial: backups, what is made of them, and a cluster that lost its quorum."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+from typing import Final
+
+from raftfs import AsyncClient
+from tests.deploy.harness.controller import Recap
+from tests.deploy.harness.managed_cluster import Site
+from tests.deploy.scenario.runner import Trial, Wrong
+
+_FILES: Final = {"/kept/small.txt": b"small\n", "/kept/deep/large.bin": bytes(range(256)) * 30_000}
+_HOST: Final = "f1"
+_BACKUPS: Final = "/var/backups/raftfs"
+_SECOND: Final = ("r1", "r2", "r3")
+_COPY: Final = "/srv/backups"
+
+
+async def back_up(trial: Trial) -> None:
+    """The timer makes up for a backup that it has missed; another one is taken now, and restored to try it out."""
+    site = trial.site
+    async with site.connect() as client:
+        for path, data in _FILES.items():
+            await client.write(path, data, parents=True)
+    timer = "raftfs-backup.timer"
+    stamp = f"/var/lib/systemd/timers/stamp-{timer}"
+    await site.run(_HOST, f"systemctl stop {timer}; touch --date '2 days ago' {stamp}; systemctl start {timer}")
+
+    async def taken() -> bool:
+        return await _count(trial) == 1
+
+    await trial.until("the timer has taken a backup", taken)
+    await site.play("backup.yml")
+    if (count := await _count(trial)) != 2:
+        raise Wrong(f"there should be two backups, not {count}")
+    expect_said(await site.play("restore.yml", variables={"raftfs_restore_rehearse": True}), "Rehearsed: backup")
+
+
+async def restore_paths(trial: Trial) -> None:
+    """Of what was deleted and overwritten since, the backup has the old state, and puts it back while others write."""
+    site = trial.site
+    small, large = _FILES
+    async with site.connect() as client:
+        await client.remove(small)
+        await client.write(large, b"something else")
+        values = {"raftfs_restore_paths": "/kept", "raftfs_restore_existing": "replace"}
+        await site.play("restore.yml", variables=values)
+        await _expect_files(client)
+
+
+async def second_cluster(trial: Trial) -> None:
+    """New machines, and all of the backup on them."""
+    await asyncio.to_thread(trial.fleet.boot, _SECOND)
+    second = Site(trial.fleet, trial.wheels, trial.folder / "second", "deploy-test-2", members=_SECOND)
+    machines = trial.fleet.machines
+    source, target = machines[_HOST].root / _BACKUPS[1:], machines[_SECOND[0]].root / _COPY[1:]
+    await asyncio.to_thread(shutil.copytree, source, target)
+    await second.play("site.yml")
+    values = {"raftfs_restore_on": _SECOND[0], "raftfs_restore_from": _COPY}
+    await second.play("restore.yml", variables=values)
+    async with second.connect() as client:
+        await _expect_files(client)
+    trial.second = second
+
+
+async def recover(trial: Trial) -> None:
+    """Two of three machines are lost. First only a look, then the third becomes a cluster of one, with all files."""
+    second = trial.second
+    assert second is not None
+    *lost, survivor = _SECOND
+    for name in lost:
+        await asyncio.to_thread(second.machine(name).cut)
+    looked = await second.play("recover.yml")
+    expect_said(looked, f"The best survivor is {survivor}")
+    values = {"raftfs_recover": second.cluster_id, "raftfs_recover_lost": ",".join(lost)}
+    await second.play("recover.yml", variables=values)
+    second.members[:] = [survivor]
+    await second.settled()
+    async with second.connect() as client:
+        await _expect_files(client)
+        await client.write("/kept/after.txt", b"it goes on")
+    await asyncio.to_thread(second.machine(survivor).cut)  # nobody needs it any more, and the processors are few
+
+
+async def _count(trial: Trial) -> int:
+    """How many complete backups there are."""
+    said = await trial.site.run(_HOST, f"raftfs backup list {_BACKUPS} --json", check=False)
+    return len(json.loads(said)["backups"]) if said else 0
+
+
+async def _expect_files(client: AsyncClient) -> None:
+    for path, data in _FILES.items():
+        if await client.read(path) != data:
+            raise Wrong(f"{path} is not what was backed up")
+
+
+def expect_said(recap: Recap, text: str) -> None:
+    """Raises Wrong if a playbook did not say it, wherever Ansible has broken the lines."""
+    if text not in " ".join(recap.said.split()):
+        raise Wrong(f"the playbook did not say {text!r}:\n{recap.said[-2000:]}")

@@ -1,0 +1,118 @@
+"""A phase of the trial: the life of a cluster with large files on three of its machines, on machines of its own."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from typing import Final
+
+from raftfs.errors import RaftfsError
+from raftfs.limits import CHUNK_BYTES, INLINE_BYTES_MAX
+from raftfs.server.chunks import hash_chunk
+from tests.deploy.harness.fleet import DATA
+from tests.deploy.harness.managed_cluster import Site
+from tests.deploy.scenario import backup_phases
+from tests.deploy.scenario.runner import Trial, Wrong
+
+_FIRST: Final = ("l1", "l2", "l3")
+_MORE: Final = ("l4", "l5")
+_SPARE: Final = "l6"
+_JOIN: Final = "runuser -u raftfs -- raftfs recover --join --yes --config /etc/raftfs/node.toml"
+
+
+class _Writer:
+    """Writes new files all the time, and knows which were acknowledged."""
+
+    def __init__(self, site: Site) -> None:
+        self._site, self.files = site, dict[str, bytes]()
+        self._task = asyncio.create_task(self._write())
+
+    async def _write(self) -> None:
+        async with self._site.connect() as client:
+            for number in range(10_000):
+                path, data = f"/life/{number}", random.randbytes(random.choice((100, 1_000_000, 6_000_000)))
+                await client.write(path, data, parents=True)
+                self.files[path] = data
+                await asyncio.sleep(2)
+
+    async def end(self) -> None:
+        if self._task.done():
+            self._task.result()  # it has failed
+        self._task.cancel()
+        await asyncio.gather(self._task, return_exceptions=True)
+
+
+async def live(trial: Trial) -> None:
+    """Three machines become five while files are written, and large ones move to three of them. One machine is lost and
+    replaced, and one leaves. Then half are lost for good: both that are left bring what they have."""
+    await asyncio.to_thread(trial.fleet.boot, (*_FIRST, *_MORE, _SPARE))
+    site = Site(trial.fleet, trial.wheels, trial.folder / "life", "deploy-test-life", members=_FIRST)
+    site.variables["raftfs_even_members"] = True
+    await site.play("site.yml")
+    writer = _Writer(site)
+    for name in _MORE:
+        site.place(name, name)
+    await site.play("add_node.yml", members=[*_FIRST, *_MORE])
+    site.members += _MORE
+    async with site.connect() as client:
+        await client.cluster_place(copies=3)
+    await site.settled()
+
+    await asyncio.to_thread(site.machine("l2").cut)
+    site.place("l2", _SPARE)
+    await site.play("replace_node.yml", variables={"raftfs_replace": "l2"})
+    await site.settled()
+    site.members.remove("l5")
+    await site.play("remove_node.yml", members=[*site.members, "l5"], variables={"raftfs_remove": "l5"})
+    await site.settled()
+    await writer.end()
+    await _check(site, writer.files)
+
+    await _lose_half(site)
+    await site.settled()
+    await _check(site, writer.files)
+
+
+async def _lose_half(site: Site) -> None:
+    """Two of four machines are lost for good. One of the others is recovered, and the other joins it."""
+    lost = ("l3", "l4")
+    for name in lost:
+        await asyncio.to_thread(site.machine(name).cut)
+    looked = await site.play("recover.yml")
+    values = {"raftfs_recover": site.cluster_id, "raftfs_recover_lost": ",".join(lost)}
+    await site.play("recover.yml", variables=values)
+    best = next((name for name in ("l1", "l2") if f"The best survivor is {name}" in looked.said), "")
+    backup_phases.expect_said(looked, f"The best survivor is {best}")
+    (other,) = {"l1", "l2"} - {best}
+    site.members[:] = [best]
+    await site.settled()
+    await site.run(other, _JOIN)
+    await site.play("site.yml")
+    await site.play("add_node.yml", members=[best, other])
+    site.members.append(other)
+    async with site.connect() as client:
+        await client.cluster_place(copies=2, without=[])
+
+
+async def _check(site: Site, files: dict[str, bytes]) -> None:
+    """Read all files through every member, and count the copies on the disks."""
+    urls = dict(site.cluster.urls)
+    for name in site.members:
+        async with site.connect_to(urls[name]) as client:
+            try:
+                wrong = [path for path, data in files.items() if await client.read(path) != data]
+            except RaftfsError as error:
+                raise Wrong(f"{name} does not have every file: {error}") from error
+            if wrong:
+                raise Wrong(f"{name} has other bytes in {wrong}")
+    found = f"find {DATA}/chunks/[0-9a-f][0-9a-f] -type f -printf '%f\\n'"
+    held = [{*(await site.run(name, found)).split()} for name in site.members]
+    chunks = {
+        hash_chunk(data[at : at + CHUNK_BYTES]).hex()
+        for data in files.values()
+        for at in range(0, len(data), CHUNK_BYTES)
+        if len(data) > INLINE_BYTES_MAX
+    }
+    least = min(3, len(site.members))
+    if rare := [chunk for chunk in chunks if sum(chunk in one for one in held) < least]:
+        raise Wrong(f"of {len(rare)} of {len(chunks)} chunks there are fewer than {least} copies on the disks")

@@ -1,0 +1,51 @@
+"""The order of a rolling upgrade, read from what the playbook said: other orders are found."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.deploy.harness.controller import Recap
+from tests.deploy.scenario.runner import Wrong
+from tests.deploy.scenario.upgrade_phases import expect_order
+
+MEMBERS = ("n1", "n2", "n3")
+
+
+def said(*steps: tuple[str, str]) -> Recap:
+    """What ansible-playbook prints of tasks, each with the host that it changed."""
+    tasks = [f"TASK [raftfs : {task}] ********\n--- before\n+++ after\nchanged: [{host}]\n" for task, host in steps]
+    return Recap(
+        0,
+        "\n".join(
+            [
+                "PLAY [Followers] ****\n",
+                "TASK [raftfs : Transfer leadership to another member] ***\nskipping: [n1]\n",
+                *tasks,
+            ]
+        ),
+    )
+
+
+def test_the_leader_last_and_by_transfer_is_right() -> None:
+    steps = [("Restart the node", "n1"), ("Restart the node", "n3"), ("Transfer leadership to another member", "n2")]
+    expect_order(said(*steps, ("Restart the node", "n2")), MEMBERS, "n2")
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        pytest.param(
+            [("Transfer leadership to another member", "n2"), *(("Restart the node", n) for n in ("n2", "n1", "n3"))],
+            id="first",
+        ),
+        pytest.param([("Restart the node", n) for n in ("n1", "n3", "n2")], id="without a transfer"),
+        pytest.param(
+            [("Restart the node", "n1"), ("Transfer leadership to another member", "n2"), ("Restart the node", "n2")],
+            id="one left out",
+        ),
+        pytest.param([], id="nothing done"),
+    ],
+)
+def test_another_order_is_found(steps: list[tuple[str, str]]) -> None:
+    with pytest.raises(Wrong, match="n2 led"):
+        expect_order(said(*steps), MEMBERS, "n2")

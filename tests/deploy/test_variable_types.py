@@ -1,0 +1,202 @@
+"""An inventory in INI and ``-e name=value`` give strings. ``"false"`` is off then, too, and ``"0"`` is no limit.
+
+The second half needs ansible-playbook, which `make test-cluster` installs. Without it those tests are skipped and say
+so; RAFTFS_TEST_ALL=1 makes them fail instead.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from raftfs_cli.main import run
+from tests.support.host_resources import not_shown
+from tests.support.repository import ROOT
+
+DEPLOY = ROOT / "deploy"
+ROLES = DEPLOY / "roles"
+SPECS = [yaml.safe_load(path.read_text())["argument_specs"] for path in ROLES.glob("*/meta/argument_specs.yml")]
+OPTIONS: dict[str, dict[str, Any]] = {
+    name: option for spec in SPECS for entry in spec.values() for name, option in entry["options"].items()
+}
+SWITCHES = sorted(name for name, option in OPTIONS.items() if option["type"] == "bool")
+
+
+def plain_uses(text: str) -> list[str]:
+    """Lines in which a switch is used as it came, and not as ``| bool``."""
+    names = "|".join(SWITCHES)
+    # `name: value` sets it, and `name=value` is a message
+    plain = re.compile(rf"\b(?:{names})\b(?!: |=| (?:\| default\(false\) )?\| bool\b)")
+    return [line for line in text.splitlines() if not line.lstrip().startswith("#") and plain.search(line)]
+
+
+def test_every_switch_is_read_as_one_wherever_it_is_used() -> None:
+    assert len(SWITCHES) > 5
+    used = [
+        *DEPLOY.glob("*.yml"),
+        *DEPLOY.glob("plays/*.yml"),
+        *ROLES.glob("*/tasks/*.yml"),
+        *ROLES.glob("*/vars/*.yml"),
+    ]
+    used += ROLES.glob("*/templates/*.j2")
+    assert {path.name: found for path in used if (found := plain_uses(path.read_text()))} == {}
+
+
+def test_a_switch_that_is_used_as_it_came_is_found() -> None:
+    assert plain_uses("when: not raftfs_insecure") == ["when: not raftfs_insecure"]
+    assert plain_uses("when: not raftfs_insecure | default(false)") == ["when: not raftfs_insecure | default(false)"]
+    assert plain_uses("raftfs_tls_renew: true\nwhen: raftfs_insecure | default(false) | bool") == []
+
+
+# --- with ansible-playbook -------------------------------------------------------------------------------------------
+
+OFF = ["false", "no", "0", "False"]
+ON = ["true", "yes"]
+TEMPLATES = [
+    "raftfs/templates/node.toml.j2",
+    "raftfs/templates/raftfs-node.service.j2",
+    "raftfs/templates/raftfs-backup.service.j2",
+    "raftfs/templates/raftfs-scrape.yml.j2",
+    "raftfs_frontend/templates/frontend.toml.j2",
+    "raftfs/templates/raftfs-frontend.service.j2",
+    "raftfs/templates/raftfs-s3.service.j2",
+    "raftfs/templates/raftfs-webdav.service.j2",
+    "raftfs/templates/raftfs-mount.service.j2",
+    "raftfs/templates/raftfs-replicator.service.j2",
+]
+
+
+def play(folder: Path, hosts: dict[str, dict[str, Any]], tasks: list[dict[str, Any]]) -> str:
+    """What ansible-playbook says of tasks, for hosts that are all this machine, with the variables of the roles."""
+    beside = Path(sys.executable).parent
+    program = shutil.which("ansible-playbook", path=f"{beside}:{os.environ['PATH']}")
+    if program is None:
+        not_shown("what Ansible makes of strings; ansible-playbook is not here")
+    defaults: dict[str, Any] = {}
+    for path in ROLES.glob("*/defaults/main.yml"):
+        defaults |= yaml.safe_load(path.read_text())
+    wheel = folder / "raftfs-1.0-py3-none-any.whl"
+    wheel.touch()
+    here = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable, "raftfs_address": "192.0.2.1"}
+    given = {"raftfs_cluster_id": "files", "raftfs_wheel": str(wheel), "raftfs_root_token": "raftfs_" + "a" * 43}
+    inventory = {"all": {"vars": defaults | here | given, "children": {"raftfs_nodes": {"hosts": hosts}}}}
+    (folder / "hosts.yml").write_text(yaml.safe_dump(inventory))
+    files = [str(ROLES / role / "vars/main.yml") for role in ("raftfs", "raftfs_frontend")]
+    plays = [{"hosts": "all", "gather_facts": False, "vars_files": files, "tasks": tasks}]
+    (folder / "play.yml").write_text(yaml.safe_dump(plays))
+    environment = os.environ | {"ANSIBLE_CONFIG": str(DEPLOY / "ansible.cfg"), "ANSIBLE_HOME": str(folder / "ansible")}
+    done = subprocess.run(
+        [program, "--inventory", "hosts.yml", "play.yml"],
+        cwd=folder, env=environment, capture_output=True, text=True, timeout=300, check=False,
+    )  # fmt: skip
+    return done.stdout + done.stderr
+
+
+@pytest.mark.cluster
+def test_a_misspelt_switch_is_refused_before_anything_is_touched(tmp_path: Path) -> None:
+    look = {"ansible.builtin.import_role": {"name": "raftfs", "tasks_from": "inventory"}}
+    said = play(tmp_path, {"n1": {"raftfs_firewall": "off"}, "n2": {"raftfs_firewall": "ofn"}}, [look])
+    assert "fatal: [n2]" in said, said
+    assert "raftfs_firewall" in said
+    assert "fatal: [n1]" not in said, said
+
+
+BEHIND = {
+    f"raftfs_{who}{name}": value
+    for who in ("", "frontend_")
+    for name, value in (("public_url", "https://files.example.org/store"), ("trusted_proxies", ["127.0.0.1", "::1"]))
+}
+
+OTHER = {"raftfs_other_urls": ["https://192.0.2.9:7401"], "raftfs_other_ca": "/a.crt", "raftfs_other_cert": "/a.pem"}
+
+
+@pytest.fixture(scope="module")
+def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str]]:
+    """What the templates become where all switches are a word, or really on or off; by that word."""
+    folder = tmp_path_factory.mktemp("play")
+    words = {f"word-{word}": word for word in OFF + ON} | {"off": False, "on": True}
+    hosts = {
+        name: {**dict.fromkeys(SWITCHES, word), **BEHIND, **OTHER, "raftfs_id": "n1", "raftfs_requests_per_s": "0"}
+        for name, word in words.items()
+    }
+    texts = ", ".join(
+        f"'{Path(path).name}': lookup('ansible.builtin.template', '{ROLES / path}')" for path in TEMPLATES
+    )
+    write = {"content": "{{ {%s} | to_json }}" % texts, "dest": "%s/{{ inventory_hostname }}.json" % folder}  # noqa: UP031
+    said = play(folder, hosts, [{"ansible.builtin.copy": write}])
+    assert "failed=0" in said, said
+    return {name.removeprefix("word-"): json.loads((folder / f"{name}.json").read_text()) for name in hosts}
+
+
+@pytest.mark.cluster
+def test_off_is_tls_and_on_is_none(made: dict[str, dict[str, str]]) -> None:
+    assert "insecure" not in made["off"]["node.toml.j2"]
+    assert "[peer_tls]" in made["off"]["node.toml.j2"]
+    assert "require_client_cert = false" in made["off"]["frontend.toml.j2"]
+    assert "requests_per_s" not in made["off"]["node.toml.j2"]
+    assert "insecure = true" in made["on"]["node.toml.j2"]
+    assert "Requires=raftfs-firewall.service" in made["on"]["raftfs-node.service.j2"]
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize(("name", "port"), [("s3", 7410), ("webdav", 7420)])
+def test_an_endpoint_has_tls_and_a_token_or_neither(made: dict[str, dict[str, str]], name: str, port: int) -> None:
+    for word, tls in (("off", True), ("on", False)):
+        unit = made[word][f"raftfs-{name}.service.j2"]
+        (words,) = re.findall(r"^ExecStart=\S+/raftfs (.+)$", unit, re.MULTILINE)
+        assert run([*words.split(), "--help"]) == 0, "the command has no such option"
+        assert f"--listen 192.0.2.1:{port} " in words
+        assert ("--tls-cert=" in words, "--insecure" in words) == (tls, not tls)
+        assert ("RAFTFS_TOKEN=@/run/credentials/" in unit) == tls
+
+
+@pytest.mark.cluster
+def test_a_mount_has_a_certificate_or_none(made: dict[str, dict[str, str]]) -> None:
+    for word, options in (("off", r"ca=\S+/ca.crt,cert=\S+/mount.crt,key=\S+/mount.key"), ("on", "defaults")):
+        (line,) = re.findall(r"^ExecStart=(.+)$", made[word]["raftfs-mount.service.j2"], re.MULTILINE)
+        _, *words, source, folder = shlex.split(line)
+        assert run([*words, source, folder, "--help"]) == 0, "the command has no such option"
+        assert re.fullmatch(f"mount --foreground -o {options}", " ".join(words))
+        assert source.endswith("://192.0.2.1:7401:/")
+        assert folder == "/mnt/raftfs"
+
+
+@pytest.mark.cluster
+def test_a_replicator_shows_each_site_its_own_files(made: dict[str, dict[str, str]]) -> None:
+    for word, own in (("off", ["ca=ca.crt", "cert=replicator.crt", "key=replicator.key"]), ("on", [])):
+        unit = made[word]["raftfs-replicator.service.j2"].replace("/run/credentials/raftfs-replicator.service/", "")
+        (line,) = re.findall(r"^ExecStart=/bin/sh -c (.+)$", unit, re.MULTILINE)
+        other = ["ca=other.ca", "cert=other.cert"]
+        for command, source, target in zip(
+            json.loads(line).split(" && exec "), (other, own), (own, other), strict=True
+        ):
+            _, *words = shlex.split(command)
+            assert run([*words, "--help"]) == 0, "the command has no such option"
+            files = [each for each in words[1:-1] if not each.startswith(("--from=", "--to="))]
+            assert files == [f"--{each}" for each in source] + [f"--to-{each}" for each in target]
+        assert re.findall(r"^LoadCredential=(.+):", unit, re.MULTILINE) == [each.split("=")[1] for each in own + other]
+
+
+@pytest.mark.cluster
+def test_proxies_are_named_to_nodes_and_frontends(made: dict[str, dict[str, str]]) -> None:
+    for name in ("node.toml.j2", "frontend.toml.j2"):
+        found = tomllib.loads(made["off"][name])
+        assert found["public_url"] == "https://files.example.org/store"
+        assert found["trusted_proxies"] == ["127.0.0.1", "::1"]
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize(("word", "meant"), [*((word, "off") for word in OFF), *((word, "on") for word in ON)])
+def test_a_word_switches_as_a_boolean_does(made: dict[str, dict[str, str]], word: str, meant: str) -> None:
+    assert made[word] == made[meant]

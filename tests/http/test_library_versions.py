@@ -1,0 +1,48 @@
+"""A server does not start beside a library that is too old for right results."""
+
+from __future__ import annotations
+
+import sys
+import tomllib
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from raftfs.config import FrontendConfig
+from raftfs.errors import ConfigError
+from raftfs.http.library_versions import OLDEST, numbers
+from raftfs.server.frontend import Frontend
+from raftfs.testing.ports import free_ports
+from tests.support.repository import ROOT
+
+PROJECT = ROOT / "pyproject.toml"
+
+
+@pytest.mark.parametrize(("library", "version"), [("pydantic", "2.8.2"), ("aiohttp", "3.13.3")])
+async def test_a_library_that_is_too_old_is_named_with_the_way_out(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, library: str, version: str
+) -> None:
+    here, node = free_ports(2)
+    frontend = Frontend(FrontendConfig(listen=f"127.0.0.1:{here}", nodes=[f"http://127.0.0.1:{node}"]))
+    if library == "aiohttp":
+        monkeypatch.setattr(aiohttp, "__version__", version)
+    else:  # servers do not import it to know
+        (tmp_path / library).mkdir()
+        (tmp_path / library / "__init__.py").touch()
+        (tmp_path / library / "version.py").write_text(f"VERSION = '{version}'\n")
+        monkeypatch.delitem(sys.modules, library)
+        monkeypatch.syspath_prepend(tmp_path)
+    with pytest.raises(ConfigError, match=rf"{version} is installed.*pip install '{library}>="):
+        async with frontend:
+            pass
+
+
+def test_the_versions_are_those_of_the_project() -> None:
+    """A client needs no newer ones than a server, which is tested with the oldest that it takes."""
+    needed = dict(
+        one.split(">=") for one in tomllib.loads(PROJECT.read_text())["project"]["dependencies"] if ">=" in one
+    )
+    for name, version in OLDEST.items():
+        assert numbers(needed[name]) <= numbers(version)
+    assert f"aiohttp>={OLDEST['aiohttp']}" in PROJECT.with_name("tox.ini").read_text()

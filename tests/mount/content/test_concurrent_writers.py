@@ -1,0 +1,295 @@
+"""Two machines at the same files: what one does, the other one goes on with, and no bytes are lost or mixed."""
+
+from __future__ import annotations
+
+import mmap
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from tests.mount.conftest import Place
+from tests.mount.model_checking.single_mount import allocate
+
+pytestmark = pytest.mark.cluster
+
+ROUNDS = 10
+
+
+def at_once(*calls: Callable[[], object]) -> list[object]:
+    """What each returned, or the OSError that it raised."""
+
+    def answer(call: Callable[[], object]) -> object:
+        try:
+            return call()
+        except OSError as error:
+            return error
+
+    with ThreadPoolExecutor(len(calls)) as pool:
+        return list(pool.map(answer, calls))
+
+
+def append(path: Path, line: str) -> None:
+    with path.open("a") as file:
+        file.write(line)
+
+
+def test_all_may_create_a_file(place: Place) -> None:
+    for number in range(ROUNDS):
+        files = [folder / f"{number}" for folder in (place.here, place.there)] * 2
+        assert at_once(*(partial(append, file, "x") for file in files)) == [None] * 4
+        assert files[0].read_text() == "xxxx"
+
+
+def test_a_log_that_is_rotated_elsewhere(place: Place) -> None:
+    with (place.here / "log").open("a") as log:
+        for number in range(ROUNDS):
+            log.write(f"{number}\n")
+            log.flush()
+            (place.there / "log").rename(place.there / f"log.{number}")
+            (place.there / "log").write_text("new\n")
+            log.write("behind\n")
+            log.flush()
+            os.fsync(log.fileno())
+            assert (place.there / f"log.{number}").read_text().endswith(f"{number}\nbehind\n")
+            assert (place.there / "log").read_text() == "new\n"
+            (place.there / f"log.{number}").replace(place.there / "log")
+
+
+def test_a_directory_that_moves_with_those_who_are_in_it(place: Place) -> None:
+    (place.here / "a" / "deep").mkdir(parents=True)
+    before = os.getcwd()
+    try:
+        os.chdir(place.here / "a" / "deep")
+        with open("file", "w") as file:
+            file.write("first ")
+            (place.there / "new").mkdir()
+            (place.there / "a").rename(place.there / "new" / "b")
+            file.write("second")
+        assert (place.there / "new" / "b" / "deep" / "file").read_text() == "first second"
+        while not (place.here / "new" / "b" / "deep").exists():
+            pass
+        Path("other").write_text("x")
+        assert sorted(os.listdir(place.there / "new" / "b" / "deep")) == ["file", "other"]
+    finally:
+        os.chdir(before)
+
+
+def fill(folder: Path) -> None:
+    folder.mkdir()
+    (folder / "only copy").touch()
+
+
+def test_nothing_that_just_came_is_replaced_by_a_directory(place: Place) -> None:
+    for number in range(ROUNDS):
+        source, target = place.there / f"source-{number}", place.there / f"{number}"
+        source.mkdir()
+        filled, _ = at_once(partial(fill, place.here / target.name), partial(os.rename, source, target))
+        assert filled is not None or (target / "only copy").exists()
+
+
+def test_who_writes_a_file_anew_writes_all_of_it(place: Place) -> None:
+    (place.here / "file").write_bytes(b"old" * 100)
+    contents = [b"long" * 50_000, b"short"]
+    for _ in range(ROUNDS):
+        at_once(
+            lambda: (place.here / "file").write_bytes(contents[0]),
+            lambda: (place.there / "file").write_bytes(contents[1]),
+        )
+        assert (place.here / "file").read_bytes() in contents
+        assert (place.there / "file").read_bytes() == (place.here / "file").read_bytes()
+
+
+@pytest.mark.parametrize("how", ["rename", "other door"])
+def test_a_file_that_is_replaced_while_somebody_writes(place: Place, how: str) -> None:
+    (place.here / "file").write_bytes(b"old bytes")
+    with (place.here / "file").open("r+b") as file:
+        file.write(b"OLD")
+        if how == "rename":
+            (place.there / "new").write_bytes(b"new bytes")
+            (place.there / "new").rename(place.there / "file")
+        else:
+            place.fs.write(f"{place.path}/file", b"new bytes")
+    expected = b"new bytes" if how == "rename" else b"OLD bytes"  # written later, over the same file
+    assert (place.there / "file").read_bytes() == expected
+
+
+def test_readers_follow_what_is_changed_in_place(place: Place) -> None:
+    size = 300_000
+    (place.here / "file").write_bytes(b"\0" * size)
+    with (place.there / "file").open("rb", buffering=0) as reader:
+        for value in range(1, ROUNDS):
+            with (place.here / "file").open("r+b") as file:
+                file.write(bytes([value]) * size)
+            (place.there / "file").open("rb").close()  # from here on it knows
+            assert set(os.pread(reader.fileno(), size, 0)) == {value}
+
+
+def punch(file: int) -> None:
+    allocate(file, 1 | 2, 4096, 4096)
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        (lambda file: os.ftruncate(file, 20_000), b"a" * 12_288 + b"\0" * 7712),
+        (lambda file: os.ftruncate(file, 5), b"a" * 5),
+        (punch, b"a" * 4096 + b"\0" * 4096 + b"a" * 4096),
+        (lambda file: os.pwrite(file, b"X", 10), b"a" * 10 + b"X" + b"a" * 12_277),
+    ],
+    ids=["longer", "shorter", "hole", "byte"],
+)
+@pytest.mark.parametrize("other", ["mode", "times", "append"])
+def test_what_is_not_saved_yet_outlives_changes_by_others(
+    place: Place, change: Callable[[int], object], expected: bytes, other: str
+) -> None:
+    path, same = place.here / "file", place.there / "file"
+    path.write_bytes(b"a" * 12_288)
+    file = os.open(path, os.O_RDWR)
+    change(file)
+    if other == "append":
+        append(same, "b" * 100)
+        if len(expected) > 12_288:  # the file has that length, and none of the other machine's bytes is lost
+            expected = (b"a" * 12_288 + b"b" * 100).ljust(len(expected), b"\0")
+        elif len(expected) == 12_288:
+            expected += b"b" * 100
+    elif other == "mode":
+        same.chmod(0o600)
+    else:
+        os.utime(same, (1, 2))
+    os.close(file)
+    assert path.read_bytes() == same.read_bytes() == expected
+
+
+def test_pages_that_two_machines_change_at_once(place: Place) -> None:
+    """Neither kernel may go on with what it had of the other one's page."""
+    (place.here / "file").write_bytes(b"." * 12_288)
+    for number in range(40):
+        mark = b"%06d" % number
+        files = [os.open(folder / "file", os.O_RDWR) for folder in (place.here, place.there)]
+        for file, start in zip(files, (8192, 0), strict=True):
+            os.pread(file, 12_288, 0)
+            os.pwrite(file, mark, start)
+        assert at_once(*(partial(os.close, file) for file in files)) == [None, None]
+        for folder in (place.here, place.there):
+            found = (folder / "file").read_bytes()
+            assert (found[:6], found[8192:8198]) == (mark, mark), number
+
+
+def test_a_file_gets_its_length_when_it_was_closed_a_moment_ago(place: Place) -> None:
+    for number in range(40):
+        path = place.here / f"{number}"
+        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
+        os.truncate(path, 1_234_567)
+        assert path.stat().st_size == (place.there / f"{number}").stat().st_size == 1_234_567
+
+
+def test_a_file_that_is_renamed_while_others_change_it(place: Place) -> None:
+    """What is asked for at its old name finds nothing, and says nothing about the new one."""
+    (place.here / "0").write_bytes(b"")
+    written = b""
+    for number in range(60):
+        with (place.here / f"{number}").open("ab", buffering=0) as file:
+            file.write(b"x")
+            at_once(
+                partial((place.there / f"{number}").chmod, 0o600 + number % 2 * 0o40),
+                partial(os.rename, place.here / f"{number}", place.here / f"{number + 1}"),
+            )
+            file.write(b"y")
+        written += b"xy"
+        assert (place.there / f"{number + 1}").read_bytes() == written
+
+
+@pytest.mark.parametrize("how", ["removed", "replaced"])
+def test_a_name_that_others_keep_changing_can_be_opened(place: Place, how: str) -> None:
+    """As programs with a lock file do: each open finds a whole file, or makes one."""
+    changing = 2
+
+    def change(folder: Path) -> None:
+        nonlocal changing
+        try:
+            for number in range(25):
+                if how == "removed":
+                    (folder / "file").unlink(missing_ok=True)
+                else:
+                    new = folder / f"new-{folder.parent.name}"
+                    new.write_text(f"{number} " * 2000)
+                    new.replace(folder / "file")
+        finally:
+            changing -= 1
+
+    def open_it(folder: Path) -> None:
+        while changing:
+            with (folder / "file").open("a+") as file:
+                file.seek(0)
+                assert len(set(file.read().split())) <= 1
+
+    calls = [partial(work, folder) for work in (change, open_it) for folder in (place.here, place.there)]
+    assert at_once(*calls) == [None] * 4
+
+
+def test_a_removed_file_is_opened_again_by_its_descriptor(place: Place) -> None:
+    (place.here / "file").write_text("text")
+    with (place.here / "file").open() as file:
+        (place.there / "file").unlink()
+        assert Path(f"/proc/self/fd/{file.fileno()}").read_text() == "text"
+
+
+def test_what_is_done_to_an_open_file_that_others_removed(place: Place) -> None:
+    with (place.here / "file").open("w+") as file:
+        (place.there / "file").unlink()
+        os.fchmod(file.fileno(), 0o600)
+        os.truncate(file.fileno(), 10)
+        os.utime(file.fileno(), (1, 1))
+        found = os.fstat(file.fileno())
+        assert (found.st_mode & 0o777, found.st_size, found.st_mtime) == (0o600, 10, 1)
+    assert not (place.here / "file").exists()
+
+
+def test_what_is_in_a_directory_that_others_have_just_renamed(place: Place) -> None:
+    for number in range(2 * ROUNDS):
+        (place.here / f"old-{number}").mkdir()
+        (place.here / f"old-{number}" / "file").write_text("text")
+        assert (place.there / f"old-{number}" / "file").read_text() == "text"
+        (place.here / f"old-{number}").rename(place.here / f"new-{number}")
+        with (place.there / f"new-{number}" / "file").open("r+") as file:
+            assert file.read() == "text"
+            file.write(" and more")
+        assert (place.here / f"new-{number}" / "file").read_text() == "text and more"
+
+
+def test_a_file_that_others_have_just_renamed_is_written(place: Place) -> None:
+    """Also by programs that have had it open before."""
+    for number in range(2 * ROUNDS):
+        old, new = f"old-{number}", f"new-{number}"
+        (place.here / old).write_text("text")
+        with (place.there / old).open("a+") as before:
+            assert before.read() == ""
+            (place.here / old).rename(place.here / new)
+            with (place.there / new).open("r+") as file:
+                file.write("TEXT")
+            before.write("." * (number % 2))
+        assert (place.here / new).read_text() == "TEXT" + "." * (number % 2)
+
+
+def test_an_append_is_saved_whole(place: Place) -> None:
+    """The kernel hands it over in two parts, one for each page of the file. Between them it may wait for the bytes."""
+    for number in range(ROUNDS):
+        name, record = f"log-{number}", os.urandom(5000)
+        place.fs.write(f"{place.path}/{name}", b"x" * 1000)
+        place.fs.write(f"{place.path}/source", b"x" * 1000 + record)  # of which a page is read when it is needed
+        with (
+            (place.there / "source").open("rb") as source, (place.here / name).open("ab", buffering=0) as file,
+            mmap.mmap(source.fileno(), 0, access=mmap.ACCESS_READ) as mapped, ThreadPoolExecutor(1) as pool,
+        ):  # fmt: skip
+            mapped.madvise(mmap.MADV_RANDOM)
+            assert mapped[0] == ord("x")
+            writing = pool.submit(lambda: os.write(file.fileno(), memoryview(mapped)[1000:]))
+            while not writing.done():
+                os.close(os.dup(file.fileno()))  # by which it is saved
+            assert writing.result() == 5000
+        assert (place.there / name).read_bytes() == b"x" * 1000 + record
+        assert {version.size for version in place.fs.history(f"{place.path}/{name}").versions} <= {1000, 6000}

@@ -1,0 +1,116 @@
+"""Looks for bytes that a mount loses or mixes up, with random operations, for as long as it is told:
+
+    python -m tests.mount.model_checking.checker --minutes 60
+    python -m tests.mount.model_checking.checker --seed 17 --kind together
+
+It starts a cluster and mounts of its own. A difference is printed with all operations that led to it; the exit status
+is the number of seeds with one, at most 100.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import random
+import shutil
+import signal
+import sqlite3
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from types import FrameType
+from typing import Final, NamedTuple
+
+from raftfs import Client, LocalCluster
+from tests.mount.conftest import Mounted
+from tests.mount.model_checking.frozen_lock_holder import Frozen
+from tests.mount.model_checking.single_mount import Alone
+from tests.mount.model_checking.trace import Difference, sync
+from tests.mount.model_checking.two_mounts import Together
+
+_HANGS_S: Final = 300
+
+
+class Machines(NamedTuple):
+    """Where the store is mounted: twice, and once with ``-o writeback``."""
+
+    here: Path
+    there: Path
+    late: Path
+
+
+def check(kind: str, seed: int, machines: Machines, local: Path) -> None:
+    """Raises Difference. ``local`` is a directory of this machine."""
+    name = f"{kind}-{seed}-{os.getpid()}-{time.monotonic_ns()}"
+    here, there = (machines.late if kind == "writeback" else machines.here) / name, machines.there / name
+    here.mkdir()
+    (local / name).mkdir()
+    if kind == "together":
+        Together([str(here), str(there)], seed).run()
+    else:
+        settle: Callable[[], None] = (lambda: sync(here)) if kind == "writeback" else (lambda: None)
+        Alone(str(here), str(there), str(local / name), seed, settle).run()
+    shutil.rmtree(local / name)
+    shutil.rmtree(here)
+
+
+def check_frozen(seed: int, fs: Client, mounted: Mounted, other: Path, *, slow: bool = False) -> None:
+    """Raises Difference. ``mounted`` is frozen while programs hold locks; ``other`` is another mount of the store."""
+    name = f"frozen-{seed}-{os.getpid()}-{time.monotonic_ns()}"
+    (mounted.directory / name).mkdir()
+    Frozen(fs, mounted, mounted.directory / name, other / name, seed, slow=slow).run()
+    shutil.rmtree(other / name)
+
+
+KINDS: Final = ("alone", "together", "writeback")
+_ALL_KINDS: Final = (*KINDS, "frozen")
+
+
+def main(words: Sequence[str]) -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.mount.model_checking.checker", description=__doc__)
+    parser.add_argument("--minutes", type=float, default=1.0)
+    parser.add_argument("--seed", type=int, help="try only this one, for as long")
+    parser.add_argument("--kind", choices=_ALL_KINDS, action="append", help="(default: all)")
+    asked = parser.parse_args(words)
+    first = asked.seed if asked.seed is not None else random.randrange(10**6)
+    end_s, tried, failed = time.monotonic() + 60 * asked.minutes, 0, 0
+    signal.signal(signal.SIGALRM, _hangs)
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="checker-")))
+        cluster = stack.enter_context(LocalCluster(nodes=1, collect_period_s=0.2))  # which folds patches all the time
+        fs = stack.enter_context(cluster.client())
+        os.environ["XDG_STATE_HOME"] = str(folder / "state")  # for the copies of dropped writes
+        options = {"here": (), "there": (), "late": ("-o", "writeback")}
+        mounts = [Mounted(folder / name, cluster.url, *given) for name, given in options.items()]
+        for mounted in mounts:
+            stack.callback(mounted.end)
+        machines = Machines(*(mounted.directory for mounted in mounts))
+        (folder / "local").mkdir()
+        stack.enter_context(suppress(KeyboardInterrupt))
+        while not tried or time.monotonic() < end_s:
+            seed = first if asked.seed is not None else first + tried
+            for kind in asked.kind or _ALL_KINDS:
+                signal.alarm(_HANGS_S)
+                try:
+                    if kind == "frozen":
+                        check_frozen(seed, fs, mounts[2 * (seed % 2)], machines.there, slow=True)
+                    else:
+                        check(kind, seed, machines, folder / "local")
+                except (Difference, OSError, sqlite3.Error) as error:
+                    failed += 1
+                    print(f"\n--kind {kind} --seed {seed}: {type(error).__name__}: {error}", flush=True)
+            signal.alarm(0)
+            tried += 1
+    print(f"{tried} seeds from {first} on, {failed} differences")
+    return min(failed, 100)
+
+
+def _hangs(number: int, frame: FrameType | None) -> None:
+    raise TimeoutError(f"no end after {_HANGS_S} s")
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

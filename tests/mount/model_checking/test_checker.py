@@ -1,0 +1,65 @@
+"""Random operations on one mount and on two, some seeds of them; ``python -m tests.mount.model_checking.checker`` tries
+more. And the checker itself: it is content with a file system that is right, and finds bytes that are lost."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.mount.model_checking.checker import KINDS, Machines, check
+from tests.mount.model_checking.single_mount import Alone
+from tests.mount.model_checking.trace import Difference
+from tests.mount.model_checking.two_mounts import Together
+from tests.support.stages import first
+
+
+@pytest.mark.parametrize("seed", first(2, range(40)))
+@pytest.mark.parametrize("kind", KINDS)
+def test_any_operations(mounts: tuple[Path, Path], late_mount: Path, tmp_path: Path, kind: str, seed: int) -> None:
+    check(kind, seed, Machines(*mounts, late_mount), tmp_path)
+
+
+@pytest.fixture
+def folders(tmp_path: Path) -> tuple[str, str]:
+    for name in ("one", "other"):
+        (tmp_path / name).mkdir()
+    return str(tmp_path / "one"), str(tmp_path / "other")
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_disk_is_right(folders: tuple[str, str], seed: int) -> None:
+    one, other = folders
+    Alone(one, one, other, seed).run()
+    Together([one, one], seed).run()
+
+
+class Forgetful(Alone):
+    """Makes a file one byte shorter after each sync, in one place only."""
+
+    def _sync(self) -> None:
+        super()._sync()
+        for file in Path(self._mounted).iterdir():
+            with file.open("ab") as opened:
+                opened.truncate(max(0, file.stat().st_size - 1))
+
+
+def test_a_lost_byte_is_found(folders: tuple[str, str]) -> None:
+    one, other = folders
+    with pytest.raises(Difference, match=r"(?s)seed 1, one mount.*expected"):
+        Forgetful(one, one, other, 1).run()
+
+
+class Overwriting(Together):
+    """Loses the second half of the file when all have closed it."""
+
+    def _close(self, *files: int) -> None:
+        path = Path(self._folders[0], self._name)
+        before = path.read_bytes()
+        super()._close(*files)
+        path.write_bytes(before[: len(before) // 2])
+
+
+def test_bytes_of_another_machine_that_are_lost_are_found(folders: tuple[str, str]) -> None:
+    with pytest.raises(Difference, match=r"(?s)seed 1, two mounts.*expected"):
+        Overwriting([folders[0], folders[0]], 1).run()

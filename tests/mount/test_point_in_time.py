@@ -1,0 +1,39 @@
+"""A mount of the store as it was."""
+
+from __future__ import annotations
+
+import errno
+import time
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+
+from raftfs import Client
+from tests.mount.conftest import Mounted
+
+
+def test_the_past_stays_as_it_was(store: Client, tmp_path: Path) -> None:
+    store.write("/past/sub/changed", b"old", parents=True)
+    store.write("/past/gone", bytes(3_000_000))
+    time.sleep(0.05)
+    then = datetime.now().isoformat()
+    time.sleep(0.05)
+    mounts = [Mounted(tmp_path / "at", f"{store.options.endpoints[0]}:/past", "--at", then)]
+    revision = str(store.revision_at(then))
+    mounts.append(Mounted(tmp_path / "revision", f"{store.options.endpoints[0]}:/past", "--revision", revision))
+    assert (tmp_path / "at" / "sub" / "changed").read_bytes() == b"old"
+    store.write("/past/sub/changed", b"newer")
+    store.remove("/past/gone")
+    store.write("/past/made", b"")
+    time.sleep(1.1)  # by then, a mount of the present knows
+    for mounted in mounts:
+        top = mounted.directory
+        assert sorted(path.relative_to(top).as_posix() for path in top.rglob("*")) == ["gone", "sub", "sub/changed"]
+        assert (top / "sub" / "changed").read_bytes() == b"old"
+        assert (top / "gone").read_bytes() == bytes(3_000_000)
+        for change in ((top / "new").touch, (top / "gone").unlink, lambda top=top: (top / "gone").write_text("")):
+            with pytest.raises(OSError) as refused:
+                change()
+            assert refused.value.errno == errno.EROFS
+        assert mounted.end() == 0

@@ -1,0 +1,365 @@
+"""The house rules that a machine can check, each proved on a planted violation.
+
+A rule is a function from a parsed source file to complaints. The first test runs every rule over the work tree; the
+second feeds each rule a violation that it must see and the lawful neighbour that it must let pass.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+
+import pytest
+
+from raftfs.http.routes import ROUTES
+from raftfs.server.api.protocol.operations import operations
+from tests.support.repository import ROOT
+
+PRODUCT = ("raftfs", "cli")
+ALL_CODE = (*PRODUCT, "tests", "bench", "scripts", "docs")
+
+FUNCTION_LINES_MAX = 70
+PACKAGE_STORY_CHARACTERS_MIN = 200
+
+
+@dataclass
+class Source:
+    """One Python file. ``name`` is its path from the root of the work tree."""
+
+    name: str
+    text: str
+
+    @cached_property
+    def tree(self) -> ast.Module:
+        return ast.parse(self.text, filename=self.name)
+
+    @cached_property
+    def nodes(self) -> list[ast.AST]:
+        return list(ast.walk(self.tree))
+
+    def is_in(self, *folders: str) -> bool:
+        return self.name.split("/")[0] in folders
+
+
+Rule = Callable[[Source], Iterator[str]]
+
+
+def one_module_owns_fsync(source: Source) -> Iterator[str]:
+    """After a failed fsync the process must end; only raftfs/disk/fsync.py knows how."""
+    if not source.is_in(*PRODUCT) or source.name == "raftfs/disk/fsync.py":
+        return
+    for node in source.nodes:
+        if isinstance(node, ast.Attribute) and node.attr in ("fsync", "fdatasync") and _root(node) == "os":
+            yield f"{source.name}:{node.lineno}: os.{node.attr} outside raftfs/disk/fsync.py"
+        if isinstance(node, ast.ImportFrom) and node.module == "os":
+            for name in node.names:
+                if name.name in ("fsync", "fdatasync", "*"):
+                    yield f"{source.name}:{node.lineno}: imports {name.name} from os outside raftfs/disk/fsync.py"
+
+
+def nothing_is_pickled(source: Source) -> Iterator[str]:
+    """Reading a pickle runs the code in it, so there may be none on disk or network."""
+    if not source.is_in(*PRODUCT):
+        return
+    for node in source.nodes:
+        for module in _imported_modules(node):
+            if module.split(".")[0] in ("pickle", "cloudpickle", "dill", "marshal", "shelve"):
+                yield f"{source.name}:{_line(node)}: imports {module}"
+
+
+def sql_names_what_it_repeats(source: Source) -> Iterator[str]:
+    """Python 3.12.0 to 3.12.3 warn of numbered placeholders, which ends a node where warnings are errors."""
+    for node in source.nodes if source.is_in("raftfs") else ():
+        if isinstance(node, ast.Constant) and isinstance(node.value, str) and re.search(r"\?[0-9]", node.value):
+            yield f"{source.name}:{node.lineno}: a numbered placeholder; take ? or :name"
+
+
+def own_code_is_not_patched(source: Source) -> Iterator[str]:
+    """A test that replaces parts of our code tests something else; pass a fake in instead."""
+    if not source.is_in("tests", "bench"):
+        return
+    own = _names_from_own_packages(source.nodes)
+    for node in source.nodes:
+        if any(f"{module}.".startswith(("mock.", "unittest.mock.")) for module in _imported_modules(node)):
+            yield f"{source.name}:{_line(node)}: imports a mocking library"
+        if isinstance(node, ast.Call) and _root(node.func) == "monkeypatch" and node.args:
+            target = node.args[0]
+            is_own_text = isinstance(target, ast.Constant) and str(target.value).startswith(("raftfs.", "raftfs_cli."))
+            is_own_name = isinstance(target, ast.Name | ast.Attribute) and _root(target) in own
+            if is_own_text or is_own_name:
+                yield f"{source.name}:{node.lineno}: monkeypatch changes our own code"
+
+
+def functions_fit_a_screen(source: Source) -> Iterator[str]:
+    for node in source.nodes:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            lines = (node.end_lineno or node.lineno) - node.lineno + 1
+            if lines > FUNCTION_LINES_MAX:
+                yield f"{source.name}:{node.lineno}: {node.name} has {lines} lines, at most {FUNCTION_LINES_MAX}"
+
+
+def packages_tell_their_story(source: Source) -> Iterator[str]:
+    """What comes in, what goes out, what may never happen here: a paragraph in each package's ``__init__``."""
+    if not source.is_in(*PRODUCT) or not source.name.endswith("/__init__.py"):
+        return
+    story = ast.get_docstring(source.tree) or ""
+    if len(story) < PACKAGE_STORY_CHARACTERS_MIN:
+        yield f"{source.name}: the docstring has {len(story)} characters, at least {PACKAGE_STORY_CHARACTERS_MIN}"
+
+
+def limits_name_their_unit(source: Source) -> Iterator[str]:
+    """``_MAX``, ``_MIN`` and ``_DEFAULT`` aside, a limit's name holds a unit (BYTES, MS, S) or the plural it counts."""
+    if source.name != "raftfs/limits.py":
+        return
+    for node in source.tree.body:
+        if isinstance(node, ast.Assign):
+            yield f"{source.name}:{node.lineno}: a limit is declared Final"
+        if isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name):
+            words = node.target.id.split("_")
+            has_unit = any(word in ("BYTES", "MS", "S") or (word.endswith("S") and len(word) > 3) for word in words)
+            if not has_unit:
+                yield f"{source.name}:{node.lineno}: {node.target.id} names no unit"
+
+
+STATE_MACHINE = "raftfs/server/state/"
+
+READ_ONLY = {
+    "queries/export",
+    "queries/glob",
+    "queries/key_history",
+    "queries/listing",
+    "storage/page_checksums",
+    "files/quota_list",
+    "reader",
+}
+READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "wiping"}
+"""Modules of ``raftfs/server/state`` that no command runs through."""
+
+DECIDES_NOTHING = {
+    "storage/defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
+    "queries/events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},
+    "machine": {
+        "STATE_ENTRY_CALM_BYTES", "STATE_WAL_CALM_BYTES", "STATE_WAL_BYTES", "STATE_HASH_ENTRIES", "STATE_HASHES_MAX",
+        "RECLAIM_FREE_PARTS", "RECLAIM_STEP_BYTES", "RECLAIM_STEP_ROWS",
+    },
+    "storage/time_index": {"_MINUTE_MS"},  # always as long
+    "storage/name_prefetch": {"_NAMES_AT_ONCE", "_NAMES_FEW", "_NAMES_MIN"},
+    "storage/batch_insert": {"_ROWS_AT_ONCE"},
+    "storage/namespace": {"PRUNED_INODE"},  # a number that stands in the tables, like ROOT_INODE
+    # Results do not depend on packs.
+    "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
+    "storage/packs": {"_ALIGNED", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
+    "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_AT_ONCE"},
+    "storage/pieces": {"CHUNK_BYTES"},
+    "queries/deleted_entries": {"PAGE_SCAN_ENTRIES_MAX"},
+    "storage/repacking": {
+        "REPACK_LOW_DEAD_PERCENTS", "REPACK_FULL_DEAD_PERCENTS", "_DEAD_PERCENTS",
+        "REPACK_URGENT_PACK_PARTS", "REPACK_SCANNED_ROWS_MAX", "REPACK_FOUND_ROWS_MAX",
+        "REPACK_PLANNED_ROWS_MAX", "REPACK_DAMAGED_ROUNDS", "PLACE_BYTES_MAX",
+    },
+    "storage/schema": {
+        "STATE_READER_CACHE_BYTES", "STATE_SPARE_BYTES", "STATE_WAL_BYTES",
+        "STATE_WRITER_CACHE_BYTES", "ROOT_INODE", "INTEGER_MAX", "_APPLICATION_ID", "_BUSY_S", "_STATEMENTS_CACHED",
+    },
+    "storage/timelines": {"_ID_BYTES", "_ENDED"},  # the layout of its table
+    "files/tree": {"_DIRECTORIES_CACHED_MAX"},
+}  # fmt: skip
+"""Of the others, module to the limits and constants that only its reads, its caches and its file need."""
+
+
+def the_active_format_says_what_is_judged_by(source: Source) -> Iterator[str]:
+    """A number or a pattern that decides what the state machine answers belongs to a format (``state/rules.py``): nodes
+    of two releases with two values would come to two states."""
+    module = source.name.removesuffix(".py").removeprefix(STATE_MACHINE)
+    if not source.name.startswith(STATE_MACHINE) or module in ("rules", *READ_ONLY):
+        return
+    found: list[tuple[int, str]] = []
+    for node in ast.walk(source.tree):
+        if isinstance(node, ast.Attribute) and _root(node) == "limits":
+            found.append((node.lineno, node.attr))
+        if isinstance(node, ast.ImportFrom) and node.module == "raftfs.limits":
+            found += [(node.lineno, name.name) for name in node.names]
+    for statement in source.tree.body:
+        if isinstance(statement, ast.Assign | ast.AnnAssign) and _is_number_or_pattern(statement.value):
+            target = statement.targets[0] if isinstance(statement, ast.Assign) else statement.target
+            found.append((statement.lineno, ast.unparse(target)))
+    for line, name in found:
+        is_format = name.endswith("_SINCE")  # the number of the format that added something
+        if not is_format and name not in DECIDES_NOTHING.get(module, ()):
+            yield f"{source.name}:{line}: {name} is asked of Meta.rules, or decides nothing and is listed here"
+
+
+def _is_number_or_pattern(value: ast.expr | None) -> bool:
+    parts = [] if value is None else list(ast.walk(value))
+    if any(isinstance(part, ast.Attribute) and part.attr == "compile" for part in parts):
+        return True
+    numbers = (ast.Constant, ast.BinOp, ast.UnaryOp, ast.operator, ast.unaryop)
+    return bool(parts) and all(
+        isinstance(part, numbers) and isinstance(getattr(part, "value", 0), int | float) for part in parts
+    )
+
+
+RULES: tuple[Rule, ...] = (
+    one_module_owns_fsync,
+    nothing_is_pickled,
+    sql_names_what_it_repeats,
+    own_code_is_not_patched,
+    functions_fit_a_screen,
+    packages_tell_their_story,
+    limits_name_their_unit,
+    the_active_format_says_what_is_judged_by,
+)
+
+
+def _root(node: ast.expr) -> str | None:
+    """``a`` of ``a.b.c``."""
+    while isinstance(node, ast.Attribute):
+        node = node.value
+    return node.id if isinstance(node, ast.Name) else None
+
+
+def _line(node: ast.AST) -> int:
+    return getattr(node, "lineno", 0)
+
+
+def _imported_modules(node: ast.AST) -> list[str]:
+    if isinstance(node, ast.Import):
+        return [name.name for name in node.names]
+    if isinstance(node, ast.ImportFrom) and node.module and not node.level:
+        return [node.module, *(f"{node.module}.{name.name}" for name in node.names)]
+    return []
+
+
+def _names_from_own_packages(nodes: list[ast.AST]) -> set[str]:
+    names = set()
+    for node in nodes:
+        if isinstance(node, ast.Import | ast.ImportFrom):
+            module = _imported_modules(node)
+            if module and module[0].split(".")[0] in ("raftfs", "raftfs_cli"):
+                names |= {(name.asname or name.name).split(".")[0] for name in node.names}
+    return names
+
+
+def _sources() -> list[Source]:
+    paths = [path for folder in ALL_CODE for path in sorted((ROOT / folder).rglob("*.py"))]
+    return [Source(str(path.relative_to(ROOT)), path.read_text(encoding="utf-8")) for path in paths]
+
+
+def test_work_tree_keeps_every_rule() -> None:
+    complaints = [complaint for source in _sources() for rule in RULES for complaint in rule(source)]
+    assert not complaints, "\n" + "\n".join(complaints)
+
+
+def test_every_exempt_module_of_the_state_machine_exists() -> None:
+    exempt = {"rules", *READ_ONLY, *DECIDES_NOTHING}
+    assert [module for module in exempt if not (ROOT / STATE_MACHINE / f"{module}.py").exists()] == []
+
+
+def _function(lines: int) -> str:
+    return "def f():\n" + "    pass\n" * (lines - 1)
+
+
+VIOLATIONS = [
+    (one_module_owns_fsync, "raftfs/server/chunks/store.py", "import os\nos.fsync(3)\n"),
+    (one_module_owns_fsync, "cli/main.py", "import os\nsync = os.fdatasync\n"),
+    (one_module_owns_fsync, "raftfs/server/state/machine.py", "from os import fsync as f\n"),
+    (nothing_is_pickled, "raftfs/server/consensus/core/engine.py", "import pickle\n"),
+    (nothing_is_pickled, "raftfs/client/core.py", "def f():\n    from pickle import loads\n"),
+    (sql_names_what_it_repeats, "raftfs/server/state/x.py", "db.execute(f'SELECT {x} FROM y WHERE z = ?1', (1,))\n"),
+    (own_code_is_not_patched, "tests/x.py", "from unittest.mock import patch\n"),
+    (own_code_is_not_patched, "tests/x.py", "from unittest import mock\n"),
+    (
+        own_code_is_not_patched,
+        "tests/x.py",
+        "def t(monkeypatch):\n    monkeypatch.setattr('raftfs.paths.split', None)\n",
+    ),
+    (
+        own_code_is_not_patched,
+        "tests/x.py",
+        "from raftfs import paths\ndef t(monkeypatch):\n    monkeypatch.setattr(paths, 'split', None)\n",
+    ),
+    (functions_fit_a_screen, "raftfs/x.py", _function(FUNCTION_LINES_MAX + 1)),
+    (packages_tell_their_story, "raftfs/server/chunks/__init__.py", '"""Chunks."""\n'),
+    (packages_tell_their_story, "raftfs/server/chunks/__init__.py", ""),
+    (limits_name_their_unit, "raftfs/limits.py", "WAIT_MAX: Final = 3\n"),
+    (limits_name_their_unit, "raftfs/limits.py", "WAIT_S_MAX = 3\n"),
+    (
+        the_active_format_says_what_is_judged_by,
+        "raftfs/server/state/files/tree.py",
+        "def f(n):\n    return n > limits.X_MAX\n",
+    ),
+    (
+        the_active_format_says_what_is_judged_by,
+        "raftfs/server/state/files/tree.py",
+        "from raftfs.limits import X_MAX\n",
+    ),
+    (
+        the_active_format_says_what_is_judged_by,
+        "raftfs/server/state/files/quotas.py",
+        "from raftfs.limits import CHUNK_BYTES\n",
+    ),
+    (the_active_format_says_what_is_judged_by, "raftfs/server/state/a/b/rules.py", "from raftfs.limits import X_MAX\n"),
+    (the_active_format_says_what_is_judged_by, "raftfs/server/state/files/tree.py", "_MOST: Final = 2**53 - 1\n"),
+    (the_active_format_says_what_is_judged_by, "raftfs/server/state/files/tree.py", "_NAME = re.compile('[a-z]+')\n"),
+]
+
+NEIGHBOURS = [
+    (one_module_owns_fsync, "raftfs/disk/fsync.py", "import os\nos.fsync(3)\n"),
+    (
+        one_module_owns_fsync,
+        "raftfs/server/chunks/store.py",
+        "from raftfs.disk import fsync\nfsync.sync_data(3, 'x')\n",
+    ),
+    (nothing_is_pickled, "tests/client/test_pickle.py", "import pickle\n"),
+    (sql_names_what_it_repeats, "raftfs/server/state/x.py", "db.execute('SELECT ?, :one LIMIT 1', (1,))\n"),
+    (own_code_is_not_patched, "tests/x.py", "def t(monkeypatch):\n    monkeypatch.setenv('RAFTFS_ENDPOINTS', 'x')\n"),
+    (
+        own_code_is_not_patched,
+        "tests/x.py",
+        "import os\ndef t(monkeypatch):\n    monkeypatch.setattr(os, 'fsync', None)\n",
+    ),
+    (functions_fit_a_screen, "raftfs/x.py", _function(FUNCTION_LINES_MAX)),
+    (packages_tell_their_story, "raftfs/server/chunks/__init__.py", f'"""{"story " * 40}"""\n'),
+    (packages_tell_their_story, "tests/server/chunks/__init__.py", ""),
+    (limits_name_their_unit, "raftfs/limits.py", "WAIT_S_MAX: Final = 3.0\nUPLOADS_AT_ONCE_MAX: Final = 8\n"),
+    (
+        the_active_format_says_what_is_judged_by,
+        "raftfs/server/state/storage/pieces.py",
+        "from raftfs.limits import CHUNK_BYTES\n",
+    ),
+    (
+        the_active_format_says_what_is_judged_by,
+        "raftfs/server/state/files/tree.py",
+        "_ALL = 'SELECT 1'\nPAIR = (1, 'a')\n",
+    ),
+    (the_active_format_says_what_is_judged_by, "raftfs/server/state/rules.py", "from raftfs.limits import X_MAX\n"),
+    (the_active_format_says_what_is_judged_by, "raftfs/server/service/x.py", "from raftfs.limits import X_MAX\n"),
+]
+
+
+@pytest.mark.parametrize(("rule", "name", "text"), VIOLATIONS)
+def test_rule_sees_a_planted_violation(rule: Rule, name: str, text: str) -> None:
+    assert list(rule(Source(name, text)))
+
+
+@pytest.mark.parametrize(("rule", "name", "text"), NEIGHBOURS)
+def test_rule_lets_the_lawful_neighbour_pass(rule: Rule, name: str, text: str) -> None:
+    assert not list(rule(Source(name, text)))
+
+
+def test_every_rule_is_proved() -> None:
+    assert {rule for rule, _, _ in VIOLATIONS} == set(RULES) == {rule for rule, _, _ in NEIGHBOURS}
+
+
+def test_every_route_says_what_it_does() -> None:
+    known = {(found.route, found.method) for found in operations()}
+    wanted = {(name, method): route.path for name, route in ROUTES.items() for method in route.methods}
+    missing = [f"{method} {path}" for (name, method), path in wanted.items() if (name, method) not in known]
+    assert not missing, (
+        f"nobody says what {', '.join(missing)} does. Write above the handler: @operation('METHOD /v1/path', "
+        "'What it does.', query=..., body=Model, answers={200: Answer('What comes back.', Model)}, refuses=(...)). "
+        "raftfs/server/api/protocol/operations.py explains it"
+    )

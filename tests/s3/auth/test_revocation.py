@@ -1,0 +1,98 @@
+"""A revoked key is rejected from the next request on, with and without access control."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+
+import pytest
+import urllib3
+
+from raftfs import Client, Node, NodeConfig
+from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.options import Options
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.config import AuthConfig, MemberConfig, RaftTimes
+from raftfs.net.tokens import digest_of, make_token
+from raftfs.s3.auth.access_keys import Keys
+from raftfs.s3.server import S3Config
+from raftfs.testing.ports import free_ports
+from tests.s3.auth.test_scope import call_all
+from tests.s3.conftest import Endpoint
+from tests.s3.test_fast_path import WatchedServer, Ways, exchange, signed
+from tests.s3.test_notifications import wait_for
+from tests.server.api.test_fast_path import open_lane
+
+
+@pytest.fixture(scope="module", params=["access control", "no access control", "a token that the nodes ignore"])
+def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ways]:
+    (http, peer), root = free_ports(2), make_token()
+    digest = digest_of(root)
+    assert digest is not None
+    config = NodeConfig(
+        id="n1", cluster_id="revocation", data_dir=tmp_path_factory.mktemp("node") / "n1",
+        members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")],
+        times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
+        reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
+        **({"auth": AuthConfig(root_tokens=[digest.hex()])} if request.param == "access control" else {}),
+    )  # fmt: skip
+    token = None if request.param == "no access control" else root
+    with ExitStack() as stack:
+        thread, node = LoopThread(), Node(config)
+        stack.callback(thread.stop)
+        server = WatchedServer(S3Config("127.0.0.1:0"), Keys(Options((f"http://127.0.0.1:{http}",), token=token)))
+        for one in (node, server):
+            thread.run(one.__aenter__())
+            stack.callback(lambda one=one: thread.run(one.__aexit__(None, None, None)))
+        fs = stack.enter_context(Client(node.url, token=token))
+        while fs.cluster_status().format != FORMAT_VERSION:
+            pass
+        fs.write("/bucket/k", b"kept", parents=True)
+        yield Ways(Endpoint(server.url, fs, "", ""), server, server, root)
+
+
+def new_key(ways: Ways, name: str, expires_s: float | None = None) -> Endpoint:
+    secret = ways.endpoint.fs.token_create(name, ["writer:/"], s3=True, expires_s=expires_s)
+    return ways.endpoint._replace(key=name, secret=secret)
+
+
+def test_every_operation(ways: Ways) -> None:
+    key = new_key(ways, "every")
+    s3 = key.client()
+    upload = s3.create_multipart_upload(Bucket="bucket", Key="k")["UploadId"]
+    form = s3.generate_presigned_post("bucket", "k")
+    old_url = s3.generate_presigned_url("get_object", {"Bucket": "bucket", "Key": "k"})
+    key.fs.token_revoke("every")
+    assert urllib3.request("POST", form["url"], fields={**form["fields"], "file": ("f", b"x")}).status == 403
+    assert urllib3.request("GET", old_url).status == 403
+    assert {(name, status) for name, status, _ in call_all(s3, "bucket", "k", upload) if status != 403} == set()
+    assert key.fs.read("/bucket/k") == b"kept"
+
+
+@open_lane
+@pytest.mark.parametrize("url", [False, True])
+def test_the_fast_path(ways: Ways, url: bool) -> None:
+    key = new_key(ways, "fast")
+    request = signed(key, "/bucket/k", url=url)
+    assert ways.in_lane(partial(bytes, request)).endswith(b"kept")
+    with ThreadPoolExecutor(4) as pool:  # reads of the secret are under way while the key is revoked
+        earlier = [pool.submit(exchange, key.url, request) for _ in range(20)]
+        key.fs.token_revoke("fast")
+        assert b"InvalidAccessKeyId" in exchange(key.url, request)
+    assert {one.result().split()[1] for one in earlier} <= {b"200", b"403"}
+
+
+def test_an_expired_key(ways: Ways) -> None:
+    key = new_key(ways, "expiring", expires_s=0.001)
+    wait_for(lambda: b"InvalidAccessKeyId" in exchange(key.url, signed(key, "/bucket/k")))
+
+
+def test_a_replaced_key_works_at_once(ways: Ways) -> None:
+    old = new_key(ways, "replaced")
+    assert exchange(old.url, signed(old, "/bucket/k")).endswith(b"kept")
+    old.fs.token_revoke("replaced")
+    new = new_key(ways, "replaced")
+    assert exchange(new.url, signed(new, "/bucket/k")).endswith(b"kept")
+    assert exchange(old.url, signed(old, "/bucket/k")).startswith(b"HTTP/1.1 403 ")

@@ -1,0 +1,71 @@
+"""Every operation, called with a key that is limited to a prefix, or that has been revoked."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from botocore import xform_name
+from botocore.exceptions import ClientError
+
+from raftfs.s3.operations import table as operations
+from tests.s3.conftest import Endpoint
+from tests.s3.protocol.test_parameters import MODEL
+
+SECRET = "planted"
+UNSET = ("GetBucketLifecycleConfiguration", "GetBucketLogging", "DeleteBucketPolicy")
+TABLES = (operations._SERVICE, operations._BUCKET, operations._OBJECT)
+NAMES = sorted({one.name for table in TABLES for one in table.values()} & set(MODEL.operation_names) | set(UNSET))
+DOCUMENTS: dict[str, Any] = {
+    "AccelerateConfiguration": {}, "BucketLoggingStatus": {}, "NotificationConfiguration": {},
+    "CORSConfiguration": {"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]},
+    "MultipartUpload": {"Parts": [{"PartNumber": 1, "ETag": "0"}]}, "ObjectAttributes": ["ETag"],
+    "OwnershipControls": {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}, "Tagging": {"TagSet": []},
+    "RequestPaymentConfiguration": {"Payer": "BucketOwner"}, "VersioningConfiguration": {"Status": "Enabled"},
+}  # fmt: skip
+
+
+def call_all(s3: Any, bucket: str, key: str, upload: str) -> Iterator[tuple[str, int, str]]:
+    """Call every operation. Yield its name, and the status and the text of the response."""
+    responses: list[Any] = []
+    s3.meta.events.register("after-call.s3", lambda http_response, **_: responses.append(http_response))
+    values = {
+        **DOCUMENTS, "Bucket": bucket, "Key": key, "UploadId": upload, "PartNumber": 1,
+        "CopySource": {"Bucket": bucket, "Key": key}, "Delete": {"Objects": [{"Key": key}]},
+    }  # fmt: skip
+    for name in NAMES:
+        shape = MODEL.operation_model(name).input_shape
+        arguments = {member: values[member] for member in {*shape.required_members, *DOCUMENTS} & set(shape.members)}
+        if name in ("PutObject", "CopyObject", "CreateMultipartUpload"):
+            del arguments["Tagging"]  # a header there
+        for extra in ({}, {"Prefix": key}, {"Delimiter": "/"}, {"MaxKeys": 0}, {"BucketRegion": "elsewhere"}):
+            if extra.keys() <= shape.members.keys():
+                try:
+                    body = getattr(s3, xform_name(name))(**arguments, **extra).get("Body")
+                except ClientError:
+                    body = None
+                text = (responses[-1].content if body is None else body.read()).decode()
+                yield name, responses[-1].status_code, f"{responses[-1].headers}{text}"
+
+
+def test_responses_name_nothing_outside_the_scope(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+    fs = endpoint.fs
+    s3.create_bucket(Bucket=f"{SECRET}-bucket")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": [{"Key": SECRET, "Value": SECRET}]})
+    for key in (SECRET, f"other/{SECRET}", f"mine-{SECRET}", f"{SECRET}-deleted", "other/k"):
+        s3.put_object(Bucket=bucket, Key=key, Body=SECRET.encode(), Metadata={SECRET: SECRET}, Tagging=f"{SECRET}=1")
+    s3.delete_object(Bucket=bucket, Key=f"{SECRET}-deleted")
+    upload = s3.create_multipart_upload(Bucket=bucket, Key=f"other/{SECRET}")["UploadId"]
+    s3.put_object(Bucket=bucket, Key="mine/k")
+    before = fs.stat(f"/{bucket}/other/k")
+    name = f"scoped-{bucket}"
+    scoped = endpoint.client(name, fs.token_create(name, [f"writer:/{bucket}/mine"], s3=True))
+    successes = set()
+    for key in ("mine/k", "mine", "other/k", "other/", "other"):
+        for operation, status, text in call_all(scoped, bucket, key, upload):
+            assert SECRET not in text, (operation, key)
+            successes |= {operation} if status == 200 else set()
+    assert {"ListBuckets", "ListObjectsV2", "PutObject"} <= successes
+    assert fs.stat(f"/{bucket}/other/k") == before
+    s3.abort_multipart_upload(Bucket=bucket, Key=f"other/{SECRET}", UploadId=upload)

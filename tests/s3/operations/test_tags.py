@@ -1,0 +1,118 @@
+"""A change of metadata belongs to the version that it is of: it makes no new one, and leaves its date alone."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+
+from tests.s3.conftest import Endpoint
+from tests.s3.operations.test_object_versions import listed, put, read, switch
+from tests.s3.operations.test_object_versions import versioned as versioned
+from tests.s3.operations.test_objects import code
+
+
+def tag(s3: Any, bucket: str, value: str, **which: str) -> str | None:
+    """The id of the version that says to have the tag."""
+    tags = {"TagSet": [{"Key": "scan", "Value": value}]}
+    answer = s3.put_object_tagging(Bucket=bucket, Key="k", Tagging=tags, **which)
+    found: str | None = answer.get("VersionId")
+    return found
+
+
+def tags_of(s3: Any, bucket: str, **which: str) -> list[str]:
+    return [one["Value"] for one in s3.get_object_tagging(Bucket=bucket, Key="k", **which)["TagSet"]]
+
+
+def pages(s3: Any, bucket: str) -> list[str]:
+    """Ids of versions and delete markers, listed one by one."""
+    found, more = list[str](), dict[str, str]()
+    while True:
+        page = s3.list_object_versions(Bucket=bucket, MaxKeys=1, **more)
+        found += [one["VersionId"] for one in page.get("Versions", []) + page.get("DeleteMarkers", [])]
+        if not page["IsTruncated"]:
+            return found
+        more = {"KeyMarker": page["NextKeyMarker"], "VersionIdMarker": page["NextVersionIdMarker"]}
+
+
+def test_tags_are_set_as_often_as_wanted_on_one_version(s3: Any, versioned: str, endpoint: Endpoint) -> None:
+    (first,) = put(s3, versioned, "one")
+    before = s3.head_object(Bucket=versioned, Key="k")
+    assert [tag(s3, versioned, value, VersionId=first) for value in ("begun", "clean")] == [first, first]
+    endpoint.fs.set_metadata(f"/{versioned}/k", {"by": "another program"})
+    after = s3.head_object(Bucket=versioned, Key="k", VersionId=first)
+    assert (after["LastModified"], after["ETag"], after["VersionId"]) == (before["LastModified"], before["ETag"], first)
+    assert after["Metadata"] == {"is": "one", "by": "another program"}
+    assert tags_of(s3, versioned) == tags_of(s3, versioned, VersionId=first) == ["clean"]
+    assert listed(s3, versioned) == [("k", first, True)]
+
+
+def test_an_old_version_has_the_last_tags_that_it_had(s3: Any, versioned: str) -> None:
+    (first,) = put(s3, versioned, "one")
+    for value in "abc":
+        tag(s3, versioned, value)
+    (second,) = put(s3, versioned, "two")
+    tag(s3, versioned, "d")
+    assert (tags_of(s3, versioned, VersionId=first), tags_of(s3, versioned, VersionId=second)) == (["c"], ["d"])
+    marker = s3.delete_object(Bucket=versioned, Key="k")["VersionId"]
+    assert pages(s3, versioned) == [marker, second, first]
+    assert code(s3.get_object, Bucket=versioned, Key="k", VersionId=str(int(second) + 1)) == "NoSuchVersion"
+    s3.delete_object(Bucket=versioned, Key="k", VersionId=marker)
+    assert tag(s3, versioned, "e", VersionId=second) == second
+    assert pages(s3, versioned) == [second, first]
+    assert code(s3.delete_object_tagging, Bucket=versioned, Key="k", VersionId=first) == "NotImplemented"
+
+
+def test_a_version_is_deleted_with_all_metadata_that_it_had(s3: Any, versioned: str) -> None:
+    first, second = put(s3, versioned, "one", "two")
+    for value in "abc":
+        tag(s3, versioned, value)
+    (third,) = put(s3, versioned, "three")
+    s3.delete_object(Bucket=versioned, Key="k", VersionId=second)
+    assert pages(s3, versioned) == [third, first]
+    for value in "abc":
+        tag(s3, versioned, value)
+    s3.delete_object(Bucket=versioned, Key="k", VersionId=third)
+    assert listed(s3, versioned) == [("k", first, True)]
+    assert read(s3, versioned) == "one"
+    assert tags_of(s3, versioned) == []
+
+
+def test_tags_of_what_was_written_before_versions_were_kept(s3: Any, bucket: str) -> None:
+    s3.put_object(Bucket=bucket, Key="k", Body=b"old")
+    assert tag(s3, bucket, "a") is None
+    switch(s3, bucket, "Enabled")
+    assert [tag(s3, bucket, value) for value in "bc"] == ["null", "null"]
+    assert pages(s3, bucket) == ["null"]
+    (second,) = put(s3, bucket, "two")
+    switch(s3, bucket, "Suspended")
+    assert tag(s3, bucket, "d") == second
+    assert pages(s3, bucket) == [second, "null"]
+    s3.delete_object(Bucket=bucket, Key="k", VersionId="null")
+    assert pages(s3, bucket) == [second]
+
+
+@pytest.mark.parametrize("size", [10, 2_000_000])
+def test_a_condition_on_the_etag_holds_while_tags_change(
+    s3: Any, versioned: str, endpoint: Endpoint, size: int
+) -> None:
+    """As of a scanner that tags all that comes, beside a program that counts in a file."""
+    etag, is_done = s3.put_object(Bucket=versioned, Key="k", Body=b"0" * size)["ETag"], False
+
+    def scan() -> int:
+        client, times = endpoint.client(), 0
+        while not is_done:
+            tag(client, versioned, str(times := times + 1))
+        return times
+
+    with ThreadPoolExecutor() as others:
+        scanning = others.submit(scan)
+        try:
+            for number in range(1, 20):
+                body = str(number % 10).encode() * size
+                etag = s3.put_object(Bucket=versioned, Key="k", Body=body, IfMatch=etag)["ETag"]
+            s3.delete_object(Bucket=versioned, Key="k", IfMatch=etag)
+        finally:
+            is_done = True
+    assert scanning.exception() is None or "NoSuchKey" in str(scanning.exception())

@@ -1,0 +1,54 @@
+"""What programs ask of a bucket before they do anything else."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from tests.s3.operations.test_objects import code
+
+MISSING = {
+    "get_bucket_encryption": "ServerSideEncryptionConfigurationNotFoundError",
+    "get_bucket_lifecycle_configuration": "NoSuchLifecycleConfiguration",
+    "get_bucket_policy": "NoSuchBucketPolicy",
+    "get_bucket_policy_status": "NoSuchBucketPolicy",
+    "get_bucket_replication": "ReplicationConfigurationNotFoundError",
+    "get_bucket_website": "NoSuchWebsiteConfiguration",
+    "get_object_lock_configuration": "ObjectLockConfigurationNotFoundError",
+    "get_public_access_block": "NoSuchPublicAccessBlockConfiguration",
+}
+EMPTY = {
+    "get_bucket_accelerate_configuration": {},
+    "get_bucket_logging": {},
+    "get_bucket_notification_configuration": {},
+    "get_bucket_request_payment": {"Payer": "BucketOwner"},
+    "delete_bucket_encryption": {},
+    "delete_bucket_lifecycle": {},
+    "delete_bucket_policy": {},
+    "delete_bucket_replication": {},
+    "delete_bucket_website": {},
+    "delete_public_access_block": {},
+}
+
+
+@pytest.mark.parametrize("name", MISSING)
+def test_what_is_not_set_has_its_error(s3: Any, bucket: str, name: str) -> None:
+    assert code(getattr(s3, name), Bucket=bucket) == MISSING[name]
+    assert code(getattr(s3, name), Bucket="none-of-these") == "NoSuchBucket"
+
+
+@pytest.mark.parametrize("name", EMPTY)
+def test_what_is_empty(s3: Any, bucket: str, name: str) -> None:
+    found = getattr(s3, name)(Bucket=bucket)
+    assert {key: value for key, value in found.items() if key != "ResponseMetadata"} == EMPTY[name]
+
+
+def test_who_sets_something_is_refused(s3: Any, bucket: str) -> None:
+    assert code(s3.put_bucket_policy, Bucket=bucket, Policy="{}") == "NotImplemented"
+    s3.put_object(Bucket=bucket, Key="k")
+    for call, which in ((s3.put_bucket_acl, {}), (s3.put_object_acl, {"Key": "k"})):
+        call(Bucket=bucket, **which, ACL="private")
+        assert code(call, Bucket=bucket, **which, ACL="public-read-write") == "AccessControlListNotSupported"
+        assert code(call, Bucket=bucket, **which, GrantRead="id=x") == "NotImplemented"
+    assert code(s3.put_object, Bucket=bucket, Key="k", StorageClass="GLACIER") == "InvalidStorageClass"

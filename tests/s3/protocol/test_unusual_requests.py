@@ -1,0 +1,184 @@
+"""Requests that are right by the API reference, as SDKs send them, though they look odd."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import zlib
+from typing import Any
+from urllib.parse import urlencode
+
+import google_crc32c
+import pytest
+import urllib3
+from botocore.auth import S3SigV4QueryAuth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+from botocore.exceptions import ClientError
+
+from tests.s3.conftest import Endpoint
+from tests.s3.operations.test_objects import code
+
+PARTS = [b"a" * (5 << 20), b"bc"]
+SUMS = {
+    "CRC32": lambda data: zlib.crc32(data).to_bytes(4, "big"),
+    "CRC32C": lambda data: google_crc32c.value(data).to_bytes(4, "big"),
+    "SHA1": lambda data: hashlib.sha1(data, usedforsecurity=False).digest(),
+    "SHA256": lambda data: hashlib.sha256(data).digest(),
+}
+
+
+KINDS = [*((name, "COMPOSITE") for name in SUMS), ("CRC32", "FULL_OBJECT"), ("CRC32C", "FULL_OBJECT")]
+
+
+@pytest.mark.parametrize(("algorithm", "kind"), KINDS)
+@pytest.mark.parametrize("is_announced", [True, False])
+def test_a_checksum_at_the_end(s3: Any, bucket: str, algorithm: str, kind: str, is_announced: bool) -> None:
+    """Right ones are accepted, with and without the number of parts, and wrong ones refused."""
+    which, total = {"Bucket": bucket, "Key": "k"}, SUMS[algorithm]
+    digest = total(b"".join(map(total, PARTS)) if kind == "COMPOSITE" else b"".join(PARTS))
+    right = base64.b64encode(digest).decode()
+    wanted = right + ("-2" if kind == "COMPOSITE" else "")
+    announced = {"ChecksumAlgorithm": algorithm, "ChecksumType": kind} if is_announced else {}
+    which["UploadId"] = s3.create_multipart_upload(**which, **announced)["UploadId"]
+    parts = list[dict[str, Any]]()
+    for number, data in enumerate(PARTS, 1):
+        said = {f"Checksum{algorithm}": base64.b64encode(total(data)).decode()}
+        sent = s3.upload_part(**which, PartNumber=number, Body=data, **said)
+        parts.append({"PartNumber": number, "ETag": sent["ETag"]})
+
+    def complete(said: str) -> Any:
+        return s3.complete_multipart_upload(
+            **which, MultipartUpload={"Parts": parts}, ChecksumType=kind, MpuObjectSize=sum(map(len, PARTS)),
+            **{f"Checksum{algorithm}": said},
+        )  # fmt: skip
+
+    with pytest.raises(ClientError, match="BadDigest"):
+        complete(base64.b64encode(bytes(len(digest))).decode())
+    assert complete(right if kind == "FULL_OBJECT" else wanted)[f"Checksum{algorithm}"] == wanted
+    assert s3.head_object(Bucket=bucket, Key="k", ChecksumMode="ENABLED")[f"Checksum{algorithm}"] == wanted
+
+
+def test_settings_can_be_set_as_they_were_read(s3: Any, bucket: str) -> None:
+    s3.put_object(Bucket=bucket, Key="k")
+    s3.put_object(Bucket=bucket, Key="d/")
+    for read, write, which in (
+        (s3.get_bucket_acl, s3.put_bucket_acl, {}), (s3.get_object_acl, s3.put_object_acl, {"Key": "k"}),
+        (s3.get_object_acl, s3.put_object_acl, {"Key": "d/"}),
+    ):  # fmt: skip
+        found = read(Bucket=bucket, **which)
+        policy = {"Owner": found["Owner"], "Grants": found["Grants"]}
+        write(Bucket=bucket, **which, AccessControlPolicy=policy)
+        write(Bucket=bucket, **which, GrantFullControl=f"id={found['Owner']['ID']}")
+        everyone = {"Type": "Group", "URI": "http://acs.amazonaws.com/groups/global/AllUsers"}
+        policy["Grants"] = [*policy["Grants"], {"Grantee": everyone, "Permission": "WRITE"}]
+        assert code(write, Bucket=bucket, **which, AccessControlPolicy=policy) == "AccessControlListNotSupported"
+    rules = s3.get_bucket_ownership_controls(Bucket=bucket)["OwnershipControls"]
+    s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls=rules)
+    for name, setting in (
+        ("request_payment", "RequestPaymentConfiguration"), ("logging", "BucketLoggingStatus"),
+        ("notification_configuration", "NotificationConfiguration"),
+        ("accelerate_configuration", "AccelerateConfiguration"),
+    ):  # fmt: skip
+        found = getattr(s3, f"get_bucket_{name}")(Bucket=bucket)
+        del found["ResponseMetadata"]
+        getattr(s3, f"put_bucket_{name}")(Bucket=bucket, **{setting: found})
+    for call, other in (
+        (s3.put_bucket_request_payment, {"RequestPaymentConfiguration": {"Payer": "Requester"}}),
+        (s3.put_bucket_accelerate_configuration, {"AccelerateConfiguration": {"Status": "Enabled"}}),
+    ):
+        assert code(call, Bucket=bucket, **other) == "NotImplemented"
+
+
+def test_a_bucket_that_one_has_can_be_created_again(s3: Any, bucket: str) -> None:
+    s3.put_object(Bucket=bucket, Key="k")
+    s3.create_bucket(Bucket=bucket)
+    s3.create_bucket(Bucket=f"{bucket}-tags", CreateBucketConfiguration={"Tags": [{"Key": "a ", "Value": "b"}]})
+    assert s3.get_bucket_tagging(Bucket=f"{bucket}-tags")["TagSet"] == [{"Key": "a ", "Value": "b"}]
+    assert s3.list_objects(Bucket=bucket)["Contents"][0]["Key"] == "k"
+
+
+def test_copies(s3: Any, bucket: str) -> None:
+    """Directories, too, and an object onto itself if something of it is another one."""
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(Bucket=bucket, Key="d/", Metadata={"a": "b"}, Tagging="c=d")
+    s3.put_object_tagging(Bucket=bucket, Key="d/", Tagging={"TagSet": [{"Key": "e", "Value": "f"}]})
+    first = s3.put_object(Bucket=bucket, Key="k +", Body=b"x", Metadata={"a": "b"}, WebsiteRedirectLocation="/w")
+    for source, target in (("d/", "e/"), ("d/", "empty"), ("empty", "f/")):
+        s3.copy_object(Bucket=bucket, Key=target, CopySource=f"{bucket}/{source}")
+        assert s3.head_object(Bucket=bucket, Key=target)["Metadata"] == {"a": "b"}
+        assert s3.get_object_tagging(Bucket=bucket, Key=target)["TagSet"] == [{"Key": "e", "Value": "f"}]
+    assert code(s3.copy_object, Bucket=bucket, Key="g/", CopySource=f"{bucket}/k +") == "InvalidRequest"
+
+    onto = {"Bucket": bucket, "Key": "k +", "CopySource": f"{bucket}/k +"}
+    assert code(s3.copy_object, **onto) == "InvalidRequest"
+    for change in (
+        {"StorageClass": "STANDARD"}, {"MetadataDirective": "REPLACE", "Metadata": {"a": "b"}},
+        {"TaggingDirective": "REPLACE"}, {"ChecksumAlgorithm": "SHA256"}, {"WebsiteRedirectLocation": "/v"},
+    ):  # fmt: skip
+        made = s3.copy_object(**onto, **change)
+        found = s3.head_object(Bucket=bucket, Key="k +", ChecksumMode="ENABLED")
+        assert (found["VersionId"], found["Metadata"]) == (made["VersionId"], {"a": "b"})
+        assert made["CopySourceVersionId"] == first["VersionId"]
+        first = made
+    assert found["ChecksumSHA256"] == base64.b64encode(hashlib.sha256(b"x").digest()).decode()
+    assert found["WebsiteRedirectLocation"] == "/v"
+
+
+def test_a_plus_in_a_copy_source_is_a_space(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+    """As in a query; a plus is written %2B."""
+    for key in ("a b", "a+b"):
+        s3.put_object(Bucket=bucket, Key=key, Body=key.encode())
+    for source, key in (("a+b", "a b"), ("a%20b", "a b"), ("a%2Bb", "a+b"), ("a b", "a b")):
+        asked = AWSRequest("PUT", f"{endpoint.url}/{bucket}/c", headers={"x-amz-copy-source": f"/{bucket}/{source}"})
+        S3SigV4QueryAuth(Credentials(endpoint.key, endpoint.secret), "s3", "us-east-1").add_auth(asked)
+        assert urllib3.request("PUT", asked.url, headers=dict(asked.headers.items())).status == 200
+        assert s3.get_object(Bucket=bucket, Key="c")["Body"].read().decode() == key
+
+
+@pytest.mark.parametrize("algorithm", ["CRC32", "SHA256", "CRC64NVME"])
+def test_a_url_that_was_signed_before_there_was_a_body(endpoint: Endpoint, bucket: str, algorithm: str) -> None:
+    """SDKs put the checksum of no bytes into it; one of other bytes counts."""
+    nothing = {"CRC32": bytes(4), "CRC64NVME": bytes(8), "SHA256": hashlib.sha256().digest()}[algorithm]
+    for digest, status in ((nothing, 200), (b"\1" * len(nothing), 400)):
+        said = {f"x-amz-checksum-{algorithm.lower()}": base64.b64encode(digest).decode(), "x-id": "PutObject"}
+        said["x-amz-sdk-checksum-algorithm"] = algorithm
+        asked = AWSRequest("PUT", f"{endpoint.url}/{bucket}/k?{urlencode(said)}")
+        S3SigV4QueryAuth(Credentials(endpoint.key, endpoint.secret), "s3", "us-east-1").add_auth(asked)
+        assert urllib3.request("PUT", asked.url, body=b"hello").status == status
+
+
+def test_a_delete_on_a_condition(s3: Any, bucket: str) -> None:
+    """Of size and time, as of the ETag; where nothing is, neither is wrong."""
+    which = {"Bucket": bucket, "Key": "k"}
+    s3.put_object(**which, Body=b"12345")
+    made = s3.head_object(**which)["LastModified"]
+    for wrong in ({"Size": 4}, {"LastModifiedTime": made.replace(year=2001)}, {"ETag": '"0"'}):
+        answer = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "k", **wrong}]})
+        assert [one["Code"] for one in answer["Errors"]] == ["PreconditionFailed"]
+        header = {f"IfMatch{name.replace('ETag', '')}": value for name, value in wrong.items()}
+        assert code(s3.delete_object, **which, **header) == "PreconditionFailed"
+    right = {"Size": 5, "LastModifiedTime": made}
+    assert "Errors" not in s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "k", **right}]})
+    assert code(s3.head_object, **which) == "404"
+    s3.delete_object(**which, IfMatchSize=1)
+    assert code(s3.delete_object, **which, IfMatch="*") == "NoSuchKey"
+
+
+def test_who_owns_a_bucket(s3: Any, bucket: str) -> None:
+    """On reads as well."""
+    s3.put_object(Bucket=bucket, Key="k", ExpectedBucketOwner="raftfs")
+    for call, arguments in (
+        (s3.get_object, {"Key": "k"}), (s3.head_object, {"Key": "k"}), (s3.list_objects_v2, {}), (s3.head_bucket, {}),
+        (s3.list_object_versions, {}), (s3.get_object_tagging, {"Key": "k"}), (s3.get_bucket_location, {}),
+        (s3.delete_object, {"Key": "k"}), (s3.get_object_attributes, {"Key": "k", "ObjectAttributes": ["ETag"]}),
+    ):  # fmt: skip
+        assert code(call, Bucket=bucket, ExpectedBucketOwner="123456789012", **arguments) in ("AccessDenied", "403")
+    source = {"CopySource": f"{bucket}/k", "ExpectedSourceBucketOwner": "123456789012"}
+    assert code(s3.copy_object, Bucket=bucket, Key="l", **source) == "AccessDenied"
+
+
+def test_prefixes_that_no_key_has(s3: Any, bucket: str) -> None:
+    for prefix in ("a//b", "/", "//x/", "../", "x" * 300 + "/"):
+        for call in (s3.list_objects, s3.list_objects_v2, s3.list_object_versions, s3.list_multipart_uploads):
+            assert not {"Contents", "Versions", "Uploads"} & call(Bucket=bucket, Prefix=prefix).keys()

@@ -1,0 +1,65 @@
+"""boto3 against a real cluster whose leaders are killed. tests/system/s3_clients has the other clients."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import boto3
+import pytest
+from boto3.s3.transfer import TransferConfig
+from botocore.config import Config
+from botocore.exceptions import ClientError
+
+from raftfs import LocalCluster
+
+pytestmark = pytest.mark.cluster
+
+LARGE = b"".join(b"%08d" % number for number in range(1_200_000))  # two parts, as most clients cut them
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(s3=True) as cluster:
+        yield cluster
+
+
+def connect(cluster: LocalCluster, attempts: int) -> Any:
+    """A client of boto3, which tries so often."""
+    found = cluster.s3_environment
+    return boto3.client(
+        "s3", endpoint_url=found["AWS_ENDPOINT_URL"], region_name=found["AWS_REGION"],
+        aws_access_key_id=found["AWS_ACCESS_KEY_ID"], aws_secret_access_key=found["AWS_SECRET_ACCESS_KEY"],
+        config=Config(retries={"total_max_attempts": attempts}),
+    )  # fmt: skip
+
+
+def test_leaders_die(cluster: LocalCluster) -> None:
+    """Small objects are written without the client's help, large ones go on, and of two that race, one is first."""
+    s3 = connect(cluster, 1)
+    s3.create_bucket(Bucket="deaths")
+    parts = TransferConfig(multipart_threshold=5 << 20, multipart_chunksize=5 << 20, max_concurrency=2)
+
+    def first(body: bytes) -> bytes | None:
+        client = connect(cluster, 1)
+        try:
+            client.put_object(Bucket="deaths", Key=f"race/{turn}", Body=body, IfNoneMatch="*")
+        except ClientError as error:
+            if error.response["Error"]["Code"] != "PreconditionFailed":
+                raise
+            return None
+        return body
+
+    with cluster.killing_leaders(every_s=1.0) as killed, ThreadPoolExecutor(2) as pool:
+        turn = 0
+        while len(killed) < 3:
+            turn += 1
+            s3.put_object(Bucket="deaths", Key=f"small/{turn}", Body=b"%d" % turn)
+            won = [body for body in pool.map(first, (b"one", b"other")) if body is not None]
+            assert [s3.get_object(Bucket="deaths", Key=f"race/{turn}")["Body"].read()] == won
+            connect(cluster, 5).upload_fileobj(io.BytesIO(LARGE), "deaths", "large", Config=parts)
+            assert s3.get_object(Bucket="deaths", Key="large")["Body"].read() == LARGE
+    for number in range(1, turn + 1):
+        assert s3.get_object(Bucket="deaths", Key=f"small/{number}")["Body"].read() == b"%d" % number

@@ -1,0 +1,85 @@
+"""Leases over HTTP, and writes that name one."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from tests.server.api.calls import Api
+
+
+async def take(api: Api, name: str = "job") -> dict[str, Any]:
+    status, lease = await api("POST", "leases", {"name": name, "holder": "me", "ttl_s": 60})
+    assert status == 201, lease
+    return dict(lease)
+
+
+async def test_a_lease_is_taken_renewed_and_given_back(api: Api) -> None:
+    lease = await take(api)
+    assert (lease["name"], lease["holder"], lease["token"]) == ("/job", "me", 1)
+    assert lease["expires_ms"] - lease["acquired_ms"] == 60_000
+    assert await api("GET", "leases") == (200, {"leases": [lease]})
+    status, problem = await api("POST", "leases", {"name": "/job", "holder": "you"})
+    assert (status, problem["code"], problem["outcome"]) == (409, "lease_held", "not_applied")
+    status, renewed = await api("PATCH", "leases/job", {"token": 1, "ttl_s": 600})
+    assert (status, renewed["token"], renewed["acquired_ms"]) == (200, 1, lease["acquired_ms"])
+    assert renewed["expires_ms"] > lease["expires_ms"]
+    status, problem = await api("DELETE", "leases/job?token=7")
+    assert (status, problem["code"]) == (412, "lease_lost")
+    assert await api("DELETE", "leases/job?token=1") == (204, b"")
+    assert (await take(api))["token"] == 2
+    assert (await api("DELETE", "leases/job"))[0] == 204
+    assert (await api("DELETE", "leases/job"))[0] == 404
+
+
+async def test_a_token_that_no_lease_can_have_is_refused(api: Api) -> None:
+    for token in (2**63, 2**64, -(2**64)):
+        claim = {"path": "/a", "lease": "/job", "token": token}
+        for target, more in (("locks", {"type": "read"}), ("delegations", {"number": 1})):
+            status, problem = await api("POST", target, claim | more)
+            assert (status, "token" in problem["detail"]) == (400, True), problem
+        assert (await api("GET", f"delegations?lease=/job&token={token}"))[0] == 400
+
+
+async def test_whatever_changes_something_can_name_a_lease(api: Api) -> None:
+    await take(api, "/b\u00e4 r")
+    held, lost = "/b%C3%A4%20r=1", "/b%C3%A4%20r=9"
+    big = b"x" * 100_000
+    upload = {"Upload-Length": "0"}
+    for method, target, body in (
+        ("PUT", "files/a", b"1"), ("PUT", "files/big", big), ("PUT", "dirs/d", None),
+        ("PATCH", "files/a", {"metadata": {"a": "b"}}), ("POST", "rename", {"from": "/a", "to": "/b"}),
+        ("POST", "copy", {"from": "/b", "to": "/a"}), ("DELETE", "files/a", None), ("POST", "undelete", {"from": "/a"}),
+        ("POST", "forget", {"path": "/a", "revisions": [1]}),
+        ("POST", "snapshots", {"name": "s"}), ("PATCH", "cluster/settings", {"history_versions": 3}),
+        ("POST", "uploads?path=/u", None),
+    ):  # fmt: skip
+        more = upload if target.startswith("uploads") else {}
+        status, problem = await api(method, target, body, **{"Raftfs-Lease": lost}, **more)
+        assert (status, problem["code"], problem["outcome"]) == (412, "lease_lost", "not_applied"), target
+        status, answer = await api(method, target, body, **{"Raftfs-Lease": held}, **more)
+        assert status in (200, 201, 204), answer
+
+
+async def test_an_upload_ends_under_the_lease_under_which_it_began(api: Api) -> None:
+    """Whoever finishes it, and though that one names none."""
+    await take(api)
+    begun = await api.ask("POST", "/v1/uploads?path=/u", Upload_Length="3", Raftfs_Lease="job=1")
+    assert begun.status == 201
+    await api("DELETE", "leases/job")
+    headers = {"Upload-Offset": "0", "Content-Type": "application/offset+octet-stream"}
+    answer = await api.ask("PATCH", begun.headers["Location"], b"abc", **headers)
+    assert (answer.status, answer.problem["code"]) == (412, "lease_lost")
+    assert (await api("GET", "files/u"))[0] == 404
+
+
+async def test_what_names_no_lease_is_refused(api: Api) -> None:
+    for header in ("job", "=1", "job=x", "job=", "../a=1"):
+        status, problem = await api("PUT", "files/a", b"1", **{"Raftfs-Lease": header})
+        assert (status, problem["code"]) == (400, "invalid_request"), header
+
+
+async def test_members_do_not_change_under_a_lease(api: Api) -> None:
+    """The state machine, which would know, is not asked."""
+    await take(api)
+    status, problem = await api("POST", "cluster/leader", {}, **{"Raftfs-Lease": "job=1"})
+    assert (status, problem["code"]) == (400, "invalid_request")

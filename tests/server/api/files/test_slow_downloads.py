@@ -1,0 +1,100 @@
+"""A slow ZIP download keeps its revision, and cannot lock out other downloads."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import zipfile
+from collections.abc import AsyncIterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import aiohttp
+import pytest
+from yarl import URL
+
+from raftfs import errors
+from raftfs.client import AsyncClient
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.limits import ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX
+from raftfs.server.service.authorization import Caller
+from raftfs.server.service.files.download_limit import DownloadSlots
+from tests.server.api.calls import Api
+from tests.support.three_services import until
+
+LARGE = bytes(24 * 1024 * 1024)  # more than the buffers of a connection hold
+
+
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
+    async with InProcessCluster(tmp_path, nodes=3) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+async def client(url: str, api: Api) -> AsyncIterator[AsyncClient]:
+    async with AsyncClient(url) as client:
+        await client.write("/d/a-video", LARGE, parents=True)
+        await client.write("/d/log", b"first")
+        assert (await api("PATCH", "cluster/settings", {"history_age_s": 0}))[0] == 200
+        yield client
+
+
+@pytest.fixture
+async def link(client: AsyncClient) -> str:
+    return f"{URL(await client.share('/d')).path}?download"
+
+
+@pytest.mark.parametrize("node", ["n1", "n2"])
+async def test_the_revision_is_held_until_the_download_ends(
+    cluster: InProcessCluster, api: Api, client: AsyncClient, link: str, http: aiohttp.ClientSession, node: str
+) -> None:
+    prune, log = cluster.nodes["n1"].service.expiry.prune_history, await client.stat("/d/log")
+    async with http.get(cluster.nodes[node].url + link) as download:
+        await client.write("/d/log", b"second")
+        await client.forget("/d/log", [log.revision])
+        await client.remove("/d", recursive=True)
+        await prune()
+        assert (await api("GET", "snapshots"))[1] == {"snapshots": []}
+        assert zipfile.ZipFile(io.BytesIO(await download.read())).read("d/log") == b"first"
+    await until(lambda: not cluster.nodes[node].service.files.holds.revisions())
+    await prune()
+    with pytest.raises(errors.Pruned):
+        await client.read("/d/log", revision=log.revision)
+
+
+async def test_clients_cannot_use_the_names_of_holds(api: Api) -> None:
+    assert (await api("POST", "snapshots", {"name": "/download-0"}))[0] == 400
+    assert (await api("DELETE", "snapshots/%2Fdownload-0"))[0] == 400
+
+
+async def test_the_limit_leaves_room_for_users_and_stalled_downloads_give_way(
+    cluster: InProcessCluster, url: str, link: str, http: aiohttp.ClientSession
+) -> None:
+    visitors = [await http.get(url + link) for _ in range(ARCHIVES_PER_CALLER_MAX + 1)]
+    users = [await http.get(f"{url}/v1/archive/d") for _ in range(ARCHIVES_MAX - ARCHIVES_PER_CALLER_MAX + 1)]
+    try:
+        for *accepted, rejected in (visitors, users):
+            assert {download.status for download in accepted} == {200}
+            assert (rejected.status, rejected.headers["Raftfs-Error"]) == (503, "overloaded")
+        cluster.nodes["n1"].service.files.archive_slots.stall_s = 0.2
+        while (admitted := await http.get(url + link)).status != 200:
+            await admitted.read()
+            await asyncio.sleep(0.05)
+        assert zipfile.ZipFile(io.BytesIO(await admitted.read())).read("d/log") == b"first"
+        results = await asyncio.gather(*(one.read() for one in visitors[:-1]), return_exceptions=True)
+        assert sum(isinstance(result, aiohttp.ClientPayloadError) for result in results) == 1
+    finally:
+        for download in visitors + users:
+            download.close()
+    await until(lambda: not cluster.nodes["n1"].service.files.holds.revisions())
+
+
+async def test_one_token_cannot_take_all_slots() -> None:
+    slots, greedy = DownloadSlots(), Caller("greedy", [])
+    with ExitStack() as downloads:
+        for _ in range(ARCHIVES_PER_CALLER_MAX):
+            downloads.enter_context(slots.take(greedy))
+        with pytest.raises(errors.Overloaded, match="greedy"):
+            downloads.enter_context(slots.take(greedy))
+        downloads.enter_context(slots.take(Caller("other", [])))

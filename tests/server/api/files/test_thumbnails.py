@@ -1,0 +1,204 @@
+"""Thumbnails of all kinds of pictures, and of files that are none."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import struct
+import subprocess
+import sys
+import zlib
+from pathlib import Path
+from typing import Any
+
+import pytest
+from PIL import Image, features
+
+from raftfs.limits import THUMBNAIL_PICTURE_BYTES_MAX, THUMBNAIL_SIDE_PIXELS, THUMBNAILS_WAITING_MAX
+from raftfs.server.service.files import thumbnail_worker
+from tests.server.api.calls import Api
+from tests.support.raw_http import Answer
+
+RED, BLUE = (220, 30, 20), (20, 40, 200)
+
+
+def drawn(kind: str, mode: str = "RGB", size: tuple[int, int] = (1200, 600), **options: Any) -> bytes:
+    """A picture that is red on the left and blue on the right."""
+    image = Image.new("RGB", size, RED)
+    image.paste(BLUE, (size[0] // 2, 0, *size))
+    target = io.BytesIO()
+    image.convert(mode).save(target, kind, **options)
+    return target.getvalue()
+
+
+def deep() -> bytes:
+    """A grey PNG of 16 bits, dark on the left and light on the right."""
+    row = struct.pack("<H", 10_000) * 450 + struct.pack("<H", 60_000) * 450
+    image = Image.frombytes("I;16", (900, 300), row * 300)
+    target = io.BytesIO()
+    image.save(target, "PNG")
+    return target.getvalue()
+
+
+async def ask(api: Api, path: str, **headers: str) -> Answer:
+    """A machine that is busy with other tests may need some seconds for one."""
+    return await api.ask("GET", f"/v1/thumbnails/{path}", Raftfs_Timeout="60", **headers)
+
+
+async def small(api: Api, data: bytes, name: str = "p") -> Image.Image:
+    assert (await api("PUT", f"files/{name}", data))[0] in (200, 201)
+    answer = await ask(api, name)
+    assert answer.status == 200, answer.body
+    assert answer.headers["Content-Type"] == "image/webp"
+    image = Image.open(io.BytesIO(answer.body))
+    assert image.format == "WEBP"
+    assert max(image.size) <= THUMBNAIL_SIDE_PIXELS
+    return image
+
+
+def near(image: Image.Image, place: tuple[int, int], colour: tuple[int, ...]) -> bool:
+    found = image.convert("RGB").getpixel(place)
+    assert isinstance(found, tuple)
+    return all(abs(one - other) < 40 for one, other in zip(found, colour, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("kind", "mode"),
+    [
+        ("JPEG", "RGB"), ("JPEG", "CMYK"), ("PNG", "RGB"), ("PNG", "P"), ("PNG", "RGBA"), ("GIF", "P"), ("BMP", "RGB"),
+        ("TIFF", "RGB"), ("TIFF", "CMYK"), ("WEBP", "RGB"), ("PPM", "RGB"),
+    ],
+)  # fmt: skip
+async def test_pictures_of_all_kinds(api: Api, kind: str, mode: str) -> None:
+    image = await small(api, drawn(kind, mode), "a%20b%3F%C3%A9%0A.x")
+    assert image.size == (400, 200)
+    assert near(image, (50, 100), RED)
+    assert near(image, (350, 100), BLUE)
+
+
+async def test_a_picture_that_was_turned_with_the_camera(api: Api) -> None:
+    exif = Image.Exif()
+    exif[0x0112] = 6  # the top is on the right
+    for kind in ("JPEG", "PNG", "WEBP", "TIFF"):
+        image = await small(api, drawn(kind, exif=exif))
+        assert image.size == (200, 400), kind
+        assert near(image, (100, 50), RED), kind
+        assert near(image, (100, 350), BLUE), kind
+
+
+async def test_grey_of_16_bits_and_transparency(api: Api) -> None:
+    grey = await small(api, deep())
+    assert near(grey, (50, 50), (39, 39, 39))
+    assert near(grey, (350, 50), (234, 234, 234))
+    clear = Image.new("RGBA", (500, 500), (0, 0, 0, 0))
+    target = io.BytesIO()
+    clear.save(target, "PNG")
+    assert (await small(api, target.getvalue())).convert("RGBA").getpixel((9, 9)) == (0, 0, 0, 0)
+
+
+async def test_the_first_picture_of_several(api: Api) -> None:
+    frames = [Image.new("RGB", (30, 20), colour) for colour in (RED, BLUE)]
+    for kind in ("GIF", "WEBP"):
+        target = io.BytesIO()
+        frames[0].save(target, kind, save_all=True, append_images=frames[1:])
+        image = await small(api, target.getvalue())
+        assert image.size == (30, 20), "nothing is made larger"
+        assert near(image, (15, 10), RED)
+
+
+async def test_it_changes_with_the_picture(api: Api) -> None:
+    await small(api, drawn("PNG"))
+    first = await ask(api, "p")
+    tag = first.headers["ETag"]
+    known = await ask(api, "p", If_None_Match=tag)
+    assert (known.status, known.body) == (304, b"")
+    await api("PATCH", "files/p", {"metadata": {"a": "b"}})
+    assert (await ask(api, "p", If_None_Match=tag)).status == 304, "the same bytes"
+    await api("PUT", "files/p", drawn("PNG", "L"))
+    changed = await ask(api, "p", If_None_Match=tag)
+    assert changed.status == 200
+    assert changed.body != first.body
+
+
+def bomb(width: int, height: int) -> bytes:
+    """A PNG of few bytes and many pixels."""
+
+    def chunk(kind: bytes, data: bytes) -> bytes:
+        return struct.pack(">I", len(data)) + kind + data + struct.pack(">I", zlib.crc32(kind + data))
+
+    head = struct.pack(">IIBBBBB", width, height, 8, 2, 0, 0, 0)
+    return b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", head) + chunk(b"IDAT", zlib.compress(b"")) + chunk(b"IEND", b"")
+
+
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [
+        (b"", "not an image"), (b"plain text", "not an image"), (drawn("JPEG")[:900], "corrupt"),
+        (drawn("PNG")[:-500], "corrupt"), (bomb(40_000, 40_000), "40000 × 40000 pixels"),
+        (b"%!PS-Adobe-3.0 EPSF-3.0\n%%BoundingBox: 0 0 9 9\n", "not an image"),
+        (bytes(THUMBNAIL_PICTURE_BYTES_MAX + 1), "bytes"),
+    ],
+    ids=["empty", "text", "half JPEG", "half PNG", "too many pixels", "a program", "too long"],
+)  # fmt: skip
+async def test_files_without_a_thumbnail(api: Api, data: bytes, reason: str) -> None:
+    assert (await api("PUT", "files/p.png", data))[0] == 201
+    for _ in range(2):
+        status, problem = await api("GET", "thumbnails/p.png", Raftfs_Timeout="60")
+        assert (status, problem["code"]) == (415, "no_thumbnail")
+        assert reason in problem["detail"]
+
+
+async def test_paths_without_a_picture(api: Api) -> None:
+    await api("PUT", "dirs/d")
+    assert (await api("GET", "thumbnails/d"))[0] == 409
+    assert (await api("GET", "thumbnails/nothing"))[0] == 404
+
+
+async def test_many_at_once(api: Api) -> None:
+    """Some wait, the others are told to come again; and who leaves makes room."""
+    await api("PUT", "files/p", drawn("PNG"))
+    asked = [asyncio.create_task(ask(api, "p")) for _ in range(THUMBNAILS_WAITING_MAX + 20)]
+    found = [answer.status for answer in await asyncio.gather(*asked)]
+    assert (found.count(200), found.count(503)) == (THUMBNAILS_WAITING_MAX, 20)
+    await api("PUT", "files/p", drawn("PNG", "L"))
+    left = [asyncio.create_task(ask(api, "p")) for _ in range(THUMBNAILS_WAITING_MAX)]
+    await asyncio.sleep(0)
+    for task in left:
+        task.cancel()
+    await asyncio.gather(*left, return_exceptions=True)
+    assert (await ask(api, "p")).status == 200
+
+
+@pytest.mark.parametrize("kind", ["AVIF", "BMP", "GIF", "ICO", "JPEG", "PNG", "PPM", "TIFF", "WEBP"])
+def test_every_documented_format_as_an_unprivileged_user(kind: str) -> None:
+    """The limit on processes and threads does not apply to root."""
+    if kind == "AVIF" and "avif" not in features.get_supported_modules():
+        pytest.skip("this Pillow has no AVIF support")
+    code = (
+        f"import sys; sys.path.insert(0, {str(Path(thumbnail_worker.__file__).parent)!r})\n"
+        "import os, thumbnail_worker\n"
+        "if os.geteuid() == 0: os.setgid(65534); os.setuid(65534)\n"
+        "thumbnail_worker.main(100, 10**8, 2**30, 20)\n"
+    )
+    picture = drawn(kind, **({"compression": "tiff_lzw"} if kind == "TIFF" else {}))
+    done = subprocess.run([sys.executable, "-I", "-c", code], input=picture, capture_output=True, check=False)
+    assert done.returncode == 0, done.stderr
+    image = Image.open(io.BytesIO(done.stdout))
+    assert near(image, (10, 20), RED)
+    assert near(image, (90, 20), BLUE)
+
+
+def test_the_process_can_open_nothing_while_it_decodes() -> None:
+    """Whatever a picture makes a decoder do."""
+    folder = str(Path(thumbnail_worker.__file__).parent)
+    code = (
+        f"import sys; sys.path.insert(0, {folder!r}); import socket, os, thumbnail_worker as program\n"
+        "program.give_up_rights(2**30, 5)\n"
+        "for action in (lambda: open('/etc/hostname'), lambda: open('x', 'w'), lambda: socket.socket()):\n"
+        "    try: action()\n"
+        "    except OSError as error: print(error.errno)\n"
+        "try: bytearray(2**30)\n"
+        "except MemoryError: print('memory')\n"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout.split() == ["24", "24", "24", "memory"]

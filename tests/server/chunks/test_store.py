@@ -1,0 +1,403 @@
+"""The chunk store on a real disk."""
+
+from __future__ import annotations
+
+import os
+import resource
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import repeat
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftfs import limits
+from raftfs.disk import fsync
+from raftfs.errors import DigestMismatch, StorageFull
+from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, CollectReport, hash_chunk
+from tests.support.host_resources import not_shown
+
+DATA = os.urandom(100_000)
+DIGEST = hash_chunk(DATA)
+GRACE_S = 100.0
+
+
+class Clock:
+    """A clock that the test turns."""
+
+    def __init__(self) -> None:
+        self.now_s = 1_000_000.0
+
+    def __call__(self) -> float:
+        return self.now_s
+
+
+@pytest.fixture
+def clock() -> Clock:
+    return Clock()
+
+
+@pytest.fixture
+def store(tmp_path: Path, clock: Clock) -> ChunkStore:
+    return ChunkStore(tmp_path / "chunks", clock=clock)
+
+
+def file_of(store_root: Path, digest: bytes) -> Path:
+    return store_root / "chunks" / digest.hex()[:2] / digest.hex()
+
+
+def quarantined(store_root: Path) -> int:
+    return len(list((store_root / "chunks" / "quarantine").iterdir()))
+
+
+def nothing(digest: bytes) -> bool:
+    return False
+
+
+def collect(
+    store: ChunkStore, *referenced: bytes, grace_s: float = GRACE_S, ask: Callable[[bytes], bool] | None = None
+) -> CollectReport:
+    """A collection now, by a state that refers to these."""
+    return store.collect(lambda _: set(referenced), ask or referenced.__contains__, store.clock() - grace_s)
+
+
+def test_put_and_get(store: ChunkStore, tmp_path: Path) -> None:
+    assert store.put(DIGEST, DATA) is True
+    assert store.put(DIGEST, memoryview(bytearray(DATA))) is False
+    assert store.get(DIGEST) == DATA
+    assert store.has(DIGEST)
+    assert list(store.digests()) == [DIGEST]
+    assert file_of(tmp_path, DIGEST).stat().st_mode & 0o777 == 0o600
+
+
+def test_missing(store: ChunkStore) -> None:
+    assert not store.has(DIGEST)
+    with pytest.raises(ChunkMissing):
+        store.get(DIGEST)
+
+
+@pytest.mark.parametrize("name", [b"", b"../../etc/passwd", b"x" * 31, b"x" * 33])
+def test_only_digests_are_names(store: ChunkStore, name: bytes) -> None:
+    with pytest.raises(ValueError):
+        store.get(name)
+
+
+def test_wrong_digest_is_refused_and_leaves_nothing(store: ChunkStore, tmp_path: Path) -> None:
+    with pytest.raises(DigestMismatch):
+        store.put(hash_chunk(b"other"), DATA)
+    assert not list(store.digests())
+    assert list((tmp_path / "chunks" / "tmp").iterdir()) == []
+
+
+def system_calls(work: Callable[[], object]) -> list[str]:
+    """Those of its calls that decide about durability, in order; only watched, not replaced."""
+    calls: list[str] = []
+    watched = {os.pwrite: "write", os.fdatasync: "fdatasync", os.replace: "rename", os.fsync: "fsync"}
+
+    def watch(frame: object, event: str, function: Any) -> None:
+        if event == "c_call" and function in watched:
+            calls.append(watched[function])
+
+    sys.setprofile(watch)
+    try:
+        work()
+    finally:
+        sys.setprofile(None)
+    return calls
+
+
+def test_bytes_are_durable_before_their_name_and_the_name_before_the_answer(store: ChunkStore) -> None:
+    assert system_calls(lambda: store.put(DIGEST, DATA)) == ["write", "fdatasync", "rename", "fsync"]
+    assert system_calls(lambda: store.put(DIGEST, DATA)) == []
+
+
+def test_a_name_that_a_crash_left_in_doubt_is_made_durable_before_the_answer(store: ChunkStore, tmp_path: Path) -> None:
+    store.put(DIGEST, DATA)
+    again = ChunkStore(tmp_path / "chunks")
+    assert system_calls(lambda: again.put(DIGEST, DATA)) == ["fsync"]
+    assert system_calls(lambda: again.put(DIGEST, DATA)) == []
+
+
+def small(count: int) -> dict[bytes, bytes]:
+    return {hash_chunk(data): data for data in (os.urandom(3000) for _ in range(count))}
+
+
+def test_many_at_once_are_durable_before_their_names(store: ChunkStore) -> None:
+    chunks = small(3) | {DIGEST: DATA}
+    store.put(DIGEST, DATA)
+    folders = {digest[0] for digest in chunks} - {DIGEST[0]}
+    three = [call for call in ("write", "fdatasync", "rename") for _ in range(3)]
+    calls = system_calls(lambda: store.put_many(chunks))
+    assert (calls[:9], set(calls[9:])) == (three, {"fsync"})
+    assert len(calls[9:]) >= len(folders)
+    assert {digest: store.get(digest) for digest in chunks} == chunks
+    assert system_calls(lambda: store.put_many(chunks)) == []
+    with pytest.raises(DigestMismatch):
+        store.put_many({DIGEST: b"other"})
+
+
+class Crash(BaseException):
+    """The process ends here."""
+
+
+class CrashingKernel(fsync.Kernel):
+    """Lets the process end at its sync number ``left``."""
+
+    def __init__(self, left: int) -> None:
+        self.left = left
+
+    def _count(self) -> None:
+        self.left -= 1
+        if self.left < 0:
+            raise Crash
+
+    def sync_data(self, fd: int, path: Path) -> None:
+        self._count()
+        super().sync_data(fd, path)
+
+    def sync_directory(self, fd: int, path: Path) -> None:
+        self._count()
+        super().sync_directory(fd, path)
+
+
+@pytest.mark.parametrize("syncs", [0, 2, 4, 5])
+def test_a_crash_leaves_whole_ones_of_many(store: ChunkStore, tmp_path: Path, syncs: int) -> None:
+    chunks = small(4)
+    with fsync.simulated(CrashingKernel(syncs)), pytest.raises(Crash):
+        store.put_many(chunks)
+    again = ChunkStore(tmp_path / "chunks")
+    assert list((tmp_path / "chunks" / "tmp").iterdir()) == []
+    assert [again.get(digest) for digest in again.digests()] == [chunks[digest] for digest in again.digests()]
+    assert "fsync" in system_calls(lambda: again.put_many(chunks)), "names that the crash left in doubt"
+    assert {digest: again.get(digest) for digest in chunks} == chunks
+
+
+class LastFile(fsync.Kernel):
+    """The process may open no further file once it has synced one."""
+
+    def sync_data(self, fd: int, path: Path) -> None:
+        super().sync_data(fd, path)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (0, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+
+
+def test_a_name_whose_folder_could_not_be_synced_is_made_durable_before_the_next_answer(store: ChunkStore) -> None:
+    store.put(DIGEST, DATA)
+    neighbour = next(data for data in map(os.urandom, repeat(8)) if hash_chunk(data)[0] == DIGEST[0])
+    limits_before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    try:
+        with fsync.simulated(LastFile()), pytest.raises(OSError, match="Too many open files"):
+            store.put(hash_chunk(neighbour), neighbour)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits_before)
+    assert system_calls(lambda: store.put(hash_chunk(neighbour), neighbour)) == ["fsync"]
+
+
+def test_copies_that_were_moved_aside_stay_while_they_may_be_the_only_ones(store: ChunkStore, tmp_path: Path) -> None:
+    aside = tmp_path / "chunks" / "quarantine"
+    contents = [os.urandom(10) for _ in range(4)]
+    needed, repaired, forgotten, last = digests = [hash_chunk(data) for data in contents]
+    for digest, data in zip(digests, contents, strict=True):
+        store.put(digest, data)
+        file_of(tmp_path, digest).write_bytes(b"damaged")
+        with pytest.raises(ChunkCorrupt):
+            store.get(digest)
+    store.put(repaired, contents[1])
+    for number in range(limits.QUARANTINED_CHUNKS_MAX - 1):
+        (aside / hash_chunk(str(number).encode()).hex()).write_bytes(b"newer")
+    collect(store, needed, repaired)
+    left = {bytes.fromhex(file.name) for file in aside.iterdir()}
+    assert left & set(digests) == {needed, last}
+    assert not store.reclaim(needed)
+    (aside / needed.hex()).write_bytes(contents[0])  # as if the disk had recovered
+    assert system_calls(lambda: store.reclaim(needed)) == ["rename", "fsync"]
+    assert store.get(needed) == contents[0]
+    assert not store.reclaim(forgotten)
+
+
+@pytest.mark.parametrize("damage", ["flip", "truncate", "empty", "append"])
+def test_damage_is_found_moved_aside_and_repaired_by_put(store: ChunkStore, tmp_path: Path, damage: str) -> None:
+    store.put(DIGEST, DATA)
+    path = file_of(tmp_path, DIGEST)
+    damaged = bytearray(DATA)
+    damaged[1234] ^= 1
+    path.write_bytes({"flip": bytes(damaged), "truncate": DATA[:-1], "empty": b"", "append": DATA + b"x"}[damage])
+    with pytest.raises(ChunkCorrupt):
+        store.get(DIGEST)
+    assert not store.has(DIGEST)
+    assert quarantined(tmp_path) == 1
+    with pytest.raises(ChunkMissing):
+        store.get(DIGEST)
+    assert store.put(DIGEST, DATA) is True
+    assert store.get(DIGEST) == DATA
+
+
+def test_what_was_verified_once_is_known_until_somebody_touches_it(tmp_path: Path) -> None:
+    store = ChunkStore(tmp_path / "chunks", verify_once=True)
+    store.put(DIGEST, DATA)
+    assert store.open_verified(DIGEST) is None
+    assert store.get(DIGEST) == store.get(DIGEST) == DATA
+    file = store.open_verified(DIGEST)
+    assert file is not None
+    assert os.pread(file.fd, len(DATA), 0) == DATA
+    with file_of(tmp_path, DIGEST).open("r+b") as file:
+        file.write(b"damage")
+    assert store.open_verified(DIGEST) is None
+    with pytest.raises(ChunkCorrupt):
+        store.get(DIGEST)
+
+
+def test_put_over_a_damaged_file_writes_anew(store: ChunkStore, tmp_path: Path) -> None:
+    store.put(DIGEST, DATA)
+    file_of(tmp_path, DIGEST).write_bytes(b"damaged")
+    assert store.put(DIGEST, DATA) is True
+    assert store.get(DIGEST) == DATA
+    assert quarantined(tmp_path) == 1
+
+
+def test_leftover_temporaries_go_at_start_and_chunks_stay(store: ChunkStore, tmp_path: Path) -> None:
+    store.put(DIGEST, DATA)
+    leftover = tmp_path / "chunks" / "tmp" / f"{DIGEST.hex()}.0"
+    leftover.write_bytes(b"half")
+    again = ChunkStore(tmp_path / "chunks")
+    assert not leftover.exists()
+    assert again.get(DIGEST) == DATA
+
+
+def test_collect_takes_what_nobody_needed_for_long(store: ChunkStore, clock: Clock) -> None:
+    kinds = {name: os.urandom(10) for name in ("garbage", "referenced", "pinned", "young")}
+    digests = {name: hash_chunk(data) for name, data in kinds.items()}
+    for name in ("garbage", "referenced", "pinned"):
+        store.put(digests[name], kinds[name])
+    store.pin(digests["pinned"])
+    assert collect(store, digests["referenced"]) == CollectReport(0, 0, 2)
+    clock.now_s += GRACE_S
+    store.put(digests["young"], kinds["young"])
+    assert collect(store, digests["referenced"]) == CollectReport(1, 10, 2)
+    assert not store.has(digests["garbage"])
+    store.unpin(digests["pinned"])
+    assert collect(store).deleted == 1
+    clock.now_s += GRACE_S
+    assert collect(store).deleted == 2
+    assert not list(store.digests())
+
+
+def test_the_grace_of_a_chunk_begins_when_it_is_seen_to_be_unreferenced(store: ChunkStore, clock: Clock) -> None:
+    """A member that lags may still need what the others have just learned to be deleted, however old it is."""
+    store.put(DIGEST, DATA)
+    for _ in range(3):
+        clock.now_s += GRACE_S
+        assert collect(store, DIGEST).waiting == 0
+    assert collect(store) == CollectReport(0, 0, 1)
+    clock.now_s += GRACE_S - 1
+    assert collect(store).deleted == 0
+    clock.now_s += 1
+    assert collect(store).deleted == 1
+
+
+def test_putting_again_starts_the_grace_anew(store: ChunkStore, clock: Clock) -> None:
+    store.put(DIGEST, DATA)
+    collect(store)
+    clock.now_s += GRACE_S
+    assert store.put(DIGEST, DATA) is False
+    assert collect(store).deleted == 0
+
+
+def test_a_restart_starts_the_grace_anew(store: ChunkStore, tmp_path: Path, clock: Clock) -> None:
+    store.put(DIGEST, DATA)
+    collect(store)
+    clock.now_s += GRACE_S
+    again = ChunkStore(tmp_path / "chunks", clock=clock)
+    assert collect(again).deleted == 0
+    clock.now_s += GRACE_S
+    assert collect(again).deleted == 1
+
+
+def test_pins_are_counted(store: ChunkStore, clock: Clock) -> None:
+    store.put(DIGEST, DATA)
+    store.pin(DIGEST, DIGEST)
+    store.unpin(DIGEST)
+    collect(store)
+    clock.now_s += GRACE_S
+    assert collect(store).deleted == 0
+    store.unpin(DIGEST)
+    assert collect(store).deleted == 1
+    with pytest.raises(ValueError):
+        store.unpin(DIGEST)
+
+
+def test_a_put_during_the_collection_of_the_same_chunk_survives(store: ChunkStore, clock: Clock) -> None:
+    """The collector has found the chunk due and asks whether it is referenced; a put of it comes in just then."""
+    store.put(DIGEST, DATA)
+    collect(store)
+    clock.now_s += GRACE_S
+    putters: list[threading.Thread] = []
+
+    def put_meanwhile(digest: bytes) -> bool:
+        putter = threading.Thread(target=store.put, args=(digest, DATA))
+        putter.start()
+        putters.append(putter)
+        return False
+
+    collect(store, ask=put_meanwhile)
+    for putter in putters:
+        putter.join()
+    assert len(putters) == 1
+    assert store.get(DIGEST) == DATA
+
+
+def test_concurrent_puts_gets_and_collections(store: ChunkStore, tmp_path: Path) -> None:
+    contents = [os.urandom(2000) for _ in range(8)]
+    digests = [hash_chunk(data) for data in contents]
+
+    def put(round_number: int) -> None:
+        for data, digest in zip(contents, digests, strict=True):
+            store.put(digest, data)
+
+    with ThreadPoolExecutor(4) as pool:
+        for work in [pool.submit(put, n) if n % 2 else pool.submit(collect, store, grace_s=0.0) for n in range(40)]:
+            work.result()
+    put(0)
+    for data, digest in zip(contents, digests, strict=True):
+        assert store.get(digest) == data
+    assert quarantined(tmp_path) == 0
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path) -> Iterator[Path]:
+    where = tmp_path / "small"
+    where.mkdir()
+    mounted = subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", "size=1m", "raftfs-test", str(where)], capture_output=True, text=True
+    )
+    if mounted.returncode:
+        not_shown(f"chunks on a full disk; this user may not mount a tmpfs: {mounted.stderr.strip()}")
+    try:
+        yield where
+    finally:
+        subprocess.run(["umount", str(where)], check=True)
+
+
+def test_full_disk(small_disk: Path) -> None:
+    store = ChunkStore(small_disk / "chunks")
+    big = os.urandom(4 * 1024 * 1024)
+    with pytest.raises(StorageFull):
+        store.put(hash_chunk(big), big)
+    assert list((small_disk / "chunks" / "tmp").iterdir()) == []
+    assert not store.has(hash_chunk(big))
+    assert store.put(DIGEST, DATA) is True
+    assert store.get(DIGEST) == DATA
+
+
+def test_many_on_a_full_disk(small_disk: Path) -> None:
+    store = ChunkStore(small_disk / "chunks")
+    with pytest.raises(StorageFull):
+        store.put_many(small(400))
+    assert list((small_disk / "chunks" / "tmp").iterdir()) == []
+    assert list(store.digests()) == []
+    fitting = small(10)
+    store.put_many(fitting)
+    assert set(store.digests()) == set(fitting)

@@ -1,0 +1,58 @@
+"""When the log is not cut: while a copy of the state is in use, and while the disk has no room for the state."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from raftfs.server.consensus.interfaces import LogSizes
+from tests.server.consensus.harness.members import Members, members
+
+SHORT = LogSizes(segment_bytes=512, segments_kept=2)
+
+
+async def write(group: Members, count: int) -> None:
+    for number in range(count):
+        await group.propose(f"write {number}".ljust(100).encode())
+
+
+async def test_a_log_that_is_held_is_not_made_durable_again_and_again(tmp_path: Path) -> None:
+    """Each of these syncs the whole state database; one after each entry, writes took a second."""
+    async with members(tmp_path, "a", SHORT) as group:
+        node, state = group.nodes["a"], group.states["a"]
+        await write(group, 30)
+        await group.until(lambda: state.checkpoints)
+        held = node.status().applied_index
+        node.retain_log(held)
+        await write(group, 10)
+        before = state.checkpoints
+        await write(group, 50)
+        assert state.checkpoints == before
+        node.retain_log(None)
+        await write(group, 10)
+        await group.until(lambda: state.checkpoints > before)
+        assert state.checkpoints - before < 10
+
+
+async def test_a_short_log_is_cut_when_space_is_short(tmp_path: Path) -> None:
+    async with members(tmp_path, "a", LogSizes(segment_bytes=2**20)) as group:
+        node = group.nodes["a"]
+        await write(group, 20)
+        ((first, _),) = node.log_files
+        node.shorten_log(1000)
+        await write(group, 1)
+        node.shorten_log(1000)
+        await group.until(lambda: not first.exists())
+        await write(group, 2)
+        assert len(node.log_files) == 1
+
+
+async def test_a_log_that_finds_no_room_to_be_cut_gets_longer(tmp_path: Path) -> None:
+    async with members(tmp_path, "a", SHORT) as group:
+        node, state = group.nodes["a"], group.states["a"]
+        state.full = True
+        await write(group, 30)
+        await group.until(lambda: state.checkpoints > 1)
+        files = len(node.log_files)
+        state.full = False
+        await write(group, 5)
+        await group.until(lambda: len(node.log_files) < files)

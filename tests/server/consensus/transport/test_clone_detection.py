@@ -1,0 +1,115 @@
+"""Two processes with one data directory, and a member with an outdated list of members, over real sockets."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack
+from typing import Any
+
+import pytest
+
+from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
+from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.transport import clone_detection
+from tests.server.consensus.transport.test_peer_port import retried, until
+from tests.support.ports import free_address
+
+Starter = Callable[..., Awaitable[PeerTransport]]
+
+
+@pytest.fixture
+async def start() -> AsyncIterator[Starter]:
+    """Start the transport of ``me``, with ``members`` (id → address) as its configuration at ``index``."""
+    async with AsyncExitStack() as stack:
+
+        async def start(me: str, members: dict[str, str], listen: str = "", index: int = 1, **more: Any) -> Any:
+            records = tuple(MemberRecord(name, address, "", f"uuid-{name}") for name, address in members.items())
+            roster = Roster(me=me, uuid=f"uuid-{me}", configuration=Configuration(records), index=index)
+            transport = PeerTransport(roster=roster, cluster_id="c", listen=listen or members[me], **more)
+            await transport.start()
+            stack.push_async_callback(transport.stop)
+            return transport
+
+        yield start
+
+
+async def connect(one: PeerTransport, peer: str) -> None:
+    await retried(lambda: one.request(peer, clone_detection.CHECK, b"", timeout_s=20))
+    await until(lambda: one.connected(peer))
+
+
+async def test_a_clone_is_rejected_and_reported_and_the_original_keeps_its_connections(
+    start: Starter, caplog: pytest.LogCaptureFixture
+) -> None:
+    members = {"a": free_address(), "b": free_address()}
+    original, b = await start("a", members), await start("b", members)
+    await connect(original, "b")
+    await connect(b, "a")
+    events: list[object] = []
+    b.on.lost = b.on.disconnected = original.on.disconnected = events.append
+    b.on.message = lambda _peer, message: events.append(message)
+
+    clone = await start("a", members, free_address())
+    await until(lambda: b.clone_host("a") is not None and "has rejected a clone of this member" in caplog.text)
+    assert "is a clone" in (clone.refusal("b") or "")
+    assert "rejected a clone of member a" in caplog.text
+    clone.send("b", m.Probe(1, 1))
+    original.send("b", m.Probe(1, 2))
+    await until(lambda: bool(events))
+    assert events == [m.Probe(1, 2)]
+
+
+async def test_the_process_at_the_members_address_wins_although_the_clone_came_first(start: Starter) -> None:
+    members = {"a": free_address(), "b": free_address()}
+    b, clone = await start("b", members), await start("a", members, free_address())
+    await connect(clone, "b")
+    original = await start("a", members)
+    await until(lambda: b.clone_host("a") is not None)
+    await connect(original, "b")
+    assert not clone.connected("b")
+
+
+async def test_of_two_processes_that_different_members_reach_the_younger_one_yields(start: Starter) -> None:
+    members = {name: free_address() for name in "abc"}
+    original, b = await start("a", members), await start("b", members)
+    await connect(b, "a")
+    await connect(original, "b")
+    split = members | {"a": free_address()}
+    await start("a", split)
+    c = await start("c", split)
+    await until(lambda: "is a clone of a" in (c.refusal("a") or "") and not c.connected("a"))
+    assert b.connected("a")
+
+
+async def test_a_successor_of_a_process_that_does_not_respond_is_no_clone(
+    start: Starter, caplog: pytest.LogCaptureFixture
+) -> None:
+    members = {"a": free_address(), "b": free_address()}
+    gone, b = await start("a", members), await start("b", members)
+    await connect(b, "a")
+    await until(lambda: len(gone._peers["b"].incoming) == 3)  # asyncio leaks a connection that races with close()
+    # Like a machine that has lost power: it accepts and sends nothing more, and its connections stay open.
+    gone._server.close()  # type: ignore[union-attr]
+    for task in gone._peers["b"].tasks:
+        task.cancel()
+    for connection in gone._incoming:
+        connection.pause_reading()
+
+    successor = await start("a", members)
+    await connect(successor, "b")
+    await connect(b, "a")
+    assert "clone" not in caplog.text.replace("test_clones", "")
+
+
+async def test_a_member_that_knows_none_of_the_present_ones_says_so_and_finds_them_by_its_file(start: Starter) -> None:
+    old = {name: free_address() for name in "abc"}
+    new = {"a": old["a"], "d": free_address()}
+    away, d = await start("a", old, configured=old), await start("d", new, index=9)
+    await until(lambda: d.refusal("a") is not None)
+    assert "a was offline while the membership changed" in (d.refusal("a") or "")
+    assert "cluster add" not in (d.refusal("a") or "")
+
+    await away.stop()
+    away = await start("a", old, configured=new)
+    await connect(away, "d")
+    await connect(d, "a")

@@ -1,0 +1,97 @@
+"""A frontend waits for so many answers at a time. A client without a turn in time learns that nothing was sent."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import aiohttp
+import pytest
+
+from raftfs.http import HttpServer
+from raftfs.limits import ANSWER_HELD_BYTES_MAX
+from raftfs.server.frontend import Forwarder, NodeDirectory
+from raftfs.server.frontend.app import FrontendApp
+from raftfs.server.frontend.upstream import Upstream
+from tests.server.frontend.scripted_node import Exchange, Script, ScriptedNode
+
+
+@asynccontextmanager
+async def one_at_a_time(script: Script) -> AsyncIterator[str]:
+    """The URL of a frontend that waits for one answer at a time."""
+    upstream = Upstream(at_once=1)
+    async with ScriptedNode(script) as node:
+        app = FrontendApp(Forwarder(NodeDirectory(upstream, [node.url]), upstream), deadline_s=60)
+        async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server:
+            yield f"{server.url}/v1/files/a"
+        await upstream.close()
+
+
+@pytest.mark.parametrize("method", ["PUT", "DELETE", "GET"])
+async def test_who_had_no_turn_changed_nothing(http: aiohttp.ClientSession, method: str) -> None:
+    came, goes_on = asyncio.Event(), asyncio.Event()
+
+    async def slow(exchange: Exchange) -> None:
+        came.set()
+        await exchange.body()
+        await goes_on.wait()
+        await exchange.answer(200)
+
+    async with one_at_a_time(slow) as url:
+        first = asyncio.create_task(http.put(url, data=b"x"))
+        await came.wait()
+        async with http.request(method, url, headers={"Raftfs-Timeout": "0.1"}) as answer:
+            problem = await answer.json()
+            assert (answer.status, problem["code"]) == (503, "overloaded")
+            assert problem.get("outcome") == (None if method == "GET" else "not_applied")
+            assert "waiting for 1 responses" in problem["detail"]
+        goes_on.set()
+        async with await first as answer, http.request(method, url) as another:
+            assert (answer.status, another.status) == (200, 200)
+
+
+async def test_who_had_no_connection_changed_nothing(http: aiohttp.ClientSession) -> None:
+    """The time is over before the leader's machine, which has gone, could be given up."""
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
+        upstream = Upstream()
+        directory = NodeDirectory(upstream, [])
+        directory.hint(f"http://127.0.0.1:{full.getsockname()[1]}")
+        async with HttpServer(FrontendApp(Forwarder(directory, upstream), deadline_s=60), "127.0.0.1:0") as server:
+            headers = {"Raftfs-Timeout": "0.2"}
+            async with http.put(f"{server.url}/v1/files/a", data=b"x", headers=headers) as answer:
+                problem = await answer.json()
+                assert (answer.status, problem["outcome"]) == (503, "not_applied")
+                assert problem["detail"].endswith("did not respond in time")
+        await directory.close()
+        await upstream.close()
+
+
+async def test_whoever_is_cancelled_gives_his_place_back() -> None:
+    upstream = Upstream(at_once=1)
+
+    async def hold() -> None:
+        async with upstream.turn(60):
+            came.set()
+            await asyncio.Event().wait()
+
+    for _ in range(3):
+        came = asyncio.Event()
+        task = asyncio.create_task(hold())
+        await came.wait()
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+async def test_answers_that_are_being_read_take_nobodys_place(http: aiohttp.ClientSession) -> None:
+    async def script(exchange: Exchange) -> None:
+        await exchange.body()
+        await exchange.answer(200, b"x" * (64 * ANSWER_HELD_BYTES_MAX if exchange.method == "GET" else 1))
+
+    async with one_at_a_time(script) as url:
+        slow = [await http.get(url) for _ in range(3)]
+        async with http.put(url, data=b"x") as answer:
+            assert await answer.read() == b"x"
+        for answer in slow:
+            answer.close()

@@ -1,0 +1,121 @@
+"""What a server makes of a reverse proxy in front of it. tests/system/operations/test_reverse_proxy.py has real
+ones."""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import AsyncIterator
+
+import aiohttp
+import pytest
+
+from raftfs.config import FrontendConfig
+from raftfs.server.frontend import Frontend
+from tests.docs.conftest import blocks
+from tests.server.frontend.scripted_node import Exchange, ScriptedNode
+from tests.support.ports import free_address
+from tests.support.repository import ROOT
+
+PUBLIC = "https://files.example.org/store"
+OWN = "https://files.example.org"
+PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
+
+
+async def say_whom(exchange: Exchange) -> None:
+    """Answer with the address that the node was told, and with a place on it."""
+    await exchange.body()
+    await exchange.answer(200, exchange.headers["raftfs-client"].encode(), Content_Location="/v1/files/a")
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[ScriptedNode]:
+    async with ScriptedNode(say_whom) as node:
+        yield node
+
+
+def behind(node: ScriptedNode, *trusted: str, public_url: str | None = PUBLIC) -> Frontend:
+    config = FrontendConfig(
+        listen=free_address(), nodes=[node.url], public_url=public_url, trusted_proxies=list(trusted)
+    )
+    return Frontend(config)
+
+
+@pytest.mark.parametrize(
+    ("trusted", "headers", "client"),
+    [
+        ((), {"X-Forwarded-For": "192.0.2.7"}, "127.0.0.1"),
+        (("10.0.0.0/8",), {"X-Forwarded-For": "192.0.2.7"}, "127.0.0.1"),
+        (("127.0.0.0/8",), {"X-Forwarded-For": "192.0.2.7"}, "192.0.2.7"),
+        (("127.0.0.1",), {"X-Forwarded-For": "203.0.113.9, 192.0.2.7"}, "192.0.2.7"),  # the first is the client's word
+        (("127.0.0.1", "10.0.0.0/8"), {"X-Forwarded-For": "192.0.2.7, 10.1.2.3"}, "192.0.2.7"),
+        (("127.0.0.1", "10.0.0.0/8"), {"X-Forwarded-For": "10.9.9.9, 10.1.2.3"}, "10.9.9.9"),
+        (("127.0.0.1",), {"X-Forwarded-For": "[2001:db8::1]:4711"}, "2001:db8::1"),
+        (("127.0.0.1",), {"X-Forwarded-For": "nobody"}, "127.0.0.1"),
+        (("127.0.0.1",), {"Forwarded": 'for=203.0.113.9, for="192.0.2.7:4711";proto=https'}, "192.0.2.7"),
+        (("127.0.0.1",), {"Forwarded": "for=_hidden"}, "127.0.0.1"),
+        (("127.0.0.1",), {"Forwarded": "for=203.0.113.9", "X-Forwarded-For": "192.0.2.7"}, "192.0.2.7"),
+        (("127.0.0.1",), {}, "127.0.0.1"),
+    ],
+)
+async def test_only_named_proxies_say_who_the_client_is(
+    node: ScriptedNode, http: aiohttp.ClientSession, trusted: tuple[str, ...], headers: dict[str, str], client: str
+) -> None:
+    async with behind(node, *trusted) as frontend, http.get(f"{frontend.url}/v1/files/a", headers=headers) as answer:
+        assert await answer.text() == client
+    assert not {"forwarded", "x-forwarded-for"} & set(node.seen[-1].headers), "a node could take it for a proxy's word"
+
+
+@pytest.mark.parametrize(
+    ("trusted", "headers", "status"),
+    [
+        ((), {"Origin": OWN}, 200),
+        ((), {"Origin": "http://files.example.org"}, 403),
+        ((), {"Origin": "https://elsewhere.example"}, 403),
+        ((), {"Origin": "null"}, 403),
+        ((), {"Origin": "https://b.example", "X-Forwarded-Host": "b.example"}, 403),
+        (("127.0.0.1",), {"Origin": "https://b.example", "X-Forwarded-Host": "b.example"}, 200),
+        (("127.0.0.1",), {"Origin": "https://b.example", "Forwarded": "for=192.0.2.7;host=b.example"}, 200),
+        (("127.0.0.1",), {"Origin": "https://elsewhere.example", "X-Forwarded-Host": "b.example"}, 403),
+    ],
+)
+async def test_pages_of_the_public_url_may_write(
+    node: ScriptedNode, http: aiohttp.ClientSession, trusted: tuple[str, ...], headers: dict[str, str], status: int
+) -> None:
+    async with (
+        behind(node, *trusted) as frontend,
+        http.put(f"{frontend.url}/v1/files/a", data=b"x", headers=headers) as answer,
+    ):
+        assert answer.status == status
+        assert status == 200 or "set public_url" in await answer.text()
+
+
+@pytest.mark.parametrize(
+    ("trusted", "target", "status", "place"),
+    [
+        ((), "/store/v1/files/a", 200, "/store/v1/files/a"),
+        ((), "/v1/files/a", 200, "/v1/files/a"),  # somebody who does not come through the proxy
+        (("127.0.0.1",), "/v1/files/a", 200, "/store/v1/files/a"),  # the proxy has taken the folder off
+        ((), "/storehouse/v1/files/a", 404, None),
+        ((), "/store/store/v1/files/a", 404, None),
+        ((), "/store", 308, "/store/"),
+        ((), "/store/", 200, None),
+        ((), "/store/ui/main.js", 200, None),
+    ],
+)
+async def test_the_folder_of_a_proxy(
+    node: ScriptedNode, http: aiohttp.ClientSession, trusted: tuple[str, ...], target: str, status: int, place: str
+) -> None:
+    async with (
+        behind(node, *trusted) as frontend,
+        http.get(frontend.url + target, allow_redirects=False) as answer,
+    ):
+        assert answer.status == status
+        assert (answer.headers.get("Location") or answer.headers.get("Content-Location")) == place
+    assert [exchange.target for exchange in node.seen] in ([], ["/v1/files/a"])
+
+
+def test_the_configuration_that_the_documentation_shows() -> None:
+    (shown,) = [block.text for block in blocks(PAGE.read_text(encoding="utf-8")) if block.language == "toml"]
+    config = FrontendConfig(**tomllib.loads(shown))
+    assert config.public_url == PUBLIC
+    assert config.guarded

@@ -1,0 +1,74 @@
+"""Requests of which two parsers could disagree where they end: a frontend sends none on that hides another one."""
+
+from __future__ import annotations
+
+import asyncio
+from urllib.parse import urlsplit
+
+import pytest
+
+from tests.server.frontend.conftest import Open
+from tests.server.frontend.scripted_node import Exchange, ScriptedNode
+
+HIDDEN = b"GET /v1/files/hidden HTTP/1.1\r\nHost: x\r\n\r\n"
+CHUNKED = b"0\r\n\r\n" + HIDDEN
+LENGTH = b"Content-Length: %d\r\n"
+
+AMBIGUOUS = {
+    "a length and chunks": LENGTH % len(CHUNKED) + b"Transfer-Encoding: chunked\r\n",
+    "chunks and a length": b"Transfer-Encoding: chunked\r\n" + LENGTH % len(CHUNKED),
+    "a blank before the colon": LENGTH % len(CHUNKED) + b"Transfer-Encoding : chunked\r\n",
+    "a tab before the value": LENGTH % len(CHUNKED) + b"Transfer-Encoding:\tchunked\r\n",
+    "a folded header": LENGTH % len(CHUNKED) + b"Transfer-Encoding:\r\n chunked\r\n",
+    "an unknown coding": LENGTH % len(CHUNKED) + b"Transfer-Encoding: xchunked\r\n",
+    "chunked, and then something else": b"Transfer-Encoding: chunked, identity\r\n",
+    "chunked twice": b"Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n",
+    "capital letters": LENGTH % len(CHUNKED) + b"TRANSFER-ENCODING: ChUnKeD\r\n",
+    "two lengths": LENGTH % len(CHUNKED) + LENGTH % 0,
+    "two lengths in one": b"Content-Length: 0, %d\r\n" % len(CHUNKED),
+    "a length with a sign": b"Content-Length: +%d\r\n" % len(CHUNKED),
+    "a length in another system": b"Content-Length: 0x%x\r\n" % len(CHUNKED),
+    "a bare line feed": LENGTH % len(CHUNKED) + b"X: y\nTransfer-Encoding: chunked\r\n",
+    "a header that Connection takes away": LENGTH % len(CHUNKED) + b"Connection: content-length\r\n",
+    "a wish to upgrade": LENGTH % len(CHUNKED) + b"Connection: upgrade\r\nUpgrade: h2c\r\n",
+}
+
+
+@pytest.mark.parametrize("name", AMBIGUOUS)
+@pytest.mark.parametrize("method", ["PUT", "GET"])
+async def test_no_request_hides_another_one(open_frontend: Open, name: str, method: str) -> None:
+    """The node is a careless one: whatever smells of chunks has chunks, else the length counts, and what follows is the
+    next request. What a frontend takes for a second request, it may send on as such: then it has seen it."""
+
+    async def script(exchange: Exchange) -> None:
+        if "chunked" in str(exchange.headers).lower():
+            await exchange.reader.readuntil(b"0\r\n\r\n")
+        else:
+            await exchange.body()
+        await exchange.answer(200)
+
+    async with ScriptedNode(script) as node, open_frontend([node.url]) as frontend:
+        parts = urlsplit(frontend.url)
+        reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
+        head = f"{method} /v1/files/a HTTP/1.1\r\nHost: x\r\n".encode()
+        writer.write(head + AMBIGUOUS[name] + b"\r\n" + CHUNKED)
+        writer.write_eof()
+        said = await reader.read()
+        writer.close()
+        print(said)
+        assert all("raftfs-forwarded" in exchange.headers for exchange in node.seen), "a request came past the frontend"
+
+
+async def test_an_answer_without_a_body_announces_none(url: str) -> None:
+    """A POST that stands for a HEAD: the client that sent it reads a body if a length is announced."""
+    parts = urlsplit(url)
+    reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
+    writer.write(
+        f"POST /v1/uploads/{'a' * 32} HTTP/1.1\r\nHost: x\r\nTus-Resumable: 1.0.0\r\nX-HTTP-Method-Override: HEAD\r\n"
+        "Content-Length: 0\r\n\r\nGET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode()
+    )
+    first, second = (await reader.read()).split(b"HTTP/1.1 ")[1:]
+    writer.close()
+    assert first.startswith(b"404")
+    assert b"Content-Length: 0\r\n" in first
+    assert second.startswith(b"200")

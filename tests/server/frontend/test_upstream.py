@@ -1,0 +1,110 @@
+"""Answers of nodes that are broken, too much or too long."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+from multidict import CIMultiDict
+
+from raftfs.limits import ANSWER_HELD_BYTES_MAX
+from raftfs.outgoing.sessions import ATTEMPT_ERRORS, CONNECT_ERRORS
+from raftfs.server.frontend.upstream import Upstream
+from tests.server.frontend.conftest import Open
+from tests.server.frontend.scripted_node import Exchange, Script, ScriptedNode
+
+
+@asynccontextmanager
+async def asking(script: Script) -> AsyncIterator[tuple[Upstream, str]]:
+    upstream = Upstream()
+    async with ScriptedNode(script) as node:
+        yield upstream, node.url
+        await upstream.close()
+
+
+async def ask(upstream: Upstream, url: str) -> bytes:
+    answer = await upstream.send(url, "GET", "/v1/files/a", CIMultiDict(), None)
+    try:
+        return await answer.read()
+    finally:
+        answer.close()
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        b"HTTP/1.1 200 OK\r\nContent-Length: -\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nContent-Length: -5\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nno header\r\n\r\n",
+        b"220 mail.example ESMTP\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc",
+        b"",
+    ],
+    ids=["no number", "less than nothing", "no header", "no HTTP", "the beginning of an answer", "nothing"],
+)
+async def test_what_is_no_answer_leaves_open_what_the_node_did(said: bytes) -> None:
+    async def script(exchange: Exchange) -> None:
+        exchange.writer.write(said)
+        await exchange.writer.drain()
+        exchange.writer.close()
+
+    async with asking(script) as (upstream, url):
+        with pytest.raises(ATTEMPT_ERRORS) as error:
+            await ask(upstream, url)
+        assert not isinstance(error.value, CONNECT_ERRORS)
+
+
+async def test_what_follows_an_answer_is_not_the_next_one() -> None:
+    asked = 0
+    read, told = asyncio.Event(), asyncio.Event()
+
+    async def script(exchange: Exchange) -> None:
+        nonlocal asked
+        asked += 1
+        await exchange.answer(200, b"%d" % asked)
+        await read.wait()
+        await exchange.answer(200, b"another")
+        told.set()
+
+    async with asking(script) as (upstream, url):
+        assert await ask(upstream, url) == b"1"
+        read.set()
+        await told.wait()
+        await asyncio.sleep(0.05)
+        with pytest.raises(CONNECT_ERRORS):
+            await ask(upstream, url)
+        assert await ask(upstream, url) == b"2"
+
+
+async def test_a_long_answer_waits_for_its_reader() -> None:
+    sent = asyncio.Event()
+
+    async def script(exchange: Exchange) -> None:
+        await exchange.answer(200, b"x" * (64 * ANSWER_HELD_BYTES_MAX))
+        sent.set()
+
+    async with asking(script) as (upstream, url):
+        answer = await upstream.send(url, "GET", "/v1/files/a", CIMultiDict(), None)
+        await asyncio.sleep(0.1)
+        assert not sent.is_set()
+        assert len(await answer.read()) == 64 * ANSWER_HELD_BYTES_MAX
+
+
+@pytest.mark.parametrize("size", [1, 2_000_000])
+async def test_a_wrong_header_never_becomes_a_right_one(open_frontend: Open, size: int) -> None:
+    """aiohttp leaves out bytes that are not UTF-8."""
+    seen = list[str]()
+
+    async def script(exchange: Exchange) -> None:
+        seen.append(exchange.headers["content-type"])
+        await exchange.answer(400)
+
+    async with ScriptedNode(script) as node, open_frontend([node.url]) as frontend:
+        reader, writer = await asyncio.open_connection(*frontend.url.partition("//")[2].split(":"))
+        writer.write(b"PUT /v1/files/a HTTP/1.1\r\nHost: x\r\nContent-Type: text/pl\xffain\r\n")
+        writer.write(b"Content-Length: %d\r\n\r\n" % size + bytes(size))
+        assert (await reader.readline()).startswith(b"HTTP/1.1 400")
+        writer.close()
+    assert seen == ["text/pl\ufffdain"]

@@ -1,0 +1,78 @@
+"""Chunks of long bodies that become durable together."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+
+import pytest
+
+from raftfs import limits
+from raftfs.disk import fsync
+from raftfs.errors import DigestMismatch
+from raftfs.fault_injection.in_memory.fakes import WatchedKernel
+from raftfs.server.chunks import ChunkStore, hash_chunk
+from raftfs.server.service.chunk_replication.group_commit import GroupCommit
+from raftfs.server.service.workers import Background, Workers
+from tests.support.three_services import Trio
+
+
+async def test_a_group_is_durable_before_anybody_is_told(tmp_path: Path) -> None:
+    """All bytes before the first name, and each name before the answer for its chunk."""
+    steps: list[tuple[str, str]] = []
+    workers, background = Workers(4, "test"), Background()
+    store = ChunkStore(tmp_path / "chunks")
+    groups = GroupCommit(store, workers, background)
+    chunks = {hash_chunk(data): data for data in (os.urandom(50_000) for _ in range(limits.GROUP_CHUNKS_MAX))}
+
+    async def put(digest: bytes, data: bytes) -> None:
+        await groups.put(digest, data, verified=False)
+        steps.append(("told", digest.hex()))
+
+    with fsync.simulated(WatchedKernel(lambda what, path: steps.append((what, path.name)))):
+        await asyncio.gather(*(put(digest, data) for digest, data in chunks.items()))
+    count = len(chunks)
+    assert {what for what, _ in steps[:count]} == {"data"}
+    assert {name.partition(".")[0] for _, name in steps[:count]} == {digest.hex() for digest in chunks}
+    folders = {digest.hex()[:2] for digest in chunks}
+    assert sorted(steps[count:-count]) == sorted(("directory", name) for name in folders)
+    assert {digest: store.get(digest) for digest in chunks} == chunks
+    await background.close()
+    await workers.close()
+
+
+async def test_a_refused_chunk_does_not_harm_its_group(tmp_path: Path) -> None:
+    workers, background = Workers(4, "test"), Background()
+    store = ChunkStore(tmp_path / "chunks")
+    groups = GroupCommit(store, workers, background)
+    good = asyncio.create_task(groups.put(hash_chunk(b"good"), b"good", verified=False))
+    with pytest.raises(DigestMismatch):
+        await groups.put(hash_chunk(b"good"), b"damaged on its way", verified=False)
+    groups.end()
+    await good
+    assert store.get(hash_chunk(b"good")) == b"good"
+    await background.close()
+    await workers.close()
+
+
+async def test_a_node_that_stops_leaves_no_open_files(tmp_path: Path) -> None:
+    workers, background = Workers(1, "test"), Background()
+    groups = GroupCommit(ChunkStore(tmp_path / "chunks"), workers, background)
+    before = len(os.listdir("/proc/self/fd"))
+    waiting = asyncio.create_task(groups.put(hash_chunk(b"late"), b"late", verified=False))
+    await asyncio.sleep(0)
+    await background.close()
+    await workers.close()
+    await asyncio.wait([waiting])
+    assert waiting.cancelled()
+    assert len(os.listdir("/proc/self/fd")) <= before
+    assert not list((tmp_path / "chunks" / "tmp").iterdir())
+
+
+async def test_members_of_the_release_before_get_chunks_one_by_one(three: Trio) -> None:
+    del three.network.handlers["n2", "chunk.add"], three.network.handlers["n3", "chunk.add"]
+    body = os.urandom(3 * limits.CHUNK_BYTES)
+    await three.put("/f", body)
+    assert await three.read("n2", "/f") == body
+    assert three.network.requests["n2", "chunk.put"] == 3

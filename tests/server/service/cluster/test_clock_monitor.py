@@ -1,0 +1,124 @@
+"""A node whose clock was wrong: nothing ends by age meanwhile, and the time of its data is set back."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+
+from raftfs import limits
+from raftfs.server.service import Service
+from raftfs.server.state import LeaseAcquire, Remove, SetSettings, Undelete, UploadBegin
+from tests.support.three_services import Trio, trio
+
+DAY_MS = 86_400_000
+HOUR_S = 3600
+
+
+@pytest_asyncio.fixture
+async def alone(tmp_path: Path) -> AsyncIterator[Trio]:
+    """It has a file that was removed a moment ago, and an upload."""
+    async with trio(tmp_path, count=1) as cluster:
+        proposer = cluster.leader.proposer
+        await proposer.propose(SetSettings({"history_age_s": HOUR_S}))
+        await cluster.put("/before", b"precious")
+        await proposer.propose(Remove("/before"))
+        await proposer.propose(UploadBegin("/upload", HOUR_S * 1000))
+        yield cluster
+
+
+async def look(cluster: Trio, times: int = limits.CLOCK_LOOKS) -> Service:
+    """Some seconds pass."""
+    service = cluster.leader
+    for _ in range(times):
+        cluster.clock.advance(limits.CLOCK_LOOK_S)
+        await service.clockwatch.round()
+        await service.expiry.prune_history()
+        await service.expiry.end_uploads()
+    return service
+
+
+def error_ms(cluster: Trio) -> int:
+    """How far the time of the data is ahead of the clock."""
+    return cluster.machines["n1"].time_ms - cluster.clock.wall_ms()
+
+
+@pytest.mark.parametrize("restarts", [True, False])
+async def test_months_ahead_for_one_write(alone: Trio, restarts: bool) -> None:
+    alone.clock.set_wall(60 * DAY_MS)
+    await alone.put("/meanwhile", b"")
+    await look(alone)
+    alone.clock.set_wall(-60 * DAY_MS)
+    if restarts:
+        await alone.restart("n1")
+    assert (await alone.leader.cluster.status()).time_ahead_ms > 59 * DAY_MS
+    service = await look(alone)
+    assert (await service.cluster.status()).time_ahead_ms == 0
+    assert abs(error_ms(alone)) <= 1000
+    stat, _ = await alone.put("/after", b"")
+    assert stat.modified_ms == alone.clock.wall_ms()
+    await service.proposer.propose(Undelete("/before"))
+    assert service.reader.upload(2) is not None
+
+
+async def test_clocks_that_are_behind_until_they_are_mended_set_nothing_back(alone: Trio) -> None:
+    """As after the start of a machine without a battery, which has written all the time before. Leases end all the
+    same."""
+    proposer = alone.leader.proposer
+    for _ in range(60):
+        alone.clock.advance(DAY_MS / 1000)
+        stat, _ = await alone.put("/daily", b"")
+        await alone.put(f"/{stat.revision}", b"")
+    alone.clock.set_wall(-30 * DAY_MS)
+    await look(alone, 1)
+    await proposer.propose(LeaseAcquire("/job", "dead", 60_000))
+    alone.clock.advance(61)
+    await look(alone, 2 * limits.CLOCK_LOOKS)
+    assert error_ms(alone) > 29 * DAY_MS
+    assert (await proposer.propose(LeaseAcquire("/job", "next", 60_000))).lease is not None
+    alone.clock.set_wall(30 * DAY_MS)
+    await look(alone)
+    found = alone.leader.reader.stat("/daily", None)
+    assert found is not None
+    assert found.modified_ms == stat.modified_ms
+
+    alone.clock.set_wall(-30 * DAY_MS)  # and now they stay so
+    await look(alone)
+    alone.clock.advance(limits.CLOCK_SURE_S)
+    await look(alone)
+    assert error_ms(alone) <= 0
+
+
+async def test_hours_ahead_for_one_write_are_set_back_when_the_clock_has_held(alone: Trio) -> None:
+    alone.clock.set_wall(2 * HOUR_S * 1000)
+    await alone.put("/meanwhile", b"")
+    alone.clock.set_wall(-2 * HOUR_S * 1000)
+    await look(alone)
+    assert error_ms(alone) > HOUR_S * 1000
+    alone.clock.advance(limits.CLOCK_PROVED_S)
+    await look(alone)
+    assert error_ms(alone) <= 0
+
+
+async def test_ages_are_judged_when_a_clock_has_held_after_a_jump(alone: Trio) -> None:
+    """Where a node was down for two hours, say: this cannot be told from a wrong clock at once."""
+    alone.clock.set_wall(2 * HOUR_S * 1000)
+    service = await look(alone)
+    assert service.reader.upload(2) is not None
+    alone.clock.advance(limits.CLOCK_PROVED_S)
+    await look(alone)
+    assert service.reader.upload(2) is None
+    assert service.reader.removed("/", limit=10).entries == []
+
+
+async def test_a_lease_outlives_a_jump(alone: Trio) -> None:
+    proposer = alone.leader.proposer
+    taken = (await proposer.propose(LeaseAcquire("/job", "alive", 30_000))).lease
+    alone.clock.set_wall(60 * DAY_MS)
+    await alone.put("/f", b"")
+    await alone.put("/g", b"")
+    (lease,) = alone.leader.access.leases()
+    assert taken is not None
+    assert lease.expires_at_ms == taken.expires_at_ms + 60 * DAY_MS

@@ -1,0 +1,324 @@
+"""After a forget, the bytes leave every file of every member, wherever they were stored. The Raft log is not on a disk
+here: see tests/system/operations/test_erasure.py."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from blake3 import blake3
+
+from raftfs import errors, limits
+from raftfs.server.service import ReadOptions, WriteOptions
+from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.compose import Slice
+from raftfs.server.state import (
+    Append,
+    CommitFile,
+    Copy,
+    Forget,
+    Remove,
+    Rename,
+    SetSettings,
+    SnapshotCreate,
+    SnapshotDelete,
+    SwitchVersion,
+)
+from tests.support.byte_search import files_with
+from tests.support.three_services import GRACE_S, Trio, pieces, trio, until
+
+SECRET = secrets.token_hex(16).encode()
+LARGE = 100_000  # more than fits into the log
+
+
+@pytest_asyncio.fixture
+async def three(tmp_path: Path) -> AsyncIterator[Trio]:
+    async with trio(tmp_path) as cluster:
+        await cluster.leader.proposer.propose(SetSettings({"history_age_s": 10**6}))
+        yield cluster
+
+
+async def let_time_pass(three: Trio, names: list[str] | None = None) -> None:
+    """Run the periodic work until the members have nothing left to wait for."""
+    for _ in range(3):
+        three.clock.advance(max(limits.HISTORY_READ_S, GRACE_S) + 1)
+        await three.leader.expiry.prune_history()
+        await three.leader.eraser.round()
+        for name in names or three.names:
+            await three.services[name].collector.round()
+            await three.services[name].wiper.round()
+
+
+async def erasing(three: Trio) -> dict[str, str]:
+    status = await three.leader.cluster.status()
+    return {member.id: member.erasing for member in status.members if member.erasing is not None}
+
+
+async def forget(three: Trio, *revisions: int, path: str = "/f") -> None:
+    assert (await three.leader.proposer.propose(Forget(path, list(revisions)))).done
+
+
+async def put(three: Trio, data: bytes, **options) -> int:
+    return (await three.commit("/f", data, **options)).revision
+
+
+async def append(three: Trio, data: bytes, path: str = "/f") -> int:
+    return (await three.leader.uploads.put(Append(path, 0), Body(pieces(data), len(data)), WriteOptions())).revision
+
+
+async def overwrite(three: Trio, at: int, data: bytes) -> int:
+    parts = [Slice("/f", 0, at), data, Slice("/f", at + len(data))]
+    revision = (await three.leader.composer.compose(CommitFile("/f", 0), parts, WriteOptions())).revision
+    assert three.leader.reader.patched(three.leader.reader.open("/f").content) is not None
+    return revision
+
+
+async def fold(three: Trio) -> None:
+    await three.leader.folder.fold(three.leader.reader.open("/f").content, 30)
+
+
+Scene = Callable[[Trio], Awaitable[list[int]]]
+"""Stores the secret in versions of /f, and returns their revisions."""
+
+
+def replaced(size: int) -> Scene:
+    async def scene(three: Trio) -> list[int]:
+        wrong = await put(three, SECRET.ljust(size))
+        await put(three, b"ask Kim".ljust(size))
+        return [wrong]
+
+    return scene
+
+
+async def only_version(three: Trio) -> list[int]:
+    return [await put(three, SECRET.ljust(2000))]
+
+
+async def removed(three: Trio) -> list[int]:
+    wrong = await put(three, SECRET.ljust(2000))
+    await three.leader.proposer.propose(Remove("/f"))
+    return [wrong]
+
+
+async def metadata_in_stored_results(three: Trio) -> list[int]:
+    await three.put("/old", b"data", metadata={"password": SECRET.decode()}, write=WriteOptions(key="put"))
+    moved = await three.leader.proposer.write(Rename("/old", "/f"), WriteOptions(key="move"))
+    await put(three, b"other")
+    return [moved.stat.revision]
+
+
+async def small_append(three: Trio) -> list[int]:
+    await put(three, b"first line\n")
+    await append(three, b"second line\n")
+    return [await append(three, SECRET)]
+
+
+async def large_appends(three: Trio) -> list[int]:
+    await put(three, b"first line\n")
+    return [await append(three, SECRET + os.urandom(LARGE)) for _ in range(3)]
+
+
+async def compacted_append(three: Trio) -> list[int]:
+    """The secret shares a chunk with bytes that stay."""
+    await put(three, os.urandom(5000))
+    wrong = [await append(three, SECRET), await append(three, os.urandom(LARGE))]
+    await until(lambda: all(len(three.digests(name)) == 2 for name in three.names))
+    return wrong
+
+
+async def chunk_shared_with_a_fork(three: Trio) -> list[int]:
+    first = await put(three, os.urandom(5000))
+    await three.leader.proposer.propose(Copy("/f", "/copy"))
+    wrong = [first, await append(three, SECRET), await append(three, os.urandom(LARGE))]
+    await until(lambda: all(len(three.digests(name)) == 2 for name in three.names))
+    await append(three, b"its own end", "/copy")
+    await three.leader.proposer.propose(Rename("/copy", "/f", replace=True))
+    return wrong
+
+
+async def base_of_patches(three: Trio) -> list[int]:
+    wrong = await put(three, SECRET + os.urandom(LARGE))
+    await overwrite(three, 0, bytes(len(SECRET)))
+    await overwrite(three, 500, b"more")
+    return [wrong]
+
+
+async def base_of_an_old_patched_version(three: Trio) -> list[int]:
+    wrong = await base_of_patches(three)
+    await fold(three)
+    return wrong
+
+
+async def overwritten_patch(three: Trio) -> list[int]:
+    await put(three, os.urandom(LARGE))
+    wrong = await overwrite(three, 100, SECRET.ljust(300))
+    await overwrite(three, 50, bytes(400))
+    return [wrong]
+
+
+async def folded_patch(three: Trio) -> list[int]:
+    """An older version keeps the series alive, which the forgotten one has left."""
+    await put(three, os.urandom(LARGE))
+    await overwrite(three, 5000, b"harmless")
+    wrong = await overwrite(three, 100, SECRET)
+    await fold(three)
+    return [wrong]
+
+
+async def trimmed_and_quarantined(three: Trio) -> list[int]:
+    wrong = await replaced(LARGE)(three)
+    digest = blake3(SECRET.ljust(LARGE)).digest()
+    await until(lambda: all(digest in three.digests(name) for name in three.names))
+    three.stores["n2"].ask_for([digest])
+    assert three.stores["n2"].give_up([digest], lambda _: True)
+    three.chunk_file("n3", digest).write_bytes(SECRET)
+    assert not three.stores["n3"].confirm(digest)
+    return wrong
+
+
+SCENES: dict[str, Scene] = {"row": replaced(100), "pack": replaced(2000), "chunk": replaced(LARGE)} | {
+    scene.__name__: scene
+    for scene in (
+        only_version, removed, metadata_in_stored_results, small_append, large_appends, compacted_append,
+        chunk_shared_with_a_fork, base_of_patches, base_of_an_old_patched_version, overwritten_patch, folded_patch,
+        trimmed_and_quarantined,
+    )
+}  # fmt: skip
+
+
+async def versions(three: Trio, name: str) -> dict[int, bytes]:
+    """Return the bytes of each version in the history of /f."""
+    page = three.services[name].reader.history("/f", limit=100)
+    return {one.stat.revision: await three.read(name, "/f", ReadOptions(revision=one.at)) for one in page.entries}
+
+
+@pytest.mark.parametrize("scene", SCENES)
+async def test_the_bytes_leave_all_files_and_other_versions_stay(three: Trio, scene: str) -> None:
+    wrong = await SCENES[scene](three)
+    kept = {revision: data for revision, data in (await versions(three, "n1")).items() if revision not in wrong}
+    await forget(three, *wrong)
+    assert files_with(SECRET, three.folder)
+    assert (await erasing(three)).keys() == set(three.names)
+    await let_time_pass(three)
+    assert files_with(SECRET, three.folder) == []
+    assert await erasing(three) == {}
+    for name in three.names:
+        assert await versions(three, name) == kept
+
+
+async def test_a_slow_read_of_a_forgotten_append_never_gets_a_later_one(three: Trio) -> None:
+    (wrong,) = await small_append(three)
+    opened = await three.leader.files.open("/f", ReadOptions())
+    await forget(three, wrong)
+    await let_time_pass(three)
+    await append(three, bytes(len(SECRET)))
+    assert await three.read("n2", "/f") == b"first line\nsecond line\n" + bytes(len(SECRET))
+    with pytest.raises(errors.Pruned):
+        [piece async for piece in opened.read(0, opened.stat.size)]
+
+
+async def test_a_copy_keeps_its_bytes(three: Trio) -> None:
+    (wrong,) = await small_append(three)
+    await three.leader.proposer.propose(Copy("/f", "/copy"))
+    await forget(three, wrong)
+    await let_time_pass(three)
+    assert await erasing(three) == {}
+    assert await three.read("n3", "/copy") == b"first line\nsecond line\n" + SECRET
+
+
+async def test_a_snapshot_delays_the_erasure_and_the_status_says_so(three: Trio) -> None:
+    wrong = await only_version(three)
+    made = await three.leader.proposer.propose(SnapshotCreate("monday"))
+    await forget(three, *wrong)
+    await let_time_pass(three)
+    assert (await three.leader.cluster.status()).forgotten_in_snapshots == 1
+    assert SECRET in await three.read("n2", "/f", ReadOptions(revision=made.revision))
+    await three.leader.proposer.propose(SnapshotDelete("monday"))
+    await three.leader.wiper.round()
+    assert "n1" in await erasing(three)
+    await let_time_pass(three)
+    assert files_with(SECRET, three.folder) == []
+    assert ((await three.leader.cluster.status()).forgotten_in_snapshots, await erasing(three)) == (0, {})
+
+
+async def test_an_absent_member_is_unfinished_until_it_is_back(three: Trio) -> None:
+    wrong = await only_version(three)
+    async with three.without("n3"):
+        await forget(three, *wrong)
+        await let_time_pass(three, ["n1", "n2"])
+        assert {path.parts[0] for path in files_with(SECRET, three.folder)} == {"n3"}
+        assert (await erasing(three)).keys() == {"n3"}
+    await three.restart("n3")
+    assert (await erasing(three)).keys() == {"n3"}
+    await let_time_pass(three)
+    assert files_with(SECRET, three.folder) == []
+    await three.restart("n3")
+    assert await erasing(three) == {}
+    async with three.without("n3"):
+        assert await erasing(three) == {}
+
+
+async def test_a_folder_of_damaged_files_is_kept_and_blocks_the_end(three: Trio) -> None:
+    (three.folder / "n2" / "damaged-20260101T000000Z").mkdir()
+    await forget(three, *await only_version(three))
+    await let_time_pass(three)
+    (member,) = (one for one in (await three.leader.cluster.status()).members if one.erasing)
+    assert (member.id, member.erasure_blocked, "damaged-20260101T000000Z" in member.erasing) == ("n2", True, True)
+    (three.folder / "n2" / "damaged-20260101T000000Z").rmdir()
+    await three.services["n2"].wiper.round()
+    assert await erasing(three) == {}
+
+
+async def set_free(three: Trio, free_bytes: int) -> None:
+    for name in three.names:
+        three.volumes[name].free_bytes = free_bytes
+        three.spaces[name].measure()
+    await three.leader.capacity.round()
+
+
+async def test_full_disks_delay_only_what_needs_a_new_chunk(three: Trio) -> None:
+    other = secrets.token_hex(16).encode()
+    small = (await three.commit("/small", other.ljust(2000))).revision
+    wrong = await base_of_patches(three)
+    await set_free(three, 2**20)
+    await forget(three, *wrong)
+    await forget(three, small, path="/small")
+    await let_time_pass(three)
+    assert files_with(other, three.folder) == []
+    assert "cannot rewrite" in (await erasing(three))[three.log.leader]
+    await set_free(three, 2**40)
+    await let_time_pass(three)
+    assert (files_with(SECRET, three.folder), await erasing(three)) == ([], {})
+
+
+async def test_many_forgets_are_one_batch(three: Trio) -> None:
+    await forget(three, *[await put(three, SECRET.ljust(300 + number)) for number in range(50)])
+    three.clock.advance(limits.HISTORY_READ_S + 1)
+    await three.leader.expiry.prune_history()
+    entries = len(three.log.entries)
+    await let_time_pass(three)
+    assert (len(three.log.entries), files_with(SECRET, three.folder)) == (entries + 1, [])
+
+
+async def test_a_cluster_that_never_forgets_does_nothing(three: Trio) -> None:
+    await put(three, SECRET.ljust(2000))
+    entries = len(three.log.entries)
+    await let_time_pass(three)
+    assert (len(three.log.entries), await erasing(three)) == (entries, {})
+    assert not list(three.folder.glob("*/wiped"))
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_what_format_4_forgot_is_erased_after_the_switch(tmp_path: Path, is_deleted: bool) -> None:
+    async with trio(tmp_path, version=4) as three:
+        await forget(three, *await replaced(2000)(three))
+        if is_deleted:
+            await let_time_pass(three)
+        assert files_with(SECRET, three.folder)
+        await three.leader.proposer.propose(SwitchVersion(4, 5))
+        await let_time_pass(three)
+        assert (files_with(SECRET, three.folder), await erasing(three)) == ([], {})

@@ -1,0 +1,137 @@
+"""Long reads work in bounded steps, stop when they are cancelled, and keep their revision."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import threading
+from contextlib import aclosing
+from pathlib import Path
+
+import pytest
+from blake3 import blake3
+
+from raftfs import errors, limits
+from raftfs.server.service import ReadOptions, WriteOptions
+from raftfs.server.service.files.compose import Slice
+from raftfs.server.state import CommitFile, Reader, SetSettings, SnapshotCreate
+from tests.server.service.placed_chunks import place
+from tests.support.three_services import LINEAR, Trio, trio, until
+
+CHUNK = limits.CHUNK_BYTES
+
+
+async def prune(three: Trio) -> None:
+    await three.leader.proposer.propose(SetSettings({"history_age_s": 0}))
+    await three.leader.expiry.prune_history()
+
+
+async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Trio) -> None:
+    chunks = limits.EXPORT_HASHED_BYTES_MAX // CHUNK + 3
+    data, parts = bytearray(chunks * CHUNK), list[Slice | bytes]()
+    await three.put("/f", bytes(data))
+    for number in range(chunks):  # over equal chunks, patches that are equal, or differ only in place or in content
+        start, at, new = number * CHUNK, number * CHUNK + 1 + number % 2, bytes([1 + number % 3])
+        data[at : at + 1] = new
+        parts += [Slice("/f", start, at - start), new, Slice("/f", at + 1, start + CHUNK - at - 1)]
+    await three.leader.composer.compose(CommitFile("/f", 0), parts, WriteOptions())
+    assert three.leader.reader.patched(three.leader.reader.open("/f").content) is not None
+
+    files = three.leader.files
+    first, _ = await files.export("/f", LINEAR, limit=100, cursor=None, since=None)
+    second, _ = await files.export("/f", LINEAR, limit=100, cursor=first.next, since=None)
+    assert sum(chunk.length for chunk in first.entries[0].chunks) == limits.EXPORT_HASHED_BYTES_MAX
+    assert second.next is None
+    found = [chunk.digest for page in (first, second) for chunk in page.entries[0].chunks]
+    assert found == [blake3(data[at : at + CHUNK]).digest() for at in range(0, len(data), CHUNK)]
+    assert await three.read("n1", "/f") == data, "its patches are looked up in several steps"
+
+
+@pytest.mark.parametrize("read", ["list", "history", "removed"])
+async def test_a_cancelled_read_frees_the_reader_thread(three: Trio, read: str) -> None:
+    await three.put("/f", b"")
+    await three.leader.files.remove("/f", kind="any", recursive=False, if_match=None, write=WriteOptions())
+    began, test_ended = threading.Event(), threading.Event()
+
+    def endless(reader: Reader) -> None:
+        began.set()
+        while not test_ended.is_set():
+            getattr(reader, read)("/", limit=10)
+
+    running = asyncio.create_task(three.leader.files.query("/", LINEAR, endless))
+    try:
+        await until(began.is_set)
+        running.cancel()
+        await three.put("/new", b"")
+        page, _ = await three.leader.files.query("/", LINEAR, lambda reader: reader.list("/", limit=10))
+        assert [entry.path for entry in page.entries] == ["/new"]
+    finally:
+        test_ended.set()
+
+
+async def test_a_list_that_makes_progress_keeps_its_revision(three: Trio) -> None:
+    for name in "abc":
+        first, _ = await three.put(f"/{name}", b"old")
+
+    async def page(cursor: str | None) -> tuple[int, str | None]:
+        files = three.services["n2"].files
+        found, _ = await files.query(
+            "/", LINEAR, lambda reader: reader.list("/", limit=1, cursor=cursor), cursor=cursor
+        )
+        return found.entries[0].size, found.next
+
+    _, cursor = await page((await page(None))[1])
+    await three.put("/c", b"longer")
+    await prune(three)
+    assert await page(cursor) == (3, None)
+    await prune(three)
+    with pytest.raises(errors.Pruned):
+        await three.read("n1", "/c", ReadOptions(revision=first.revision))
+
+
+async def test_a_hold_survives_an_election_and_ends_with_its_node(three: Trio) -> None:
+    old, _ = await three.put("/f", b"old")
+    then = ReadOptions(revision=old.revision)
+    with three.services["n3"].files.holds.download(old.revision, "archive"):
+        await three.put("/f", b"new")
+        await prune(three)
+        three.network.down.add("n3")
+        three.log.lead("n2")
+        await prune(three)
+        assert await three.read("n2", "/f", then) == b"old"
+        three.clock.advance(limits.HOLD_GRACE_S + 1)
+        await prune(three)
+        with pytest.raises(errors.Pruned):
+            await three.read("n2", "/f", then)
+
+
+async def test_holds_do_not_count_as_snapshots(three: Trio) -> None:
+    old, _ = await three.put("/f", b"old")
+    for number in range(limits.SNAPSHOTS_MAX - 1):
+        await three.leader.proposer.propose(SnapshotCreate(str(number), 0, None))
+    with three.leader.files.holds.download(old.revision, "archive"):
+        new, _ = await three.put("/f", b"new")
+        await prune(three)
+        await three.leader.proposer.propose(SnapshotCreate("last", 0, None))
+        with three.leader.files.holds.download(new.revision, "archive"):
+            await three.put("/f", b"newest")
+            await prune(three)
+            found = [await three.read("n1", "/f", ReadOptions(revision=one.revision)) for one in (old, new)]
+            assert found == [b"old", b"new"]
+
+
+async def test_a_slow_download_keeps_its_chunks_on_other_members(tmp_path: Path) -> None:
+    data = random.Random(0).randbytes(6 * CHUNK)
+    async with trio(tmp_path, 4) as four:
+        await place(four, "n1 n2 n3", "n1 n2 n3")
+        await four.put("/f", data)
+        opened = await four.services["n4"].files.open("/f", LINEAR)
+        async with aclosing(opened.read(0, len(data))) as pieces:
+            first = await anext(pieces)
+            await four.put("/f", b"replaced")
+            await prune(four)
+            await four.collect_everything()
+            assert first + b"".join([piece async for piece in pieces]) == data
+        await prune(four)
+        await four.collect_everything()
+        assert four.digests("n1") == set()

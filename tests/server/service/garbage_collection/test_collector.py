@@ -1,0 +1,159 @@
+"""Unneeded chunks are deleted; those that an upload has just put, or that a client still reads, stay."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+from contextlib import aclosing, suppress
+from pathlib import Path
+
+import pytest
+
+from raftfs import errors, limits
+from raftfs.server.chunks import ChunkStore, hash_chunk
+from raftfs.server.chunks.store import Data
+from raftfs.server.service import WriteOptions
+from tests.support.three_services import GRACE_S, LINEAR, Trio, trio, until
+
+EPOCHS = 10
+
+
+class Forgetful(ChunkStore):
+    """A planted fault: what was known to be unneeded counts as such although it was put again."""
+
+    def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:
+        noted = self._unreferenced[digest[0]].copy()
+        try:
+            return super().put(digest, data, verified=verified)
+        finally:
+            self._unreferenced[digest[0]] = noted
+
+
+async def _break_off(three: Trio, data: bytes) -> None:
+    """An upload that leaves its chunks behind."""
+    with suppress(errors.DigestMismatch):
+        await three.put("/never", data, sha256=bytes(32))
+
+
+async def _pass_time(three: Trio, seconds: float, rng: random.Random) -> None:
+    """Every node collects now and then meanwhile."""
+    while seconds > 0:
+        await three.services[rng.choice(three.names)].collector.round()
+        step_s = min(seconds, GRACE_S * rng.random() / 3)
+        three.clock.advance(step_s)
+        seconds -= step_s
+
+
+async def _race(three: Trio, path: str, rng: random.Random) -> bytes:
+    """Upload what was uploaded before and is about to be deleted; the peers have it again, and their answers are on
+    their way for almost half the grace. Returns the digest."""
+    data = rng.randbytes(limits.INLINE_BYTES_MAX + 1)
+    await _break_off(three, data)
+    await _pass_time(three, GRACE_S * rng.uniform(0.5, 1.5), rng)
+    peers = [name for name in three.names if name != three.log.leader]
+    done = three.network.done.copy()
+    for peer in peers:
+        three.network.block(peer, "chunk.put", done=True)
+    uploads = [asyncio.create_task(three.put(path, data)), asyncio.create_task(_break_off(three, data))]
+    await until(lambda: all(three.network.done[peer, "chunk.put"] >= done[peer, "chunk.put"] + 2 for peer in peers))
+    await _pass_time(three, GRACE_S * rng.uniform(0.2, 0.45), rng)
+    for peer in peers:
+        three.network.unblock(peer, "chunk.put")
+    await asyncio.gather(*uploads)
+    return hash_chunk(data)
+
+
+def _copies(three: Trio, digest: bytes) -> int:
+    return sum(store.has(digest) for store in three.stores.values())
+
+
+async def test_small_contents_that_come_together_are_spared(three: Trio) -> None:
+    """They were about to be deleted, and the answers of the peers are on their way for almost half the grace."""
+    contents = [b"1", b"2", b"3"]
+    name = "a-name-that-nobody-can-guess"
+    await three.leader.uploads.stage_many(name, "/f", contents, WriteOptions())
+    await three.leader.uploads.end(name, WriteOptions())
+    for seconds in (0, 0.9 * GRACE_S):
+        three.clock.advance(seconds)
+        for service in three.services.values():
+            await service.collector.round()
+    for peer in ("n2", "n3"):
+        three.network.block(peer, "chunk.puts", done=True)
+    done = three.network.done.copy()
+    again = asyncio.create_task(three.leader.uploads.stage_many(name, "/f", contents, WriteOptions()))
+    await until(lambda: all(three.network.done[peer, "chunk.puts"] > done[peer, "chunk.puts"] for peer in ("n2", "n3")))
+    three.clock.advance(0.45 * GRACE_S)
+    for service in three.services.values():
+        await service.collector.round()
+    for peer in ("n2", "n3"):
+        three.network.unblock(peer, "chunk.puts")
+    await again
+    await three.collect_everything()
+    assert [_copies(three, hash_chunk(data)) for data in contents] == [3, 3, 3]
+
+
+async def test_the_longest_grace_period_counts_for_all(three: Trio) -> None:
+    """The leader relies on its own, and its peers have to keep what it counts on."""
+    three.settings["chunk_grace_s"] = 1.0
+    collector = (await three.restart("n2")).collector
+    await _break_off(three, os.urandom(limits.INLINE_BYTES_MAX + 1))
+    await until(lambda: len(three.digests("n2")) == 1)
+    await collector.round()
+    three.clock.advance(GRACE_S / 2)
+    await collector.round()
+    assert len(three.digests("n2")) == 1
+    three.network.down.add("n1")
+    three.clock.advance(GRACE_S)
+    with pytest.raises(errors.Unavailable):
+        await collector.round()
+    three.network.down.clear()
+    await collector.round()
+    assert not three.digests("n2")
+
+
+async def test_uploads_race_the_deletion_of_the_same_content(three: Trio) -> None:
+    seed = random.randrange(2**32)
+    print(f"seed {seed}")
+    rng = random.Random(seed)
+    digests = []
+    for epoch in range(EPOCHS):
+        three.log.lead(rng.choice(three.names))
+        digests.append(await _race(three, f"/{epoch}", rng))
+        assert _copies(three, digests[-1]) == 3
+    await three.collect_everything()
+    assert [three.digests(name) for name in three.names] == [set(digests)] * 3
+
+
+async def test_the_race_finds_a_store_that_forgets_what_was_put_again(tmp_path: Path) -> None:
+    async with trio(tmp_path, store=Forgetful) as three:
+        rng = random.Random(1)
+        while _copies(three, await _race(three, "/f", rng)) == 3:
+            pass
+
+
+async def test_a_slow_reader_keeps_its_chunks_when_history_lets_go_of_them(three: Trio) -> None:
+    data = os.urandom(2 * limits.CHUNK_BYTES)
+    await three.put("/f", data)
+    store = three.stores["n1"]
+    opened = await three.leader.files.open("/f", LINEAR)
+    async with aclosing(opened.read(0, len(data))) as stream:
+        got = [await anext(stream)]
+        for _ in range(2):
+            store.collect(lambda _: set(), lambda _: False, store.clock())
+        got += [piece async for piece in stream]
+    assert b"".join(got) == data
+    assert store.collect(lambda _: set(), lambda _: False, store.clock()).deleted == 2
+
+
+async def test_nothing_is_collected_by_a_node_that_may_lag(three: Trio) -> None:
+    """It acknowledged a chunk, was cut off before it learned of the file, and stays so for longer than the grace."""
+    await three.put("/f", os.urandom(limits.INLINE_BYTES_MAX + 1))
+    data = os.urandom(1000)
+    three.stores["n3"].put(hash_chunk(data), data)
+    await three.services["n3"].collector.round()
+    three.network.down.add("n3")
+    three.clock.advance(GRACE_S + 1)
+    with pytest.raises(errors.Unavailable):
+        await three.services["n3"].collector.round()
+    assert three.stores["n3"].has(hash_chunk(data))

@@ -1,0 +1,37 @@
+"""Chunks on some of the members of a ``Trio``: tables of holders, and files whose chunks are where a test says."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import count
+
+from raftfs.server.chunks import FOLDERS, hash_chunk
+from raftfs.server.state import ChunkRef, CommitFile, Place, UploadBegin, UploadChunk
+from tests.support.three_services import Trio
+
+HALF = FOLDERS // 2
+
+
+def data_in(half: int, number: int = 0) -> bytes:
+    """Some bytes whose chunk is in the lower (0) or the upper (1) half of the slots."""
+    found = (b"%d %d" % (number, n) * 1000 for n in count())
+    return next(data for data in found if hash_chunk(data)[0] // HALF == half)
+
+
+async def place(cluster: Trio, lower: str, upper: str, *, copies: int = 3, leaving: str = "") -> None:
+    """Set a table: who holds the lower half of the slots, and who the upper one."""
+    present = cluster.leader.reader.placement().number
+    slots = [lower.split()] * HALF + [upper.split()] * HALF
+    await cluster.leader.proposer.propose(Place(present, copies, slots, leaving.split()))
+
+
+async def store_on(cluster: Trio, members: Iterable[str], path: str, data: bytes) -> bytes:
+    """Store a file of one chunk, which only these members have. Returns its digest."""
+    digest, propose = hash_chunk(data), cluster.leader.proposer.propose
+    for name in members:
+        cluster.stores[name].put(digest, data)
+    upload = (await propose(UploadBegin(path, 60_000))).upload
+    assert upload is not None
+    await propose(UploadChunk(upload.id, 0, ChunkRef(digest, len(data)), sorted(members)))
+    await propose(CommitFile(path, len(data), upload=upload.id))
+    return digest

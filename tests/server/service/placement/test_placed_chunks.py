@@ -1,0 +1,301 @@
+"""Chunks that only some of the members hold: five members, three copies."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Iterable
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+
+from raftfs import errors, limits
+from raftfs.server.chunks import hash_chunk
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.files.body import Body
+from raftfs.server.service.lru import RecentChunks
+from raftfs.server.state import Append, Place
+from raftfs.server.state.commands import CommitFile, Copy
+from tests.support.three_services import LINEAR, Trio, only, trio, until
+
+BIG = os.urandom(limits.CHUNK_BYTES + 1)
+
+
+async def place(five: Trio, slots: Iterable[list[str]], *, copies: int = 3, leaving: Iterable[str] = ()) -> None:
+    present = five.leader.reader.placement().number
+    await five.leader.proposer.propose(Place(present, copies, [*slots], [*leaving]))
+
+
+async def place_evenly(five: Trio) -> None:
+    await place(five, ([five.names[(slot + n) % 5] for n in range(3)] for slot in range(256)))
+
+
+def members_with(five: Trio, digest: bytes) -> set[str]:
+    return {name for name in five.names if five.stores[name].has(digest)}
+
+
+def holders(five: Trio, digest: bytes) -> frozenset[str]:
+    found = five.leader.reader.placement().holders(digest)
+    assert found is not None
+    return found
+
+
+def digests(five: Trio) -> set[bytes]:
+    return {ref.digest for ref in five.leader.reader.chunks(b"", 1000)}
+
+
+@pytest_asyncio.fixture
+async def five(tmp_path: Path) -> AsyncIterator[Trio]:
+    async with trio(tmp_path, 5) as cluster:
+        await place_evenly(cluster)
+        for service in cluster.services.values():
+            service.replicas.putter.fitness.silence_s = 60.0
+        yield cluster
+
+
+async def test_chunks_go_to_their_holders_alone_and_every_node_reads_them(five: Trio) -> None:
+    body = os.urandom(12 * limits.CHUNK_BYTES + 5)
+    await five.put("/f", body)
+    assert len(digests(five)) == 13
+    for digest in digests(five):
+        assert members_with(five, digest) == holders(five, digest)
+    for name in five.names:
+        assert await five.read(name, "/f") == body
+    for digest in digests(five):
+        assert members_with(five, digest) == holders(five, digest), "a read stores nothing where it is not due"
+
+
+async def test_a_group_does_not_wait_for_chunks_that_go_elsewhere(five: Trio) -> None:
+    """The first chunks of a body are durable soon, although no member gets as many as a group has."""
+    more = asyncio.Event()
+    count = limits.GROUP_CHUNKS_MAX
+
+    async def body() -> AsyncIterator[bytes]:
+        yield os.urandom(count * limits.CHUNK_BYTES)
+        await more.wait()
+        yield b"the end"
+
+    began_s = asyncio.get_running_loop().time()
+    put = asyncio.create_task(five.put("/f", body(), size=count * limits.CHUNK_BYTES + 7))
+    await until(lambda: len(digests(five)) == count)
+    assert sum(five.network.requests[name, "chunk.end"] for name in five.names) > 0
+    assert asyncio.get_running_loop().time() - began_s < 100 * limits.GROUP_S_MAX
+    more.set()
+    await put
+
+
+async def test_a_substitute_takes_the_place_of_a_holder_that_is_down(five: Trio) -> None:
+    data = _held_by_others(five, "n1")
+    down = min(holders(five, hash_chunk(data)))
+    async with five.without(down):
+        await five.put("/f", data)
+    has = members_with(five, hash_chunk(data))
+    assert len(has) == 3
+    assert down not in has
+
+
+async def test_a_silent_holder_is_replaced_and_then_passed_over(five: Trio) -> None:
+    data = _held_by_others(five, "n1")
+    silent, *_ = sorted(holders(five, hash_chunk(data)))
+    five.leader.replicas.putter.fitness.silence_s = limits.CHUNK_SILENCE_S_MAX
+    for kind in ("chunk.put", "chunk.add"):
+        five.network.block(silent, kind)
+    await five.put("/f", data)
+    assert len(members_with(five, hash_chunk(data))) >= 2
+    asked = five.network.requests[silent, "chunk.put"]
+    more = _held_by_others(five, "n1", beside=silent)
+    await five.put("/g", more)
+    assert len(members_with(five, hash_chunk(more))) == 3
+    assert five.network.requests[silent, "chunk.put"] == asked, "others take the chunks now"
+    for kind in ("chunk.put", "chunk.add"):
+        five.network.unblock(silent, kind)
+
+
+async def test_copies_that_did_not_come_are_made_up_for(five: Trio) -> None:
+    """A holder is cut off after two others have the chunk: the write goes on, and another member gets the copy."""
+    data = _held_by_others(five, "n1")
+    lost = min(holders(five, hash_chunk(data)))
+    five.network.block(lost, "chunk.put")
+    five.leader.replicas.putter.fitness.silence_s = 0.1
+    five.leader.short_chunks.wait_s = 0.0
+    await five.put("/f", data)
+    assert len(members_with(five, hash_chunk(data))) == 2
+    five.network.down.add(lost)
+    five.network.unblock(lost, "chunk.put")
+    await until(lambda: len(five.leader.short_chunks) == 1)
+    await five.leader.short_chunks.round()
+    assert len(members_with(five, hash_chunk(data)) - {lost}) == 3
+    assert not five.leader.short_chunks
+
+
+async def test_two_silent_holders_do_not_end_a_write(five: Trio) -> None:
+    data = _held_by_others(five, "n1")
+    silent = sorted(holders(five, hash_chunk(data)))[:2]
+    five.leader.replicas.putter.fitness.silence_s = limits.CHUNK_SILENCE_S_MAX
+    for name in silent:
+        five.network.block(name, "chunk.put")
+    await five.put("/f", data)
+    assert len(members_with(five, hash_chunk(data)) - {*silent}) >= 2
+    for name in silent:
+        five.network.unblock(name, "chunk.put")
+
+
+async def test_a_full_holder_is_replaced(five: Trio) -> None:
+    data = _held_by_others(five, "n1")
+    full = min(holders(five, hash_chunk(data)))
+    five.volumes[full].free_bytes = 0
+    five.spaces[full].measure()
+    await five.put("/f", data)
+    has = members_with(five, hash_chunk(data))
+    assert len(has) == 3
+    assert full not in has
+
+
+async def test_new_bytes_are_taken_while_two_members_have_room(five: Trio) -> None:
+    """A full disk keeps taking entries of the log, until half of its reserve is used."""
+    for service in five.services.values():
+        await service.capacity.round()
+
+    async def fill(*names: str, left: float) -> None:
+        for name in names:
+            five.volumes[name].free_bytes = round((left - 1) * five.spaces[name].reserve_bytes)
+            five.spaces[name].measure()
+        await five.leader.capacity.round()
+
+    await fill("n1", "n2", "n3", left=0.9)
+    assert five.log.leader == "n1", "it has room for the log"
+    data = os.urandom(limits.CHUNK_BYTES)
+    await five.put("/f", data)
+    assert members_with(five, hash_chunk(data)) == {"n4", "n5"}
+    await fill("n2", "n3", left=0.4)
+    await five.put("/g", b"a majority has room for this")
+    await fill("n1", left=0.4)
+    await five.leader.capacity.round()  # another one leads now
+    with pytest.raises(errors.StorageFull):
+        await five.put("/h", b"no majority has")
+
+
+async def test_new_bytes_are_refused_if_one_member_alone_has_room(five: Trio) -> None:
+    for name in five.names[1:]:
+        five.volumes[name].free_bytes = five.spaces[name].reserve_bytes
+        five.spaces[name].measure()
+    await five.leader.capacity.round()
+    with pytest.raises(errors.StorageFull):
+        await five.put("/f", BIG)
+
+
+async def test_all_holders_confirm_a_write_that_asks_for_it(five: Trio) -> None:
+    """A member that holds nothing of the file is not waited for, and a holder without its chunk is."""
+    data = _held_by_others(five, "n1")
+    lacking = min(holders(five, hash_chunk(data)))
+    async with five.without(lacking):
+        await five.put("/f", data)
+    five.log.catch_up(lacking)
+    write = WriteOptions(ack="all", key="k", timeout_s=0.3)
+    with pytest.raises(errors.Unavailable, match=f"{lacking} did not confirm"):
+        await five.leader.proposer.write(Copy("/f", "/g"), write)
+    five.stores[lacking].put(hash_chunk(data), data)
+    assert (await five.leader.proposer.write(Copy("/f", "/g"), write)).replayed
+    await five.put("/new", BIG, write=WriteOptions(ack="all"))
+    for digest in digests(five) - {hash_chunk(data)}:
+        assert members_with(five, digest) == holders(five, digest)
+
+
+async def test_a_chunk_is_put_again_if_the_table_changes_before_the_log_refers_to_it(five: Trio) -> None:
+    """The second chunk waits for the first one. Meanwhile, one of the two members that took it begins to leave. The
+    third one has copies enough, and has to wait for the second."""
+    chunks = [_chunk_of(five, {"n1", *more}) for more in (("n2", "n3"), ("n4", "n5"))]
+    chunks.append(_chunk_of(five, {"n3", "n4", "n5"}))
+    blocked = [(name, kind) for name in ("n1", "n2") for kind in ("chunk.add", "chunk.put")]
+    for name, kind in blocked:
+        five.network.block(name, kind)
+    five.log.lead("n5")
+    put = asyncio.create_task(five.put("/f", b"".join(chunks)))
+    await until(lambda: all(len(members_with(five, hash_chunk(data))) >= 2 for data in chunks[1:]))
+    await place(five, [["n1", "n2", "n3"]] * 256, leaving=["n5"])
+    for name, kind in blocked[2:]:
+        five.network.unblock(name, kind)
+    await until(lambda: {"n2", "n3"} <= members_with(five, hash_chunk(chunks[1])))
+    for name, kind in blocked[:2]:
+        five.network.unblock(name, kind)
+    await put
+    assert await five.read("n1", "/f") == b"".join(chunks)
+
+
+async def test_bytes_of_short_chunks_are_read_back_from_other_members(five: Trio) -> None:
+    """An upload in pieces of which the leader holds few."""
+    pieces = [os.urandom(40_000) for _ in range(12)]
+    offset, name = 0, "n" * 32
+    for piece in pieces:
+        body = Body(piece, len(piece), start=offset)
+        offset += len(piece)
+        last = offset == sum(map(len, pieces))
+        await five.leader.uploads.put(CommitFile("/f", 0), body, WriteOptions(), name=name, more=not last)
+    assert await five.read("n1", "/f") == b"".join(pieces)
+
+
+async def test_appended_bytes_become_a_chunk_on_as_many_members_as_the_table_says(five: Trio) -> None:
+    line = os.urandom(limits.INLINE_BYTES_MAX)
+    for _ in range(limits.SEALED_BYTES_MIN // len(line)):
+        await five.leader.uploads.put(Append("/log", 0), Body(line, len(line)), WriteOptions())
+    await until(lambda: len(digests(five)) == 1)
+    assert members_with(five, only(digests(five))) == holders(five, only(digests(five)))
+
+
+async def test_a_small_part_of_a_chunk_comes_without_the_rest(five: Trio) -> None:
+    data = _held_by_others(five, "n1")
+    await five.put("/f", data)
+    service = five.services["n1"]
+    opened = await service.files.open("/f", LINEAR)
+
+    async def read(start: int) -> bytes:
+        return b"".join([piece async for piece in opened.read(start, start + 4096)])
+
+    assert await read(10_000) == data[10_000:14_096]
+    assert service.replicas.counters.fetched == 0
+    for start in (20_000, 30_000, 40_000):
+        assert await read(start) == data[start : start + 4096]
+    assert service.replicas.counters.fetched == 1, "the next part brings all of it, into memory"
+
+
+async def test_a_read_does_not_wait_for_a_silent_holder(five: Trio) -> None:
+    """Another one is asked after a moment, and the silent one comes last from then on."""
+    data = _chunk_of(five, {"n2", "n3", "n4"})
+    await five.put("/f", data)
+    service = five.services["n1"]
+    service.replicas.putter.fitness.silence_s = 0.1
+    first = service.replicas.fetcher.in_turn(hash_chunk(data))[-1]
+    five.network.block(first, "chunk.get")
+    assert await five.read("n1", "/f") == data
+    assert service.replicas.putter.fitness.late() == {first}
+    assert service.replicas.fetcher.in_turn(hash_chunk(data))[0] == first
+    five.network.unblock(first, "chunk.get")
+
+
+def test_the_memory_for_chunks_of_others_is_bounded() -> None:
+    """The chunk that was used longest ago goes first."""
+    recent = RecentChunks(10)
+    for name in (b"a", b"b"):
+        recent.add(name, name * 4)
+    assert recent.get(b"a") == b"aaaa"
+    recent.add(b"c", b"cccc")
+    recent.add(b"d", b"too long for it")
+    assert [recent.get(name) for name in (b"a", b"b", b"c", b"d")] == [b"aaaa", None, b"cccc", None]
+
+
+def _chunk_of(five: Trio, members: set[str]) -> bytes:
+    """Return the bytes of a whole chunk that these members hold."""
+    while True:
+        data = os.urandom(limits.CHUNK_BYTES)
+        if holders(five, hash_chunk(data)) == members:
+            return data
+
+
+def _held_by_others(five: Trio, name: str, beside: str = "") -> bytes:
+    """Return the bytes of one chunk that ``name`` does not hold, and ``beside`` does."""
+    while True:
+        data = os.urandom(limits.INLINE_BYTES_MAX * 4)
+        found = holders(five, hash_chunk(data))
+        if name not in found and (not beside or beside in found):
+            return data

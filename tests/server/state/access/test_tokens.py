@@ -1,0 +1,100 @@
+"""Who is let in is part of the state, and what is done on behalf of somebody counts only as long as he is."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftfs import limits
+from raftfs.server.state import Code, Command, Grant, MakeDirectory, Token, TokenCreate, TokenRevoke
+from tests.server.state.driver import Driver
+
+DIGEST = bytes(range(32))
+WRITER = [Grant("writer", "/ci")]
+
+
+def _create(driver: Driver, command: TokenCreate) -> Token:
+    assert driver.do(command).code is Code.CREATED
+    found = driver.reader.token(name=command.name)
+    assert found is not None
+    return found
+
+
+def test_a_token_is_found_by_its_digest_and_by_its_name(driver: Driver) -> None:
+    token = _create(driver, TokenCreate("ci", WRITER, DIGEST, requests_per_s=5))
+    assert token == driver.reader.token(digest=DIGEST)
+    assert (token.grants, token.expires_at_ms, token.requests_per_s) == (WRITER, None, 5)
+    assert driver.reader.token(digest=bytes(32)) is None
+    assert driver.machine.revision == 0
+
+
+def test_certificates_have_no_digest(driver: Driver) -> None:
+    for name in ("alice", "bob"):
+        assert _create(driver, TokenCreate(name, WRITER)).digest is None
+    assert [token.name for token in driver.reader.tokens()] == ["alice", "bob"]
+
+
+def test_what_a_revoked_token_asks_for_is_refused_from_the_next_command_on(driver: Driver) -> None:
+    token = _create(driver, TokenCreate("ci", WRITER, DIGEST))
+    assert driver.do(MakeDirectory("/a"), token=token.id).code is Code.CREATED
+    assert driver.do(TokenRevoke("ci")).code is Code.OK
+    refused = driver.do(MakeDirectory("/b"), token=token.id)
+    assert refused.code is Code.NOT_ALLOWED
+    assert driver.reader.stat("/b") is None
+    assert not driver.reader.is_token_valid(token.id, 0)
+
+
+def test_an_id_is_never_given_again(driver: Driver) -> None:
+    first = _create(driver, TokenCreate("ci", WRITER, DIGEST))
+    driver.do(TokenRevoke("ci"))
+    driver.reopen()
+    assert _create(driver, TokenCreate("ci", WRITER, DIGEST)).id > first.id
+    assert driver.do(MakeDirectory("/a"), token=first.id).code is Code.NOT_ALLOWED
+
+
+def test_a_refusal_for_want_of_a_token_is_not_remembered_under_the_key(driver: Driver) -> None:
+    token = _create(driver, TokenCreate("ci", WRITER, DIGEST))
+    driver.do(TokenRevoke("ci"))
+    assert driver.do(MakeDirectory("/a"), key="k", token=token.id).code is Code.NOT_ALLOWED
+    assert driver.do(MakeDirectory("/a"), key="k").code is Code.CREATED
+    assert driver.do(MakeDirectory("/a"), key="k", token=token.id).code is Code.NOT_ALLOWED
+
+
+def test_a_token_ends_by_the_clock_of_the_state(driver: Driver) -> None:
+    driver.do(TokenCreate("ci", WRITER, DIGEST, expires_ms=1_000), at_ms=10_000)
+    (token,) = driver.reader.tokens()
+    assert token.expires_at_ms == 11_000
+    assert driver.do(MakeDirectory("/a"), token=token.id, at_ms=10_999).code is Code.CREATED
+    assert driver.do(MakeDirectory("/b"), token=token.id, at_ms=11_000).code is Code.NOT_ALLOWED
+    # Its name and its digest are free then, and it goes when another one is made.
+    driver.do(TokenCreate("other", WRITER, DIGEST), at_ms=11_001)
+    assert [one.name for one in driver.reader.tokens()] == ["other"]
+
+
+def test_the_same_again_is_no_change(driver: Driver) -> None:
+    token = _create(driver, TokenCreate("ci", WRITER, DIGEST))
+    assert driver.do(TokenCreate("ci", WRITER, DIGEST)).code is Code.OK
+    assert driver.reader.tokens() == [token]
+
+
+@pytest.mark.parametrize(
+    ("command", "code"),
+    [
+        (TokenCreate("ci", [], DIGEST), Code.ALREADY_EXISTS),
+        (TokenCreate("ci", WRITER), Code.ALREADY_EXISTS),
+        (TokenCreate("other", WRITER, DIGEST), Code.ALREADY_EXISTS),
+        (TokenCreate("", WRITER), Code.INVALID),
+        (TokenCreate("a name", WRITER), Code.INVALID),
+        (TokenCreate("x" * 64, WRITER), Code.INVALID),
+        (TokenCreate("x", [Grant("owner", "/")]), Code.INVALID),
+        (TokenCreate("x", [Grant("reader", "/a/../b")]), Code.INVALID),
+        (TokenCreate("x", [Grant("reader", "/a/")]), Code.INVALID),
+        (TokenCreate("x", WRITER * (limits.TOKEN_GRANTS_MAX + 1)), Code.INVALID),
+        (TokenCreate("x", WRITER, b"short"), Code.INVALID),
+        (TokenCreate("x", WRITER, expires_ms=0), Code.INVALID),
+        (TokenCreate("x", WRITER, requests_per_s=-1), Code.INVALID),
+        (TokenRevoke("x"), Code.NOT_FOUND),
+    ],
+)
+def test_refusals(driver: Driver, command: Command, code: Code) -> None:
+    _create(driver, TokenCreate("ci", WRITER, DIGEST))
+    driver.refused(command, code)

@@ -1,0 +1,210 @@
+"""Locks on ranges of a file: one writer or many readers, for as long as their lease lasts."""
+
+from __future__ import annotations
+
+import random
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from raftfs.errors import CorruptData
+from raftfs.server.state import (
+    Claim,
+    Code,
+    CommitFile,
+    Delegate,
+    GiveBack,
+    LeaseAcquire,
+    LeaseRelease,
+    Lock,
+    LockSet,
+    OwnLock,
+    Remove,
+    Rename,
+    check_copy,
+    copy_database,
+)
+from tests.server.state.driver import Driver
+
+TTL_MS = 1_000
+LAST = 2**63 - 1
+
+
+def lease(driver: Driver, name: str = "/one") -> Claim:
+    taken = driver.do(LeaseAcquire(name, name, TTL_MS)).lease
+    assert taken is not None
+    return Claim(name, taken.token)
+
+
+def locks(driver: Driver, path: str = "/f") -> list[tuple[int, int, str, int, str]]:
+    found: list[Lock] = driver.reader.locks(path, driver.now_ms)
+    return [(one.start, one.stop, "write" if one.is_write else "read", one.owner, one.lease) for one in found]
+
+
+def test_one_writes_or_many_read(driver: Driver) -> None:
+    one, other = lease(driver), lease(driver, "/other")
+    revision = driver.machine.revision
+    assert driver.do(LockSet("/f", one, 1, "read", 0, 10)).code is Code.OK
+    assert driver.do(LockSet("/f", other, 1, "read", 5, 15)).code is Code.OK
+    assert driver.do(LockSet("/f", one, 2, "read", 0, LAST)).code is Code.OK
+    held = driver.refused(LockSet("/f", one, 1, "write", 0, 6), Code.LEASE_HELD)
+    assert "/other has locked bytes 5 to 15 of /f" in held.detail or "/one has locked" in held.detail
+    driver.do(LockSet("/f", one, 2, "none", 0, LAST))
+    assert driver.do(LockSet("/f", one, 1, "write", 0, 5)).code is Code.OK
+    driver.refused(LockSet("/f", other, 1, "read", 4, 5), Code.LEASE_HELD)
+    assert driver.do(LockSet("/g", other, 1, "write", 0, 5)).code is Code.OK, "another file"
+    assert locks(driver) == [(0, 5, "write", 1, "/one"), (5, 10, "read", 1, "/one"), (5, 15, "read", 1, "/other")]
+    assert driver.machine.revision == revision, "files are as before"
+
+
+def test_a_copy_of_a_state_with_locks_is_whole_unless_a_value_is_missing(driver: Driver) -> None:
+    driver.do(LockSet("/f", lease(driver), 1, "write", 0, 10))
+    copy_database(driver.path, copy := driver.path.with_name("copy.db"))
+    for check in ("quick_check", "integrity_check"):
+        assert check_copy(copy, check) == driver.reader.applied()
+
+    def run(*statements: str) -> None:
+        with closing(sqlite3.connect(copy)) as db:
+            db.executescript(";".join(("PRAGMA writable_schema = ON", *statements)))
+
+    declare = "UPDATE sqlite_schema SET sql = replace(sql, '{}', '{}') WHERE name = 'lock'"
+    run(declare.format("is_write INTEGER NOT NULL", "is_write INTEGER"))
+    run("UPDATE lock SET is_write = NULL", declare.format("is_write INTEGER", "is_write INTEGER NOT NULL"))
+    with pytest.raises(CorruptData, match=r"NULL value in lock\.is_write"):
+        check_copy(copy)
+
+
+def test_they_end_with_their_lease(driver: Driver) -> None:
+    one, other = lease(driver), lease(driver, "/other")
+    driver.do(LockSet("/f", one, 1, "write", 0, 10))
+    driver.do(LockSet("/g", other, 1, "write", 0, 10))
+    driver.do(LeaseRelease(other.name, other.token))
+    assert locks(driver, "/g") == []
+    driver.refused(LockSet("/g", other, 1, "write", 0, 10), Code.LEASE_LOST)
+    driver.now_ms += TTL_MS + 1
+    assert locks(driver) == []
+    again = lease(driver, "/other")
+    assert driver.do(LockSet("/f", again, 1, "write", 0, 10)).code is Code.OK
+    driver.refused(LockSet("/f", one, 1, "none", 0, 10), Code.LEASE_LOST)
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        {"kind": "both"}, {"start": 5, "stop": 5}, {"start": -1}, {"stop": LAST + 1}, {"owner": -1}, {"path": "f"}
+    ],
+    ids=str,
+)  # fmt: skip
+def test_refusals(driver: Driver, wrong: dict[str, int | str]) -> None:
+    asked = {"path": "/f", "lease": lease(driver), "owner": 1, "kind": "write", "start": 0, "stop": 10}
+    driver.refused(LockSet(**asked | wrong), Code.INVALID)  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_ranges_are_what_a_list_of_bytes_says(driver: Driver, seed: int) -> None:
+    """Beside a plain list: the owner and the kind of the lock on each of 20 bytes."""
+    draw = random.Random(seed)
+    owners = [(claim, owner) for claim in (lease(driver), lease(driver, "/other")) for owner in (1, 2)]
+    model: dict[int, dict[tuple[str, int], str]] = {place: {} for place in range(20)}
+    for _ in range(100):
+        (claim, owner), kind = draw.choice(owners), draw.choice(["read", "write", "none"])
+        start, stop = sorted(draw.sample(range(21), 2))
+        me = claim.name, owner
+        in_the_way = [
+            other
+            for place in range(start, stop)
+            for who, other in model[place].items()
+            if who != me and kind != "none" and "write" in (kind, other)
+        ]
+        command = LockSet("/f", claim, owner, kind, start, stop)
+        if in_the_way:
+            driver.refused(command, Code.LEASE_HELD)
+            continue
+        assert driver.do(command).code is Code.OK
+        for place in range(start, stop):
+            model[place].pop(me, None)
+            if kind != "none":
+                model[place][me] = kind
+        seen: dict[int, dict[tuple[str, int], str]] = {place: {} for place in range(20)}
+        for first, last, held, number, name in locks(driver):
+            for place in range(first, last):
+                assert (name, number) not in seen[place]
+                seen[place][name, number] = held
+        assert seen == model
+
+
+def test_a_delegation_keeps_all_locks_away_until_it_is_given_back(driver: Driver) -> None:
+    one, other = lease(driver), lease(driver, "/other")
+    driver.do(LockSet("/f", one, 1, "read", 0, 5))
+    driver.refused(Delegate("/f", other, 1), Code.LEASE_HELD)
+    assert driver.do(Delegate("/f", one, 1)).code is Code.OK, "its own locks are not in the way"
+    driver.refused(Delegate("/f", other, 1), Code.LEASE_HELD)
+    for claim in (one, other):
+        assert driver.do(LockSet("/f", claim, 2, "read", 50, 60), key=claim.name).code is Code.DELEGATED
+    assert driver.do(GiveBack("/f", one, 1, [OwnLock(3, True, 0, 10)])).code is Code.OK
+    assert locks(driver) == [(0, 10, "write", 3, "/one")]
+    assert driver.do(LockSet("/f", other, 2, "read", 50, 60), key="/other").code is Code.OK, "not remembered"
+
+
+def test_a_late_return_ends_no_newer_delegation(driver: Driver) -> None:
+    one, other = lease(driver), lease(driver, "/other")
+    driver.do(LockSet("/f", one, 1, "read", 0, 5))
+    driver.do(Delegate("/f", one, 2))
+    for late in (GiveBack("/f", one, 1, []), GiveBack("/f", other, 2, [OwnLock(1, True, 0, 9)])):
+        assert driver.do(late).code is Code.OK
+    assert [found.number for found in driver.reader.delegations(one, driver.now_ms)] == [2]
+    driver.do(GiveBack("/f", one, 2))
+    assert (driver.reader.delegation("/f", driver.now_ms), locks(driver)) == (None, [(0, 5, "read", 1, "/one")])
+
+
+def test_a_delegation_ends_with_its_lease(driver: Driver) -> None:
+    driver.do(Delegate("/f", one := lease(driver), 1))
+    driver.now_ms += TTL_MS
+    assert driver.do(Delegate("/f", lease(driver, "/other"), 1)).code is Code.OK
+    driver.refused(GiveBack("/f", one, 1, [OwnLock(1, True, 0, 9)]), Code.LEASE_LOST)
+    assert locks(driver) == []
+
+
+@pytest.mark.parametrize(
+    "wrong", [[OwnLock(1, True, 5, 5)], [OwnLock(-1, True, 0, 5)], [OwnLock(1, True, 0, 5)] * 2,
+              [OwnLock(number, False, 0, 5) for number in range(101)]],
+)  # fmt: skip
+def test_locks_that_cannot_be_are_not_taken_back(driver: Driver, wrong: list[OwnLock]) -> None:
+    driver.do(Delegate("/f", one := lease(driver), 1))
+    driver.refused(GiveBack("/f", one, 1, wrong), Code.INVALID)
+
+
+def make_file(driver: Driver, path: str) -> int:
+    stat = driver.do(CommitFile(path, 0, b"", parents=True)).stat
+    assert stat is not None
+    return stat.inode
+
+
+def test_a_lock_by_inode_follows_its_file(driver: Driver) -> None:
+    one, other, inode = lease(driver), lease(driver, "/other"), make_file(driver, "/a/f")
+    assert driver.do(LockSet("/a/f", one, 1, "write", 0, 10, inode)).code is Code.OK
+    driver.do(Rename("/a", "/b"))
+    driver.refused(LockSet("/b/f", other, 1, "read", 0, 1, inode), Code.LEASE_HELD)
+    driver.refused(Delegate("/b/f", other, 1, inode), Code.LEASE_HELD)
+    driver.do(Remove("/b/f"))
+    driver.refused(LockSet("/b/f", other, 1, "read", 0, 1, inode), Code.LEASE_HELD)
+    assert driver.do(LockSet("/b/f", other, 1, "write", 0, 10, make_file(driver, "/b/f"))).code is Code.OK
+    driver.do(LockSet("/a/f", one, 1, "none", 0, LAST, inode))
+    assert driver.do(LockSet("/b/f", other, 1, "read", 0, 1, inode)).code is Code.OK
+
+
+@pytest.mark.parametrize("first_by_inode", [False, True])
+def test_locks_by_path_and_by_inode_exclude_each_other(driver: Driver, first_by_inode: bool) -> None:
+    """Mounts of older releases lock by path."""
+    one, other, inode = lease(driver), lease(driver, "/other"), make_file(driver, "/f")
+    first, second = (inode, None) if first_by_inode else (None, inode)
+    driver.do(LockSet("/f", one, 1, "write", 0, 10, first))
+    driver.refused(LockSet("/f", other, 1, "read", 5, 6, second), Code.LEASE_HELD)
+    driver.refused(Delegate("/f", other, 1, second), Code.LEASE_HELD)
+    assert [lock.stop for lock in driver.reader.locks("/f", driver.now_ms, second)] == [10]
+    driver.do(Delegate("/f", one, 7, first))
+    assert [found.inode for found in driver.reader.delegations(one, driver.now_ms)] == [first]
+    driver.refused(LockSet("/f", other, 1, "read", 20, 21, second), Code.DELEGATED)
+    driver.do(GiveBack("/f", one, 7, [], first))
+    assert driver.do(LockSet("/f", other, 1, "write", 0, 10, second)).code is Code.OK

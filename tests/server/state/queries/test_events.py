@@ -1,0 +1,156 @@
+"""What watchers are told: each kind of change as what it is, in order, and an error when something is missing.
+
+That nothing is left out, whatever happens, is compared in ``test_model``, where mirrors are made of events alone.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from raftfs import limits
+from raftfs.errors import InvalidRequest, Pruned
+from raftfs.server.state import (
+    Append,
+    Change,
+    Command,
+    CommitFile,
+    Copy,
+    MakeDirectory,
+    Remove,
+    Rename,
+    SetMetadata,
+    Undelete,
+    seen_from,
+)
+from raftfs.server.state.queries.events import MovedOut
+from tests.server.state.driver import Driver, in_format
+
+DONE: list[tuple[Command, Change]] = [
+    (MakeDirectory("/d/e", parents=True), Change("created", "/d/e", True, 0, 1)),
+    (CommitFile("/d/f", 1, data=b"1"), Change("created", "/d/f", False, 1, 2)),
+    (CommitFile("/d/f", 2, data=b"12"), Change("modified", "/d/f", False, 2, 3)),
+    (Append("/d/f", 1, data=b"3"), Change("modified", "/d/f", False, 3, 4)),
+    (Append("/d/g", 1, data=b"1"), Change("created", "/d/g", False, 1, 5)),
+    (SetMetadata("/d/f", {"k": "v"}), Change("metadata", "/d/f", False, 3, 6)),
+    (Rename("/d/f", "/d/g", replace=True), Change("renamed", "/d/g", False, 3, 6, "/d/f", replaced=True)),
+    (Copy("/d", "/c"), Change("copied", "/c", True, 0, 8, "/d")),
+    (Remove("/d", recursive=True), Change("removed", "/d", True, 0, 1)),
+    (Undelete("/d"), Change("restored", "/d", True, 0, 1)),
+]
+
+
+def test_each_kind_of_change(driver: Driver) -> None:
+    for revision, (command, change) in enumerate(DONE, start=1):
+        assert driver.do(command).revision == revision
+        assert driver.reader.events(revision - 1) == [(revision, revision - 1, driver.now_ms, [change])]
+    driver.do(MakeDirectory("/d/e", exist_ok=True))  # changes nothing
+    driver.do(Remove("/nothing"))
+    driver.reopen()
+    events = driver.reader.events(0)
+    assert [event.changes for event in events] == [[change] for _, change in DONE]
+    assert driver.reader.events(4) == events[4:]
+    assert driver.reader.events(len(DONE)) == []
+    with pytest.raises(InvalidRequest, match="does not exist yet"):
+        driver.reader.events(len(DONE) + 1)
+
+
+def test_a_command_that_takes_several_revisions_is_one_event(driver: Driver) -> None:
+    """Also for a client that knows one of them from elsewhere, such as the ETag of a file."""
+    for name in "abc":
+        driver.do(CommitFile(f"/d/{name}", 0, data=b"", parents=True))
+    driver.do(Copy("/d", "/e"))
+    assert driver.machine.revision == 6
+    (event,) = driver.reader.events(3)
+    assert (event.since, event.revision) == (3, 6)
+    assert [driver.reader.events(since) for since in (4, 5, 6)] == [[event], [event], []]
+
+
+def test_pages_follow_each_other(driver: Driver) -> None:
+    number = limits.EVENTS_PAGE_MAX + 10
+    for count in range(number):
+        driver.put("/f", b"%d" % count)
+    first = driver.reader.events(0)
+    assert [event.revision for event in first + driver.reader.events(first[-1].revision)] == [*range(1, number + 1)]
+    long = "/" + "/".join(["x" * 250] * 16)
+    for _ in range(30):
+        driver.put(long, b"", parents=True)
+    assert 0 < len(driver.reader.events(number)) < 30, "a page has a size, too"
+
+
+def test_events_go_by_number_and_by_age(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(in_format, events_max=3, events_min=0)) as driver:
+        for name in "abcde":
+            driver.put(f"/{name}")
+        assert [event.revision for event in driver.reader.events(2)] == [3, 4, 5]
+        with pytest.raises(Pruned, match="revision 1"):
+            driver.reader.events(1)
+        driver.now_ms += limits.EVENT_AGE_MS_MAX + 10
+        driver.do(Remove("/nothing"))
+        assert driver.reader.events(5) == []
+        with pytest.raises(Pruned):
+            driver.reader.events(4)
+        driver.put("/f")
+        assert [event.revision for event in driver.reader.events(5)] == [6]
+        with pytest.raises(Pruned):
+            driver.reader.events(4)
+
+
+def test_the_newest_events_stay_whatever_their_age(tmp_path: Path) -> None:
+    """A clock that is years ahead for one command deletes no event that a client still needs."""
+    with Driver(tmp_path / "state.db", partial(in_format, events_min=2)) as driver:
+        for name in "abcde":
+            driver.put(f"/{name}")
+        driver.now_ms += 2 * limits.EVENT_AGE_MS_MAX
+        driver.do(Remove("/nothing"))
+        assert [event.revision for event in driver.reader.events(3)] == [4, 5]
+        with pytest.raises(Pruned):
+            driver.reader.events(2)
+
+
+def moved(kind: str, source: str, target: str, *, replaced: bool = False) -> Change:
+    return Change(kind, target, is_directory=True, size=0, revision=7, source=source, replaced=replaced)
+
+
+def test_whoever_sees_a_part_hears_of_no_other_name() -> None:
+    reset = Change("reset", "/a/b", is_directory=True, size=0, revision=0)
+    inside = moved("renamed", "/a/b/c", "/a/b/d")
+    looks = {
+        inside: inside,
+        moved("renamed", "/a/b/c", "/secret"): MovedOut("removed", "/a/b/c", True, 0, 7),
+        moved("copied", "/a/b/c", "/secret"): None,
+        moved("renamed", "/secret", "/a/b/c", replaced=True): Change("copied", "/a/b/c", True, 0, 7, replaced=True),
+        moved("copied", "/secret", "/a/b"): Change("copied", "/a/b", True, 0, 7),
+        moved("renamed", "/a", "/secret"): MovedOut("reset", "/a/b", True, 0, 0),
+        moved("renamed", "/secret", "/a"): reset,
+        moved("copied", "/a", "/secret"): None,
+        moved("copied", "/secret", "/a"): reset,
+        Change("removed", "/a", True, 0, 1): reset,
+        Change("restored", "/a", True, 0, 1): reset,
+        Change("removed", "/a", False, 0, 1): None,
+        Change("created", "/a", True, 0, 1): None,
+        Change("metadata", "/", True, 0, 1): None,
+        Change("created", "/a/bc", False, 0, 1): None,
+    }
+    for change, seen in looks.items():
+        assert seen_from([change], "/a/b") == ([] if seen is None else [seen]), change
+        assert seen_from([change], "/") == [change]
+
+
+def test_a_time_has_a_revision(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(in_format, events_min=0)) as driver:
+        assert driver.reader.revision_at(0) == 0
+        for name in "abc":
+            driver.put(f"/{name}/{name}", parents=True)
+        times = {event.revision: event.time_ms for event in driver.reader.events(0)}
+        assert {revision: driver.reader.revision_at(time_ms) for revision, time_ms in times.items()} == {
+            r: r for r in times
+        }
+        assert driver.reader.revision_at(min(times.values()) - 1) == 0
+        assert driver.reader.revision_at(driver.now_ms + 1000) == max(times)
+        driver.now_ms += limits.EVENT_AGE_MS_MAX + 10
+        driver.do(Remove("/nothing"))
+        assert driver.reader.revision_at(driver.now_ms - 1000) == max(times), "nothing has changed since"
+        assert driver.reader.revision_at(max(times.values())) == 0, "the beginning of their minute"

@@ -1,0 +1,94 @@
+"""A copy of a part of the namespace, made of events alone: what an event leaves out, or tells twice, shows in it."""
+
+from __future__ import annotations
+
+from raftfs.errors import Pruned
+from raftfs.server.state import Change, Event, Reader, seen_from
+from tests.server.state.reference_model.entries import Names, Node, split
+
+Shape = tuple[bool, int]
+_TO_LOOK_AT = ("copied", "restored", "reset")
+
+
+class Mirror:
+    """Of ``prefix`` and all below it, for each path whether it is a directory, and its size."""
+
+    def __init__(self, prefix: str = "/") -> None:
+        self.prefix, self.top = prefix, split(prefix)
+        self.tree: dict[Names, Shape] = {}
+        self.revision = 0
+
+    def follow(self, reader: Reader) -> None:
+        """Take what came since."""
+        while events := reader.events(self.revision):
+            for event in events:
+                assert event.since == self.revision < event.revision, "an event is missing, or comes twice"
+                try:
+                    self._take(event, reader)
+                except Pruned:  # of what came with a directory: begin with what is there now
+                    self._look(self.top, reader)
+                    self.revision = reader.applied().revision
+                    return
+                self.revision = event.revision
+
+    def compare(self, tree: dict[Names, Node]) -> None:
+        expected = {
+            names: (node.is_directory, node.size) for names, node in tree.items() if names and self._shows(names)
+        }
+        assert self.tree == expected, f"{self.prefix} at revision {self.revision}"
+
+    def _shows(self, names: Names) -> bool:
+        return names[: len(self.top)] == self.top
+
+    def _take(self, event: Event, reader: Reader) -> None:
+        changes = seen_from(event.changes, self.prefix)
+        if len(changes) > 1 and any(change.kind in _TO_LOOK_AT and not change.source for change in changes):
+            # What is there at the event's revision shows what came after such a change, too.
+            self._look(self.top, reader, event.revision)
+            return
+        for change in changes:
+            names = split(change.path)
+            assert self._shows(names), f"{change} tells {self.prefix} what it must not see"
+            if change.source is not None or change.kind == "removed":
+                self._move(change, names)
+            elif change.kind in _TO_LOOK_AT:
+                self._look(names, reader, event.revision)
+            else:
+                assert (names in self.tree or not names) == (change.kind != "created"), change
+                self._put(names, (change.is_directory, change.size))
+
+    def _put(self, names: Names, shape: Shape) -> None:
+        for depth in range(max(1, len(self.top)), len(names)):
+            self.tree.setdefault(names[:depth], (True, 0))
+        if names:
+            self.tree[names] = shape
+
+    def _drop(self, names: Names) -> dict[Names, Shape]:
+        """What was there, by the path below it."""
+        gone = {path: self.tree.pop(path) for path in list(self.tree) if path[: len(names)] == names}
+        return {path[len(names) :]: shape for path, shape in gone.items()}
+
+    def _move(self, change: Change, names: Names) -> None:
+        source = names if change.source is None else split(change.source)
+        assert self._shows(source), f"{change} tells {self.prefix} what it must not see"
+        moved = self._drop(source)
+        assert moved, f"{change}, and nothing was there"
+        if change.kind == "removed":
+            return
+        if change.kind == "copied":
+            self.tree |= {source + below: shape for below, shape in moved.items()}
+        assert (names in self.tree) == change.replaced, change
+        self._drop(names)
+        for below, shape in moved.items():
+            self._put(names + below, shape)
+
+    def _look(self, names: Names, reader: Reader, revision: int | None = None) -> None:
+        """As a watcher does that cannot know what came with a directory."""
+        self._drop(names)
+        path = "/" + "/".join(names)
+        stat = reader.stat(path, revision)
+        found = [] if stat is None else [stat]
+        if stat is not None and stat.is_directory:
+            found += reader.list(path, limit=1_000, recursive=True, revision=revision).entries
+        for each in found:
+            self._put(split(each.path), (each.is_directory, each.size))

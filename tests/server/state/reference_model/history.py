@@ -1,0 +1,131 @@
+"""What history has to tell of a path, by the model's copies of every revision."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, NamedTuple
+
+from raftfs.server.state import Code, Forget
+from tests.server.state.reference_model.entries import Expected, Names, Node, Refuse, check_room, split
+
+if TYPE_CHECKING:
+    from tests.server.state.reference_model.namespace import Model
+
+
+class Told(NamedTuple):
+    """A version of a file, or (``node`` is None) that it was removed. ``revision``: by which it is known; ``since`` and
+    ``until`` (exclusive): when it could be seen."""
+
+    revision: int
+    node: Node | None
+    since: int
+    until: int
+
+
+def tell(history: Sequence[dict[Names, Node]], visible: Collection[int], names: Names) -> list[Told]:
+    """The newest first. ``visible``: the revisions that reads can show."""
+    found: list[Told] = []
+    since, before = 0, history[0].get(names)
+    for revision in range(1, len(history) + 1):
+        now = history[revision].get(names) if revision < len(history) else None
+        if revision < len(history) and _same(before, now):
+            continue
+        if before is not None and not before.is_directory:
+            found.append(Told(before.revision, before, since, revision))
+        elif before is None and since and (file := history[since - 1][names]) and not file.is_directory:
+            found.append(Told(since, None, since, revision))
+        since, before = revision, now
+    return [one for one in reversed(found) if any(one.since <= revision < one.until for revision in visible)]
+
+
+def _same(one: Node | None, other: Node | None) -> bool:
+    if one is None or other is None:
+        return one is other
+    if one.is_directory or other.is_directory:
+        return one.is_directory and other.is_directory
+    return (one.identity, one.revision) == (other.identity, other.revision)
+
+
+def forget(model: Model, command: Forget) -> Expected:
+    """What ``Forget`` does. Of what may have been pruned, ``model.answer``, the machine's, says what is there."""
+    names = split(command.path)
+    if not names:
+        raise Refuse(Code.IS_A_DIRECTORY)
+    present, told, before = model.tree.get(names), model.told(names), model.revision
+    model.check_match(present, command.if_match)
+    wanted = {one.revision: one for one in told if one.revision in command.revisions}
+    result = Expected(Code.OK, before)
+    if _is_about_now(model, names, present, told, wanted):
+        result = _step_back(model, command.path, present, [one for one in told if one.revision not in wanted])
+    reported = {done.revision for done in model.answer.done}
+    done = [one for _, one in sorted(wanted.items()) if one.revision in reported or not model.may_be_pruned(one)]
+    for revision, one in wanted.items():
+        model.forgotten[names, revision] = before
+        if one.node is not None and _ended_with(model, names, one.node):
+            model.ended.add(one.node.identity)
+    return replace(result, done=tuple(Expected(Code.OK, 0, node=one.node or _nothing(one)) for one in done))
+
+
+def _ended_with(model: Model, names: Names, last: Node) -> bool:
+    """Whether a file was this at a path when it was removed."""
+    for tree in reversed(model.history):
+        for path, node in tree.items():
+            if node.identity == last.identity:
+                return tree is not model.history[-1] and (path, node.revision) == (names, last.revision)
+    return False
+
+
+def _nothing(removal: Told) -> Node:
+    return Node(0, removal.revision, 0, 0, ())
+
+
+def _is_about_now(
+    model: Model, names: Names, present: Node | None, told: Sequence[Told], wanted: dict[int, Told]
+) -> bool:
+    try:
+        model.check_parent(names, parents=True)
+    except Refuse:
+        return False
+    if present is not None and present.is_directory:
+        return False
+    for one in told:
+        if one.revision in wanted:
+            unheard = _restored(model) is None and model.found is not Code.QUOTA_EXCEEDED
+            may_be_unknown = one.node is None and model.may_be_pruned(one) and unheard
+            return (present is None) == (one.node is None) and not may_be_unknown
+        if not model.may_be_pruned(one):
+            return False
+    return False
+
+
+def _restored(model: Model) -> int | None:
+    """The revision of what the machine has brought back."""
+    answer = model.answer
+    return answer.stat.revision if answer.stat is not None and answer.code in (Code.CREATED, Code.REPLACED) else None
+
+
+def _step_back(model: Model, path: str, present: Node | None, left: Sequence[Told]) -> Expected:
+    """The newest one that is left takes the place of what is there."""
+    names, restored, following = split(path), _restored(model), None
+    for one in left:
+        if model.found is Code.QUOTA_EXCEEDED and one.node is not None:
+            check_room(model.tree, model.quotas, names, (1, one.node.size))
+        nothing_came = model.found is Code.OK and restored is None and one.node is None
+        if one.revision == restored or nothing_came or not model.may_be_pruned(one):
+            following = one
+            break
+    if following is not None and following.node is not None:
+        check_room(model.tree, model.quotas, names, (1, following.node.size))
+        model.forgotten[names, following.revision] = model.revision  # it is told once, as what is there now
+        model.back[names, following.revision] = model.revision + 1, model.places(names, following)
+        model.drop(names)
+        model.add_parents(names, model.revision + 1)
+        model.tree[names] = replace(following.node, identity=model.new_identity())
+        return Expected(Code.REPLACED if present else Code.CREATED, model.commit(), path, model.tree[names])
+    if present is None:
+        return Expected(Code.OK, model.revision)
+    model.drop(names)
+    revision = model.commit()
+    model.forgotten[names, revision] = revision
+    return Expected(Code.OK, revision, path, present)

@@ -1,0 +1,571 @@
+"""The namespace as a plain dict from path to entry, with a copy of the dict for every revision.
+
+It is written to be obviously right and slow: a rename rewrites every key, history is a list of dicts. It shares no
+code with the state machine but the commands and codes.
+
+Nothing is ever pruned here. ``oldest`` and ``whole`` are what the machine says is left; ``retention`` checks them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from raftfs.server.state import (
+    Append,
+    ChunkRef,
+    Code,
+    Command,
+    CommitFile,
+    CompactAppends,
+    Copy,
+    Envelope,
+    Forget,
+    MakeDirectory,
+    Remove,
+    Rename,
+    Result,
+    SetMetadata,
+    SetQuota,
+    SetSettings,
+    SnapshotCreate,
+    SnapshotDelete,
+    Transaction,
+    Undelete,
+    UploadAbort,
+    UploadBegin,
+    UploadChunk,
+    UploadCopy,
+    UploadExpire,
+)
+from tests.server.state.reference_model import entries
+from tests.server.state.reference_model import history as history_model
+from tests.server.state.reference_model.entries import (
+    Content,
+    Expected,
+    Names,
+    Node,
+    Quotas,
+    Refuse,
+    Upload,
+    joined,
+    split,
+)
+from tests.server.state.reference_model.history import Told
+
+
+@dataclass
+class Model:
+    tree: dict[Names, Node] = field(default_factory=lambda: {(): Node(0, 0, 0, 0)})
+    history: list[dict[Names, Node]] = field(default_factory=list)
+    uploads: dict[int, Upload] = field(default_factory=dict)
+    outcomes: dict[str, tuple[bytes, Expected]] = field(default_factory=dict)
+    snapshots: dict[str, tuple[int, int | None]] = field(default_factory=dict)
+    settings: dict[str, int] = field(default_factory=dict)
+    quotas: Quotas = field(default_factory=dict)
+    times: list[int] = field(default_factory=list)  # when each revision came
+    jumps: list[range] = field(default_factory=list)  # revisions that came at once: reads at all of them see the last
+    oldest: int = 0
+    whole: int = 0
+    now_ms: int = 0
+    identities: int = 0
+    next_upload: int = 0  # ids of uploads are the machine's business; they have to be new, and are told beforehand
+    last_upload: int = 0
+    forgotten: dict[tuple[Names, int], int] = field(default_factory=dict)
+    """path and revision of a version or removal → the last revision up to which it is not told"""
+    back: dict[tuple[Names, int], tuple[int, set[int]]] = field(default_factory=dict)
+    """path and revision of a version → since when it is there again, as those after it were forgotten; and since when
+    it had been"""
+    ended: set[int] = field(default_factory=set)  # identities of removed files whose last version was forgotten
+    answer: Result = field(default_factory=lambda: Result(Code.OK, 0))  # the machine's, for what may have been pruned
+    copied: tuple[ChunkRef, ...] = ()  # what the next UploadCopy names by ids that are the machine's business, too
+
+    def __post_init__(self) -> None:
+        self.history.append(dict(self.tree))
+        self.times.append(0)
+
+    @property
+    def revision(self) -> int:
+        return len(self.history) - 1
+
+    def shown(self, revision: int) -> int:
+        """The revision that reads at this one see."""
+        found = [jump[-1] for jump in self.jumps if revision in jump and revision >= self.oldest]
+        return found[0] if found else revision
+
+    @property
+    def found(self) -> Code:
+        return self.answer.code
+
+    def apply(self, envelope: Envelope, answer: Result) -> Expected:
+        """``answer``: the machine's, for what may have been pruned or not."""
+        self.answer = answer
+        self.now_ms = max(self.now_ms, envelope.time_ms)
+        key = envelope.key
+        if key is not None and key in self.outcomes:
+            fingerprint, expected = self.outcomes[key]
+            if fingerprint != envelope.fingerprint:
+                return Expected(Code.KEY_REUSED, self.revision)
+            return replace(expected, replayed=True)
+        before = self.revision
+        try:
+            expected = self.carry_out(envelope.command)
+        except Refuse as refuse:
+            expected = Expected(refuse.code, self.revision, upload=refuse.upload)
+        self.jumps.append(range(before + 1, self.revision + 1))
+        if key is not None and expected.code not in (
+            Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED
+        ):  # fmt: skip
+            self.outcomes[key] = (envelope.fingerprint, expected)
+        return expected
+
+    def carry_out(self, command: Command) -> Expected:
+        handlers: dict[type, Callable[[Any], Expected]] = {
+            MakeDirectory: self.make_directory,
+            CommitFile: self.commit_file,
+            Append: self.append,
+            CompactAppends: self.seal,
+            Remove: self.remove,
+            Rename: self.rename,
+            Copy: self.copy,
+            SetMetadata: self.set_metadata,
+            Transaction: self.transaction,
+            UploadBegin: self.upload_begin,
+            UploadChunk: self.upload_chunk,
+            UploadCopy: self.upload_copy,
+            UploadAbort: self.upload_abort,
+            UploadExpire: self.upload_expire,
+            Undelete: self.undelete,
+            Forget: lambda command: history_model.forget(self, command),
+            SnapshotCreate: self.snapshot_create,
+            SnapshotDelete: self.snapshot_delete,
+            SetSettings: self.set_settings,
+            SetQuota: self.set_quota,
+        }
+        return handlers[type(command)](command)
+
+    def is_kept(self, revision: int) -> bool:
+        """Whether a whole revision has to be there."""
+        return revision >= self.whole or any(revision == kept for kept, _ in self.snapshots.values())
+
+    @property
+    def visible(self) -> set[int]:
+        """The revisions that are there when a command is done."""
+        return {0, *(jump[-1] for jump in self.jumps if jump)}
+
+    def was_seen(self, names: Names, node: Node, last: int) -> bool:
+        """Whether a path had this inode at a visible revision, of those that end with this one."""
+        while (there := self.history[last].get(names)) is not None and there.identity == node.identity:
+            if last in self.visible:
+                return True
+            last -= 1
+        return False
+
+    def told(self, names: Names) -> list[Told]:
+        """What history tells of a path, if nothing was pruned."""
+        return [
+            one
+            for one in history_model.tell(self.history, self.visible, names)
+            if one.since > self.forgotten.get((names, one.revision), -1)
+        ]
+
+    def places(self, names: Names, told: Told) -> set[int]:
+        """Since when a path is said to have it. One that is back is where it was before, as long as that is known."""
+        back, before = self.back.get((names, told.revision), (0, set()))
+        return {told.since, *before} if back == told.since else {told.since}
+
+    def may_be_pruned(self, told: Told) -> bool:
+        if told.node is None:
+            return told.revision <= self.whole
+        return not any(map(self.is_kept, self.visible.intersection(range(told.since, told.until))))
+
+    # The parts that commands share.
+
+    def new_identity(self) -> int:
+        self.identities += 1
+        return self.identities
+
+    def commit(self, count: int = 1) -> int:
+        """End a change: nothing of it is seen at the revisions between, if it takes several."""
+        self.history += [self.history[-1]] * (count - 1)
+        self.history.append(dict(self.tree))
+        self.times += [self.now_ms] * count
+        return self.revision
+
+    def check_parent(self, names: Names, parents: bool) -> None:
+        missing = False
+        for depth in range(len(names)):
+            node = self.tree.get(names[:depth])
+            if node is not None and not node.is_directory:
+                raise Refuse(Code.NOT_A_DIRECTORY)
+            missing = node is None
+        if missing and not parents:
+            raise Refuse(Code.NOT_FOUND)
+
+    def require(self, names: Names) -> Node:
+        self.check_parent(names, parents=False)
+        if names not in self.tree:
+            raise Refuse(Code.NOT_FOUND)
+        return self.tree[names]
+
+    def check_match(self, node: Node | None, if_match: int | None) -> None:
+        if if_match is not None and (node is None or node.revision != if_match):
+            raise Refuse(Code.PRECONDITION_FAILED)
+
+    def new_directory(self, revision: int) -> Node:
+        return Node(self.new_identity(), revision, self.now_ms, self.now_ms)
+
+    def add_parents(self, names: Names, revision: int) -> None:
+        for depth in range(1, len(names)):
+            self.tree.setdefault(names[:depth], self.new_directory(revision))
+
+    def drop(self, names: Names) -> None:
+        self.tree = {path: node for path, node in self.tree.items() if path[: len(names)] != names}
+
+    # The commands.
+
+    def make_directory(self, command: MakeDirectory) -> Expected:
+        names = split(command.path)
+        self.check_parent(names, command.parents)
+        node = self.tree.get(names)
+        if node is not None:
+            if node.is_directory and command.exist_ok:
+                return Expected(Code.OK, self.revision, command.path, node)
+            raise Refuse(Code.ALREADY_EXISTS)
+        self.add_parents(names, self.revision + 1)
+        self.tree[names] = self.new_directory(self.revision + 1)
+        return Expected(Code.CREATED, self.commit(), command.path, self.tree[names])
+
+    def commit_file(self, command: CommitFile) -> Expected:
+        names = split(command.path)
+        if not names:
+            raise Refuse(Code.IS_A_DIRECTORY)
+        self.check_parent(names, command.parents)
+        old = self.tree.get(names)
+        if old is not None and old.is_directory:
+            raise Refuse(Code.IS_A_DIRECTORY)
+        self.check_match(old, command.if_match)
+        if command.if_absent and old is not None:
+            raise Refuse(Code.PRECONDITION_FAILED)
+        entries.check_room(self.tree, self.quotas, names, (1, command.size))
+        for source in command.sources:
+            there = self.tree.get(split(source.path))
+            if there is None or there.revision != source.revision:
+                raise Refuse(Code.SOURCE_CHANGED)
+        content = self.take_content(command)
+        self.add_parents(names, self.revision + 1)
+        self.tree[names] = Node(
+            old.identity if old else self.new_identity(),
+            self.revision + 1,
+            old.created_ms if old else self.now_ms,
+            self.now_ms,
+            content,
+            command.content_type,
+            tuple(sorted(command.metadata.items())),
+        )
+        code = Code.REPLACED if old else Code.CREATED
+        return Expected(code, self.commit(), command.path, self.tree[names])
+
+    def take_content(self, command: CommitFile | Append) -> Content:
+        if command.upload is None:
+            assert command.data is not None
+            return joined(command.data)
+        upload = self.require_upload(command.upload)
+        if upload.offset != command.size:
+            raise Refuse(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
+        del self.uploads[command.upload]
+        return upload.chunks
+
+    def append(self, command: Append) -> Expected:
+        names = split(command.path)
+        if not names:
+            raise Refuse(Code.IS_A_DIRECTORY)
+        self.check_parent(names, command.parents)
+        old = self.tree.get(names)
+        if old is not None and old.is_directory:
+            raise Refuse(Code.IS_A_DIRECTORY)
+        self.check_match(old, command.if_match)
+        if old is None and not command.create:
+            raise Refuse(Code.NOT_FOUND)
+        if command.offset not in (None, old.size if old else 0):
+            raise Refuse(Code.PRECONDITION_FAILED)
+        entries.check_room(self.tree, self.quotas, names, (1, command.size + (old.size if old else 0)))
+        content = self.take_content(command)
+        if old is not None and command.size == 0:
+            return Expected(Code.OK, self.revision, command.path, old)
+        revision = self.revision + 1
+        if old is None:
+            self.add_parents(names, revision)
+            new = Node(self.new_identity(), revision, self.now_ms, self.now_ms, content, command.content_type)
+        else:
+            new = replace(
+                old, revision=revision, modified_ms=self.now_ms, content=joined(*(old.content or ()), *content),
+                metadata=entries.without(old.metadata, "ctime", "mtime"), contents_rev=0,
+            )  # fmt: skip
+        self.tree[names] = new
+        return Expected(Code.OK if old else Code.CREATED, self.commit(), command.path, new)
+
+    def seal(self, command: CompactAppends) -> Expected:
+        return Expected(Code.OK, self.revision)
+
+    def remove(self, command: Remove) -> Expected:
+        names = split(command.path)
+        if not names:
+            raise Refuse(Code.INVALID)
+        node = self.require(names)
+        if node.is_directory and command.kind == "file":
+            raise Refuse(Code.IS_A_DIRECTORY)
+        if not node.is_directory and command.kind == "directory":
+            raise Refuse(Code.NOT_A_DIRECTORY)
+        self.check_match(node, command.if_match)
+        if not command.recursive and any(path[:-1] == names for path in self.tree if path):
+            raise Refuse(Code.NOT_EMPTY)
+        self.drop(names)
+        return Expected(Code.OK, self.commit(), command.path, node)
+
+    def check_replaced(self, node: Node, old: Node | None, replace: bool) -> None:
+        if old is not None:
+            if not replace:
+                raise Refuse(Code.ALREADY_EXISTS)
+            if old.is_directory != node.is_directory:
+                raise Refuse(Code.IS_A_DIRECTORY if old.is_directory else Code.NOT_A_DIRECTORY)
+
+    def check_move(self, command: Rename | Copy) -> tuple[Names, Names, Node]:
+        source, target = split(command.source), split(command.target)
+        if not source:
+            raise Refuse(Code.INTO_ITSELF)
+        node = self.require(source)
+        self.check_match(node, command.if_match)
+        if not target:
+            raise Refuse(Code.INTO_ITSELF)
+        self.check_parent(target, command.parents)
+        if target != source and target[: len(source)] == source:
+            raise Refuse(Code.INTO_ITSELF)
+        self.check_replaced(node, self.tree.get(target), command.replace)
+        if target in self.tree and target != source and source[: len(target)] == target:
+            raise Refuse(Code.INTO_ITSELF)
+        return source, target, node
+
+    def rename(self, command: Rename) -> Expected:
+        source, target, node = self.check_move(command)
+        if source == target:
+            return Expected(Code.OK, self.revision, command.target, node)
+        entries.check_room(self.tree, self.quotas, target, entries.below(self.tree, source), source)
+        code = Code.REPLACED if target in self.tree else Code.CREATED
+        self.drop(target)
+        self.add_parents(target, self.revision + 1)
+        moved = {path: entry for path, entry in self.tree.items() if path[: len(source)] == source}
+        self.drop(source)
+        self.tree.update({target + path[len(source) :]: entry for path, entry in moved.items()})
+        return Expected(code, self.commit(), command.target, node)
+
+    def copy(self, command: Copy) -> Expected:
+        source, target, node = self.check_move(command)
+        if source == target:
+            return Expected(Code.OK, self.revision, command.target, node)
+        return self.place_copy(self.tree, source, target, command.target)
+
+    def place_copy(self, tree: dict[Names, Node], source: Names, target: Names, path_of_target: str) -> Expected:
+        entries.check_room(self.tree, self.quotas, target, entries.below(tree, source))
+        code = Code.REPLACED if target in self.tree else Code.CREATED
+        originals = {path: entry for path, entry in tree.items() if path[: len(source)] == source}
+        files = entries.files_in_copying_order(originals, source)
+        count = max(1, len(files))
+        last = self.revision + count
+        old = self.tree.get(target)
+        self.drop(target)
+        self.add_parents(target, last)
+        for path, entry in originals.items():
+            number = self.revision + 1 + files.index(path) if path in files else last
+            made = replace(
+                entry,
+                identity=self.new_identity(),
+                revision=number,
+                created_ms=self.now_ms,
+                modified_ms=self.now_ms,
+                contents_rev=0,
+            )
+            if old is not None and not old.is_directory:
+                made = replace(made, identity=old.identity, created_ms=old.created_ms)
+            self.tree[target + path[len(source) :]] = made
+        return Expected(code, self.commit(count), path_of_target, self.tree[target])
+
+    def set_metadata(self, command: SetMetadata) -> Expected:
+        names = split(command.path)
+        node = self.require(names)
+        if command.content_type is not None and node.is_directory:
+            raise Refuse(Code.INVALID)
+        self.check_match(node, command.if_match)
+        merged = {**dict(node.metadata), **command.metadata}
+        new = replace(
+            node,
+            metadata=tuple(sorted((key, value) for key, value in merged.items() if value is not None)),
+            content_type=command.content_type or node.content_type,
+        )
+        if new == node:
+            return Expected(Code.OK, self.revision, command.path, node)
+        if "ctime" not in command.metadata:
+            new = replace(new, metadata=entries.without(new.metadata, "ctime"))
+        new = replace(new, revision=self.revision + 1, contents_rev=node.contents_revision)
+        self.tree[names] = replace(new, modified_ms=self.now_ms) if node.is_directory else new
+        return Expected(Code.OK, self.commit(), command.path, self.tree[names])
+
+    def transaction(self, command: Transaction) -> Expected:
+        for condition in command.conditions:
+            node = self.tree.get(split(condition.path))
+            self.check_match(node, condition.revision)
+            is_wrong = node is not None and condition.is_directory not in (None, node.is_directory)
+            if is_wrong or condition.exists != (node is not None):
+                raise Refuse(Code.PRECONDITION_FAILED)
+        tree, uploads, revision = dict(self.tree), dict(self.uploads), self.revision
+        done = []
+        try:
+            for operation in command.operations:
+                done.append(self.carry_out(operation))
+        except Refuse as refuse:
+            self.tree, self.uploads = tree, uploads
+            del self.history[revision + 1 :], self.times[revision + 1 :]
+            raise Refuse(refuse.code) from None
+        return Expected(Code.OK, self.revision, done=tuple(done))
+
+    def require_upload(self, upload_id: int) -> Upload:
+        if upload_id not in self.uploads:
+            raise Refuse(Code.UPLOAD_NOT_FOUND)
+        return self.uploads[upload_id]
+
+    def upload_begin(self, command: UploadBegin) -> Expected:
+        for number, upload in self.uploads.items():
+            if command.name is not None and upload.name == command.name:
+                return Expected(Code.OK, self.revision, upload=(number, upload.offset))
+        assert self.next_upload > self.last_upload
+        number = self.last_upload = self.next_upload
+        expires_at_ms = self.now_ms + command.expires_ms
+        self.uploads[number] = Upload(command.path, command.expires_ms, expires_at_ms, command.name)
+        return Expected(Code.CREATED, self.revision, upload=(number, 0))
+
+    def upload_chunk(self, command: UploadChunk) -> Expected:
+        upload = self.require_upload(command.upload)
+        kept = upload.chunks
+        if command.offset != upload.offset:
+            offsets = [sum(chunk.length for chunk in kept[:number]) for number in range(len(kept))]
+            if command.offset not in offsets:
+                raise Refuse(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
+            number = offsets.index(command.offset)
+            if kept[number] == command.chunk:
+                return Expected(Code.OK, self.revision, upload=(command.upload, upload.offset))
+            if command.offset + command.chunk.length <= upload.offset:
+                raise Refuse(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
+            kept = kept[:number]
+        upload = replace(upload, chunks=(*kept, command.chunk), expires_at_ms=self.now_ms + upload.expires_ms)
+        self.uploads[command.upload] = upload
+        return Expected(Code.OK, self.revision, upload=(command.upload, upload.offset))
+
+    def upload_copy(self, command: UploadCopy) -> Expected:
+        upload = self.require_upload(command.upload)
+        if command.offset != upload.offset:
+            raise Refuse(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
+        upload = replace(upload, chunks=(*upload.chunks, *self.copied), expires_at_ms=self.now_ms + upload.expires_ms)
+        self.uploads[command.upload] = upload
+        return Expected(Code.OK, self.revision, upload=(command.upload, upload.offset))
+
+    def upload_abort(self, command: UploadAbort) -> Expected:
+        self.require_upload(command.upload)
+        del self.uploads[command.upload]
+        return Expected(Code.OK, self.revision)
+
+    def upload_expire(self, command: UploadExpire) -> Expected:
+        self.uploads = {number: upload for number, upload in self.uploads.items() if upload.expires_at_ms > self.now_ms}
+        return Expected(Code.OK, self.revision)
+
+    # History.
+
+    def undelete(self, command: Undelete) -> Expected:
+        path_of_target = command.path if command.target is None else command.target
+        source, target = split(command.path), split(path_of_target)
+        if not source or not target:
+            raise Refuse(Code.INVALID)
+        if (command.revision or 0) > self.revision:
+            raise Refuse(Code.INVALID)
+        revision = self.last_there(source) if command.revision is None else self.shown(command.revision)
+        if not self.is_kept(revision) and (revision < self.oldest or self.found is Code.PRUNED):
+            raise Refuse(Code.PRUNED)
+        tree = self.history[revision]
+        if source not in tree:
+            raise Refuse(Code.NOT_FOUND)
+        self.check_parent(target, command.parents)
+        self.check_replaced(tree[source], self.tree.get(target), command.replace)
+        if revision < self.oldest or not self.was_removed(source, revision):
+            return self.place_copy(tree, source, target, path_of_target)
+        tree = {path: node for path, node in tree.items() if node.identity not in self.ended}
+        entries.check_room(self.tree, self.quotas, target, entries.below(tree, source))
+        code = Code.REPLACED if target in self.tree else Code.CREATED
+        self.drop(target)
+        self.add_parents(target, self.revision + 1)
+        self.tree.update(
+            {target + path[len(source) :]: node for path, node in tree.items() if path[: len(source)] == source}
+        )
+        return Expected(code, self.commit(), path_of_target, self.tree[target])
+
+    def last_there(self, names: Names) -> int:
+        """The last revision at which something was at a path that was something else at the next one."""
+        for revision in range(self.revision - 1, -1, -1):
+            node, after = self.history[revision].get(names), self.history[revision + 1].get(names)
+            if node is not None and (after is None or after.identity != node.identity):
+                if not self.was_seen(names, node, revision):
+                    continue  # it came and went with one command
+                if revision < self.oldest or (revision < self.whole and self.found in (Code.PRUNED, Code.NOT_FOUND)):
+                    raise Refuse(self.found if self.found is Code.NOT_FOUND else Code.PRUNED)
+                if revision <= self.forgotten.get((names, node.revision), -1):
+                    raise Refuse(Code.PRUNED)
+                return revision
+        raise Refuse(Code.NOT_FOUND)
+
+    def was_removed(self, names: Names, revision: int) -> bool:
+        """Whether what was at a path ended right after a revision, by itself and for good: it is the same when it comes
+        back, and a copy otherwise."""
+        tree, later = self.history[revision], self.history[revision + 1 :]
+        if not later or tree[names].identity in self.ended:
+            return False
+        directory = later[0].get(names[:-1])
+        if directory is None or directory.identity != tree[names[:-1]].identity:
+            return False
+        return all(node.identity != tree[names].identity for after in later for node in after.values())
+
+    def snapshot_create(self, command: SnapshotCreate) -> Expected:
+        expires_at_ms = None if command.expires_ms is None else self.now_ms + command.expires_ms
+        revision = self.revision if command.revision is None else command.revision
+        if revision > self.revision:
+            raise Refuse(Code.INVALID)
+        revision = self.shown(revision)
+        present = self.snapshots.get(command.name)
+        if present is not None and present[0] != revision:
+            raise Refuse(Code.ALREADY_EXISTS)
+        if present is None and not self.is_kept(revision):
+            raise Refuse(Code.PRUNED)
+        self.snapshots[command.name] = (revision, expires_at_ms)
+        code = Code.CREATED if present is None else Code.OK
+        return Expected(code, self.revision, snapshot=(command.name, revision, expires_at_ms))
+
+    def snapshot_delete(self, command: SnapshotDelete) -> Expected:
+        if command.name not in self.snapshots:
+            raise Refuse(Code.SNAPSHOT_NOT_FOUND)
+        return Expected(Code.OK, self.revision, snapshot=(command.name, *self.snapshots.pop(command.name)))
+
+    def expire_snapshots(self) -> None:
+        self.snapshots = {
+            name: (revision, expires_at_ms)
+            for name, (revision, expires_at_ms) in self.snapshots.items()
+            if expires_at_ms is None or expires_at_ms > self.now_ms
+        }
+
+    def set_quota(self, command: SetQuota) -> Expected:
+        node = self.tree.get(split(command.path))
+        if node is None or not node.is_directory:
+            raise Refuse(Code.NOT_FOUND if node is None else Code.NOT_A_DIRECTORY)
+        self.quotas[node.identity] = command.files, command.bytes
+        return Expected(Code.OK, self.revision)
+
+    def set_settings(self, command: SetSettings) -> Expected:
+        self.settings |= {name: value for name, value in command.values.items() if value is not None}
+        return Expected(Code.OK, self.revision)

@@ -1,0 +1,153 @@
+"""What pruning has left: looked up in the tables themselves, by rules that are written here once more."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from raftfs.limits import HISTORY_AGE_S_DEFAULT, HISTORY_READ_S, HISTORY_VERSIONS_DEFAULT
+from raftfs.server.state import Reader
+from tests.server.state.reference_model.namespace import Model
+
+# Each query finds what must not be.
+_REFERENCES = {
+    "the count of versions that share a content is wrong": """
+        SELECT id, count(*) FROM (SELECT content AS id FROM version UNION ALL SELECT content FROM version_past
+            UNION ALL SELECT base FROM series)
+        WHERE id IS NOT NULL GROUP BY id
+        HAVING count(*) != 1 + coalesce((SELECT more FROM content_share WHERE content = id), 0)""",
+    "a share of a content that no version has": """
+        SELECT content FROM content_share WHERE content NOT IN (
+            SELECT content FROM version WHERE content IS NOT NULL UNION
+            SELECT content FROM version_past WHERE content IS NOT NULL UNION SELECT base FROM series)""",
+    "bytes that nobody refers to": """
+        SELECT id FROM content WHERE id NOT IN (
+            SELECT content FROM version WHERE content IS NOT NULL UNION
+            SELECT content FROM version_past WHERE content IS NOT NULL UNION
+            SELECT base FROM series UNION SELECT content FROM patch)""",
+    "a patched content that no version has": """
+        SELECT content FROM patched WHERE content NOT IN (
+            SELECT content FROM version WHERE content IS NOT NULL UNION
+            SELECT content FROM version_past WHERE content IS NOT NULL)""",
+    "a series that no content shows, or over a patched one": """
+        SELECT id FROM series WHERE id NOT IN (SELECT series FROM patched) OR base IN (SELECT content FROM patched)""",
+    "a patch without a series or without bytes": """
+        SELECT content FROM patch WHERE content NOT IN (SELECT id FROM content)
+        OR series NOT IN (SELECT id FROM series UNION SELECT content FROM content_freed)""",
+    "chunks or appended bytes that nobody refers to": """
+        SELECT content FROM (SELECT content FROM content_chunk UNION SELECT content FROM content_appended)
+        WHERE content NOT IN (
+            SELECT content FROM version WHERE content IS NOT NULL UNION
+            SELECT content FROM version_past WHERE content IS NOT NULL UNION
+            SELECT id FROM upload UNION SELECT content FROM content_freed UNION SELECT base FROM series)""",
+    "the count of holds of a chunk is wrong": """
+        SELECT digest FROM chunk c WHERE holds != (SELECT count(*) FROM content_chunk WHERE digest = c.digest)""",
+    "a chunk that is needed and not listed": """
+        SELECT digest FROM content_chunk WHERE digest NOT IN (SELECT digest FROM chunk)""",
+    "a live inode without a name that leads to it": """
+        SELECT inode FROM version WHERE inode != 1 AND inode NOT IN (
+            SELECT inode FROM dirent UNION SELECT inode FROM dirent_past WHERE gone)""",
+    "a count or a quota of a directory that is not there": """
+        SELECT inode FROM (SELECT inode FROM below UNION SELECT inode FROM quota)
+        WHERE inode NOT IN (SELECT inode FROM version WHERE content IS NULL)""",
+    "a live name in a directory that is not there": """
+        SELECT name FROM dirent WHERE parent NOT IN (
+            SELECT inode FROM version UNION SELECT inode FROM directory_gone)""",
+}
+
+_JUDGED = """n.inode = p.inode AND n.ended_ms <= :read_ms
+    AND NOT EXISTS (SELECT 1 FROM forgotten WHERE inode = n.inode AND revision = n.rev_from)"""
+_SAME = "n.content IS p.content AND n.size = p.size"
+_SHOWN = "EXISTS (SELECT 1 FROM snapshot WHERE revision >= p.rev_from AND revision < p.rev_to)"
+# Of others, the last version was forgotten.
+_IS_WHOLE = "({0}.gone OR {0}.inode = 0 OR {0}.inode IN (SELECT inode FROM version))"
+_OVERDUE = {
+    "work that was left": "SELECT content FROM content_freed UNION ALL SELECT inode FROM directory_gone",
+    "a version past its time": f"SELECT * FROM version_past p WHERE ended_ms <= :age_ms AND NOT {_SHOWN}",
+    "a name past its time": f"SELECT * FROM dirent_past p WHERE ended_ms <= :age_ms AND NOT {_SHOWN}",
+    "other metadata of the same bytes too many": f"""
+        SELECT * FROM version_past p WHERE NOT {_SHOWN} AND :versions < (
+            SELECT count(*) FROM version_past n WHERE {_JUDGED} AND {_SAME} AND n.rev_from >= p.rev_from)""",
+    # The bytes that came after them may be among these, and do not count.
+    "a version too many": f"""
+        SELECT * FROM version_past p WHERE NOT {_SHOWN} AND :versions + 1 < (
+            SELECT count(DISTINCT n.content || ' ' || n.size) FROM version_past n WHERE {_JUDGED}
+            AND n.rev_from >= (SELECT max(n.rev_from) FROM version_past n WHERE {_JUDGED} AND {_SAME}))""",
+    "a version that was forgotten": f"""
+        SELECT * FROM version_past p JOIN forgotten f ON f.inode = p.inode AND f.revision = p.rev_from
+        WHERE ended_ms <= :read_ms AND NOT {_SHOWN}""",
+    "a removed file too many": f"""
+        SELECT * FROM dirent_past p WHERE inode != 0 AND NOT {_SHOWN} AND {_IS_WHOLE.format("p")} AND :versions < (
+            SELECT count(*) FROM dirent_past n WHERE {_IS_WHOLE.format("n")}
+            AND n.parent = p.parent AND n.name = p.name AND n.rev_from >= p.rev_from AND n.ended_ms <= :read_ms)
+        AND p.inode NOT IN (
+            SELECT inode FROM version WHERE content IS NULL UNION
+            SELECT inode FROM version_past WHERE content IS NULL)""",
+}
+
+
+def _refuse(reader: Reader, rules: dict[str, str], **values: int) -> None:
+    for complaint, query in rules.items():
+        found = reader._db.execute(query, values).fetchall()
+        assert not found, f"{complaint}: {found}"
+
+
+def check_references(reader: Reader) -> None:
+    """Everything is held exactly as long as something refers to it."""
+    _refuse(reader, _REFERENCES)
+
+
+def _cutoffs(model: Model) -> tuple[int, int]:
+    age_ms = model.settings.get("history_age_s", HISTORY_AGE_S_DEFAULT) * 1000
+    return model.now_ms - age_ms, model.now_ms - min(age_ms, HISTORY_READ_S * 1000)
+
+
+def check_left(reader: Reader, model: Model) -> None:
+    """When nothing is due, nothing is there that could go."""
+    age_ms, read_ms = _cutoffs(model)
+    versions = model.settings.get("history_versions", HISTORY_VERSIONS_DEFAULT)
+    _refuse(reader, _OVERDUE, age_ms=age_ms, read_ms=read_ms, versions=versions)
+
+
+def check_nothing_else_is_left(reader: Reader, model: Model) -> None:
+    """Without history, there is one row for each file and directory, and one for each content."""
+    tables = ("dirent_past", "version_past", "version", "dirent", "content_share", "content_freed", "directory_gone",
+              "forgotten")  # fmt: skip
+    rows = {table: reader._db.execute(f"SELECT count(*) FROM {table}").fetchone()[0] for table in tables}
+    live = len(model.tree)
+    assert (rows["dirent_past"], rows["version_past"], rows["version"], rows["dirent"]) == (0, 0, live, live - 1), rows
+    assert rows["forgotten"] == 0, "it is about nothing that is there"
+    check_references(reader)
+
+
+@dataclass
+class Kept:
+    """The least that was ever promised: what is within it must still be there."""
+
+    age_ms: int = 0
+    read_ms: int = 0
+    versions: int = HISTORY_VERSIONS_DEFAULT
+
+    def note(self, model: Model) -> None:
+        """A Prune came."""
+        age_ms, read_ms = _cutoffs(model)
+        self.age_ms, self.read_ms = max(self.age_ms, age_ms), max(self.read_ms, read_ms)
+        self.versions = min(self.versions, model.settings.get("history_versions", HISTORY_VERSIONS_DEFAULT))
+
+    def check(self, reader: Reader, model: Model) -> None:
+        """Revisions are refused only when their time has come, and the newest versions of present files are there."""
+        assert model.oldest == 0 or model.times[model.oldest] <= self.age_ms
+        assert model.whole == 0 or model.times[model.whole] <= self.read_ms
+        replaced: dict[int, list[int]] = {}
+        for revision in range(1, model.revision + 1):
+            for names, node in model.history[revision - 1].items():
+                after = model.history[revision].get(names)
+                changed = after is not None and after.identity == node.identity and after.revision != node.revision
+                if changed and not node.is_directory and model.times[revision] > self.age_ms:
+                    replaced.setdefault(node.identity, []).append(node.revision)
+        forgotten = {revision for _, revision in model.forgotten}
+        for node in model.tree.values():
+            newest = replaced.get(node.identity, [])[::-1][: self.versions]
+            # What came and went with one command goes with what that has left.
+            for revision in model.visible.difference(forgotten).intersection(newest):
+                row = reader._db.execute("SELECT 1 FROM version_past WHERE rev_from = ?", (revision,)).fetchone()
+                assert row is not None, f"version {revision} of {node} is among the newest {self.versions}, and gone"

@@ -1,0 +1,193 @@
+"""Freeing space needs no space: small and tiny files on a real file system that is full."""
+
+from __future__ import annotations
+
+import random
+import shutil
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.errors import StorageFull
+from raftfs.server.state import Append, CommitFile, Prune, Reclaimed, Remove, SetSettings, StateMachine, Transaction
+from raftfs.server.state.storage.pack_writer import PackSizes
+from raftfs.server.state.storage.repacking import Pressure
+from tests.server.state.driver import Driver
+from tests.support.host_resources import fill_disk
+from tests.system.faults.test_full_disk import small_disk
+
+KIB, MIB = 2**10, 2**20
+
+
+def machine_with(most: int) -> Callable[[Path], StateMachine]:
+    return lambda path: StateMachine(path, version=FORMAT_VERSION, packs=PackSizes(most=most))
+
+
+@pytest.fixture
+def disk(tmp_path: Path) -> Iterator[Path]:
+    with small_disk(tmp_path, 24 * MIB):
+        yield tmp_path
+
+
+def data(number: int, size: int) -> bytes:
+    return random.Random(number).randbytes(size)
+
+
+def store(driver: Driver, count: int, size: int) -> None:
+    for first in range(0, count, 20):
+        files = [CommitFile(f"/{number}", size, data=data(number, size)) for number in range(first, first + 20)]
+        driver.do(Transaction([], files))
+
+
+def remove(driver: Driver, numbers: list[int]) -> None:
+    for first in range(0, len(numbers), 500):
+        driver.do(Transaction([], [Remove(f"/{number}") for number in numbers[first : first + 500]]))
+    driver.do(SetSettings({"history_age_s": 0}))
+
+
+def prune(driver: Driver) -> None:
+    while driver.reader.prune_is_due(driver.now_ms + 1):
+        driver.do(Prune())
+
+
+def free(disk: Path) -> int:
+    return shutil.disk_usage(disk).free
+
+
+def leave_free(driver: Driver, size: int) -> None:
+    """Another program takes all space but ``size`` bytes."""
+    disk = driver.path.parent
+    driver.machine.empty_log()
+    (disk / "kept").write_bytes(bytes(size))
+    fill_disk(disk)
+    (disk / "kept").unlink()
+
+
+def reclaim(driver: Driver) -> None:
+    while driver.machine.reclaim(free(driver.path.parent), Pressure.FULL) is not Reclaimed.ALL:
+        pass
+
+
+def pack_bytes(driver: Driver) -> dict[str, int]:
+    return {path.name: path.stat().st_size for path in driver.path.with_name("state.db-packs").iterdir()}
+
+
+@pytest.mark.parametrize("removed", ["every second", "every tenth", "the oldest"])
+def test_a_pack_that_is_larger_than_the_free_space_is_reclaimed(disk: Path, removed: str) -> None:
+    gone = [*{"every second": range(0, 400, 2), "every tenth": range(0, 400, 10), "the oldest": range(100)}[removed]]
+    with Driver(disk / "state.db", machine_with(64 * MIB)) as driver:
+        store(driver, 400, 20_000)
+        leave_free(driver, 768 * KIB)
+        remove(driver, gone)
+        prune(driver)
+        reclaim(driver)
+        assert free(disk) > 512 * KIB + 0.9 * len(gone) * 20_000
+        driver.reopen()
+        assert all(driver.read(f"/{number}") == data(number, 20_000) for number in set(range(400)).difference(gone))
+
+
+def test_a_step_without_space_changes_nothing_and_stops_nothing(disk: Path) -> None:
+    with Driver(disk / "state.db", machine_with(64 * MIB)) as driver:
+        store(driver, 200, 20_000)
+        remove(driver, [*range(0, 200, 2)])
+        prune(driver)
+        leave_free(driver, 256 * KIB)
+        with pytest.raises(StorageFull):
+            driver.reclaim(Pressure.FULL)  # as under a quota, which the reported free space does not show
+        assert driver.machine.empty_log()
+        assert free(disk) > 200 * KIB, "the failed step has returned what it took"
+        driver.do(Remove("/1"))
+        assert driver.read("/199") == data(199, 20_000)
+        reclaim(driver)
+        assert free(disk) > 2 * MIB
+        assert driver.read("/199") == data(199, 20_000)
+
+
+def test_dead_packs_are_deleted_before_anything_is_copied(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", machine_with(201_000)) as driver:
+        store(driver, 40, 20_000)
+        before = pack_bytes(driver)
+        remove(driver, [*range(3), *range(10, 17), *range(20, 30)])
+        prune(driver)
+        deleted = list[str]()
+        while driver.machine.reclaim(2**30, Pressure.FULL) is Reclaimed.PART:
+            driver.machine.empty_log()
+            if (gone := sorted(before.keys() - pack_bytes(driver).keys() - set(deleted))) == ["3.pack"]:
+                assert pack_bytes(driver) == {name: size for name, size in before.items() if name != "3.pack"}
+            deleted += gone
+        assert deleted == ["3.pack", "2.pack", "1.pack"]
+
+
+def test_a_power_cut_after_any_step_loses_nothing(tmp_path: Path) -> None:
+    """Both extremes: everything reached the disk, or the write-ahead log since the last checkpoint did not."""
+    live = tmp_path / "live"
+    live.mkdir()
+    with Driver(live / "state.db", machine_with(MIB)) as driver:
+        store(driver, 40, 5_000)
+        remove(driver, [*range(0, 40, 2)])
+        prune(driver)
+        driver.machine.checkpoint()
+        steps = 0
+        while driver.machine.reclaim(256 * KIB, Pressure.FULL) is Reclaimed.PART:
+            steps += 1
+            for lost in (["*-shm"], ["*-shm", "*-wal"]):
+                dead = shutil.copytree(live, tmp_path / f"{steps}.{len(lost)}", ignore=shutil.ignore_patterns(*lost))
+                with Driver(dead / "state.db", machine_with(MIB)) as after:
+                    assert all(after.read(f"/{number}") == data(number, 5_000) for number in range(1, 40, 2))
+        assert sum(pack_bytes(driver).values()) < 21 * 5_000
+
+
+def test_a_pack_is_not_truncated_under_a_reader(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", machine_with(MIB)) as driver:
+        store(driver, 40, 5_000)
+        remove(driver, [*range(0, 40, 2)])
+        prune(driver)
+        driver.machine.empty_log()
+        with driver.reader.snapshot():
+            driver.reader.applied()
+            while (result := driver.machine.reclaim(256 * KIB, Pressure.FULL)) is Reclaimed.PART:
+                pass
+            assert result is Reclaimed.BLOCKED
+            assert sum(pack_bytes(driver).values()) < 50 * 5_000, "nothing more is copied meanwhile"
+            assert all(driver.read(f"/{number}") == data(number, 5_000) for number in range(1, 40, 2))
+        driver.reclaim(Pressure.FULL)
+        assert sum(pack_bytes(driver).values()) < 21 * 5_000
+
+
+def test_the_bytes_of_a_rejected_transaction_are_reclaimed(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", machine_with(MIB)) as driver:
+        driver.put("/kept", data(0, 5_000))
+        files = [CommitFile(f"/{number}", 20_000, data=bytes(20_000)) for number in range(20)]
+        driver.do(Transaction([], [*files, Remove("/missing")]))
+        assert sum(pack_bytes(driver).values()) > 400_000
+        driver.reclaim()
+        assert sum(pack_bytes(driver).values()) < 6_000
+        assert driver.read("/kept") == data(0, 5_000)
+
+
+def test_half_empty_pages_of_tiny_files_are_reclaimed(disk: Path) -> None:
+    with Driver(disk / "state.db", machine_with(MIB)) as driver:
+        store(driver, 4_000, 250)
+        remove(driver, [*range(0, 4_000, 2)])
+        prune(driver)
+        before = driver.everything()
+        leave_free(driver, 512 * KIB)
+        reclaim(driver)
+        assert free(disk) > 512 * KIB + 2_000 * 250
+        driver.reopen()
+        assert driver.everything() == before
+
+
+def test_appended_bytes_are_pruned_without_writing_as_many(disk: Path) -> None:
+    with Driver(disk / "state.db", machine_with(MIB)) as driver:
+        for number in range(100):
+            driver.put(f"/{number}", b"x")
+            driver.do(Append(f"/{number}", 30_000, data=data(number, 30_000)))
+        remove(driver, [*range(100)])
+        leave_free(driver, MIB)
+        driver.machine.reclaim(free(disk), Pressure.FULL)
+        prune(driver)
+        reclaim(driver)
+        assert free(disk) > 3.5 * MIB

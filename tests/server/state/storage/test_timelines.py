@@ -1,0 +1,100 @@
+"""Timelines tell apart two histories that reach the same revision."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from raftfs.errors import Diverged
+from raftfs.server.state import CommitFile, Envelope, StateMachine, SwitchVersion, encode
+from raftfs.server.state.commands import Leap, Prune
+from tests.server.state.driver import Driver, in_format
+
+
+def write(driver: Driver, term: int, time_ms: int, leap: Leap | None = None) -> tuple[int, str | None]:
+    """Apply a write, and return the bookmark after it."""
+    command = encode(Envelope(CommitFile("/f", 0, data=b""), time_ms, leap=leap))
+    driver.machine.apply(driver.machine.applied_index + 1, term, [command])
+    return driver.machine.revision, driver.reader.timeline(driver.machine.revision)
+
+
+@pytest.fixture
+def twins(tmp_path: Path) -> Iterator[tuple[Driver, Driver]]:
+    """Two states with the same history, as a store and a snapshot of its disks."""
+    with ExitStack() as stack:
+        one, two = (stack.enter_context(Driver(tmp_path / name)) for name in "ab")
+        for time_ms in (1, 2):
+            assert write(one, 1, time_ms) == write(two, 1, time_ms)
+        yield one, two
+
+
+def test_a_bookmark_stays_valid_across_elections_and_restarts(twins: tuple[Driver, Driver]) -> None:
+    driver, _ = twins
+    bookmarks = [write(driver, 1, 3), write(driver, 2, 4)]
+    driver.reopen()
+    bookmarks += [write(driver, 2, 5), write(driver, 7, 6)]
+    assert len({timeline for _, timeline in bookmarks}) == 3
+    for bookmark in bookmarks:
+        driver.reader.check_bookmark(*bookmark)
+
+
+@pytest.mark.parametrize("lost_term", [1, 2])
+def test_a_rollback_is_detected_after_the_revision_is_reached_again(
+    twins: tuple[Driver, Driver], lost_term: int
+) -> None:
+    original, restored = twins
+    shared, lost = (2, original.reader.timeline(2)), write(original, lost_term, 3)
+    with pytest.raises(Diverged):
+        restored.reader.check_bookmark(lost[0], None)
+    assert write(restored, 2, 4)[0] == lost[0]
+    with pytest.raises(Diverged):
+        restored.reader.check_bookmark(*lost)
+    restored.reader.check_bookmark(*shared)
+
+
+def test_a_clock_step_starts_a_timeline_without_an_election(twins: tuple[Driver, Driver]) -> None:
+    """As when virtual machines are restored with their memory. The step comes with a command that changes nothing."""
+    original, restored = twins
+    lost = write(original, 1, 3)
+    restored.entry(encode(Envelope(Prune(), 90_000, leap=Leap(2, 89_998))))
+    restored.reopen()
+    write(restored, 1, 90_001)
+    with pytest.raises(Diverged):
+        restored.reader.check_bookmark(*lost)
+
+
+def test_revisions_from_before_the_switch_get_a_timeline(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(StateMachine, version=4)) as driver:
+        assert write(driver, 1, 1) == (1, None)
+        driver.do(SwitchVersion(4, 5))
+        assert driver.reader.timeline(0) == driver.reader.timeline(1) is not None
+        driver.reader.check_bookmark(1, None)
+
+
+def test_the_identity_comes_from_the_nonce_and_outlives_its_timeline(tmp_path: Path) -> None:
+    identities = set()
+    for nonce in (b"a", b"b"):
+        with Driver(tmp_path / nonce.hex(), partial(StateMachine, version=4)) as driver:
+            assert driver.reader.identity() is None
+            driver.do(SwitchVersion(4, 5, nonce))
+            identities.add(driver.reader.identity())
+    assert len(identities - {None}) == 2
+    with Driver(tmp_path / "state.db", partial(in_format, timelines_max=1)) as driver:
+        write(driver, 1, 1)
+        identity = driver.reader.identity()
+        driver.reopen()
+        for term in (2, 3):
+            write(driver, term, term)
+        assert driver.reader.identity() == identity is not None
+
+
+def test_a_bookmark_whose_timeline_was_pruned_is_rejected(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(in_format, timelines_max=2)) as driver:
+        first, second, _ = (write(driver, term, term) for term in (1, 2, 3))
+        driver.reader.check_bookmark(*second)
+        with pytest.raises(Diverged):
+            driver.reader.check_bookmark(*first)

@@ -1,0 +1,155 @@
+"""A time of the state that wrong clocks have moved ahead is set back, and nothing has become older by it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftfs.server.state import (
+    Claim,
+    Code,
+    Envelope,
+    LeaseAcquire,
+    LeaseRenew,
+    LockSet,
+    Prune,
+    Remove,
+    SetClock,
+    SetSettings,
+    SnapshotCreate,
+    Undelete,
+    UploadBegin,
+    UploadExpire,
+    encode,
+)
+from raftfs.server.state.commands import Leap
+from tests.server.state.driver import Driver
+
+DAY_MS = 86_400_000
+NOW_MS = 1_800_000_000_000
+AHEAD_MS = NOW_MS + 60 * DAY_MS
+
+
+@pytest.fixture
+def driver(tmp_path: Path) -> Iterator[Driver]:
+    with Driver(tmp_path / "state.db") as one:
+        one.now_ms = NOW_MS
+        yield one
+
+
+def jump(driver: Driver, time_ms: int) -> None:
+    driver.now_ms = time_ms
+
+
+def set_back(driver: Driver) -> None:
+    """A minute after the time was right for the last time."""
+    jump(driver, NOW_MS + 60_000)
+    assert driver.do(SetClock(driver.now_ms)).code is Code.OK
+    assert driver.machine.time_ms == NOW_MS + 60_000
+
+
+def test_files_removed_before_and_meanwhile_have_their_full_age_left(driver: Driver) -> None:
+    driver.do(SetSettings({"history_age_s": 3600}))
+    for path in ("/before", "/meanwhile"):
+        driver.put(path, b"precious")
+    driver.do(Remove("/before"))
+    jump(driver, AHEAD_MS)
+    driver.do(Remove("/meanwhile"))
+    set_back(driver)
+    driver.do(Prune(), at_ms=NOW_MS + 3_500_000)
+    for path in ("/before", "/meanwhile"):
+        assert driver.do(Undelete(path)).code is Code.CREATED
+        driver.do(Remove(path))
+    driver.do(Prune(), at_ms=NOW_MS + 3_500_000 + 3_601_000)
+    assert driver.do(Undelete("/before")).code is not Code.CREATED
+
+
+def test_no_date_is_in_the_future(driver: Driver) -> None:
+    right = driver.put("/before", b"1").stat
+    driver.put("/changed", b"1")
+    jump(driver, AHEAD_MS)
+    driver.put("/changed", b"2")
+    driver.put("/new", b"1")
+    assert driver.reader.dates_around(NOW_MS + 60_000) == (NOW_MS + 1, AHEAD_MS + 1)
+    set_back(driver)
+    assert driver.stat("/before") == right
+    assert (driver.stat("/changed").created_ms, driver.stat("/changed").modified_ms) == (NOW_MS + 2, NOW_MS + 60_000)
+    assert driver.stat("/new").created_ms == driver.stat("/new").modified_ms == NOW_MS + 60_000
+    assert max(event.time_ms for event in driver.reader.events(0)) == NOW_MS + 60_000
+    assert driver.put("/after", b"1").stat.modified_ms == NOW_MS + 60_002
+
+
+def test_a_lease_of_a_dead_holder_ends_after_its_normal_length(driver: Driver) -> None:
+    jump(driver, AHEAD_MS)
+    lease = driver.do(LeaseAcquire("/job", "dead", 30_000)).lease
+    assert lease is not None
+    driver.do(LockSet("/f", Claim("/job", lease.token), 1, "write", 0, 10))
+    set_back(driver)
+    assert driver.do(LeaseAcquire("/job", "next", 30_000), at_ms=NOW_MS + 89_000).code is Code.LEASE_HELD
+    assert len(driver.reader.locks("/f", NOW_MS + 89_000)) == 1
+    taken = driver.do(LeaseAcquire("/job", "next", 30_000), at_ms=NOW_MS + 90_002).lease
+    assert taken is not None
+    assert taken.token > lease.token
+    assert not driver.reader.locks("/f", NOW_MS + 90_002)
+
+
+def test_a_leap_of_the_clocks_ends_no_lease(driver: Driver) -> None:
+    """Of one node alone, say, that was started with a wrong clock."""
+    lease = driver.do(LeaseAcquire("/job", "alive", 30_000)).lease
+    over = driver.do(LeaseAcquire("/over", "dead", 1_000)).lease
+    assert lease is not None
+    assert over is not None
+    for wait_ms in (0, 5_000):  # the second one tells of the same leap
+        acquire = LeaseAcquire("/job", "other", 30_000)
+        leap = Leap(NOW_MS + 10_000, AHEAD_MS - NOW_MS - 10_000)
+        (refused,) = driver.entry(encode(Envelope(acquire, AHEAD_MS + wait_ms, format=4, leap=leap)))
+        assert refused.code is Code.LEASE_HELD
+    assert [one.name for one in driver.reader.leases(AHEAD_MS + 5_000)] == ["/job"]
+    set_back(driver)
+    assert driver.do(LeaseRenew("/job", lease.token, 30_000)).code is Code.OK
+    assert driver.do(LeaseRenew("/over", over.token, 30_000)).code is Code.LEASE_LOST
+
+
+def test_a_refused_command_tells_of_a_leap_as_well(driver: Driver) -> None:
+    driver.do(LeaseAcquire("/job", "alive", 30_000))
+    leap = Leap(NOW_MS + 10_000, DAY_MS)
+    (refused,) = driver.entry(encode(Envelope(Remove("/f"), NOW_MS + DAY_MS + 10_000, format=4, token=7, leap=leap)))
+    assert refused.code is Code.NOT_ALLOWED
+    assert [one.name for one in driver.reader.leases(NOW_MS + DAY_MS + 10_000)] == ["/job"]
+
+
+def test_a_short_error_ends_no_lease_too_early(driver: Driver) -> None:
+    """Nobody can tell whether it was renewed meanwhile."""
+    lease = driver.do(LeaseAcquire("/job", "alive", 7_200_000)).lease
+    assert lease is not None
+    jump(driver, NOW_MS + 3_600_000)
+    driver.put("/f")
+    set_back(driver)
+    assert [one.expires_at_ms for one in driver.reader.leases(NOW_MS + 60_000)] == [lease.expires_at_ms]
+
+
+def test_uploads_snapshots_and_keys_keep_their_length(driver: Driver) -> None:
+    driver.do(UploadBegin("/before", 10 * DAY_MS))
+    driver.do(SnapshotCreate("before", expires_ms=DAY_MS))
+    jump(driver, AHEAD_MS)
+    driver.do(UploadBegin("/meanwhile", DAY_MS))
+    driver.do(SnapshotCreate("meanwhile", expires_ms=DAY_MS))
+    driver.do(Remove("/none"), key="k")
+    set_back(driver)
+    driver.do(UploadExpire())
+    uploads = [driver.reader.upload(number) for number in (1, 2)]
+    ends = [upload.expires_at_ms for upload in uploads if upload is not None]
+    assert ends == [NOW_MS + 1 + 10 * DAY_MS, NOW_MS + 60_000 + DAY_MS]
+    assert [one.expires_at_ms for one in driver.reader.snapshots()] == [NOW_MS + 2 + DAY_MS, NOW_MS + 60_000 + DAY_MS]
+    assert driver.do(Remove("/none"), key="k").replayed
+
+
+def test_a_time_that_is_not_ahead_stays(driver: Driver) -> None:
+    driver.put("/f", b"1")
+    before = driver.everything()
+    driver.do(SetClock(AHEAD_MS))
+    assert driver.machine.time_ms == driver.now_ms
+    assert driver.everything() == before
+    driver.refused(SetClock(-1), Code.INVALID)

@@ -1,0 +1,57 @@
+"""A node that reads its data for long: the loop lives meanwhile, or systemd would take the node for hung."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from raftfs.config import MemberConfig, NodeConfig
+from raftfs.server.node import Node
+from tests.support.ports import free_address
+from tests.support.three_services import until
+
+
+@pytest.fixture
+async def slow(tmp_path: Path) -> tuple[NodeConfig, bytes]:
+    """A node with data, of which one file is a pipe: a process that reads it waits for these bytes."""
+    member = MemberConfig(id="n1", peer=free_address(), url=f"http://{free_address()}")
+    config = NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path, members=[member])
+    async with Node(config):
+        pass
+    identity = tmp_path / "node.json"
+    content = identity.read_bytes()
+    identity.unlink()
+    os.mkfifo(identity)
+    return config, content
+
+
+async def test_the_loop_lives_while_data_are_read(slow: tuple[NodeConfig, bytes]) -> None:
+    config, content = slow
+    node = Node(config)
+    starting = asyncio.create_task(node.__aenter__())
+    await until(lambda: node.loading)
+    assert node.describe() == "n1 of c: loading its data"
+    await asyncio.to_thread((config.data_dir / "node.json").write_bytes, content)
+    await starting
+    assert "reads" not in node.describe()
+    await node.__aexit__(None, None, None)
+
+
+async def test_a_start_that_is_cancelled_leaves_nothing_open(slow: tuple[NodeConfig, bytes]) -> None:
+    config, content = slow
+    identity = config.data_dir / "node.json"
+    node = Node(config)
+    starting = asyncio.create_task(node.__aenter__())
+    await until(lambda: node.loading)
+    starting.cancel()
+    await asyncio.to_thread(identity.write_bytes, content)
+    with suppress(asyncio.CancelledError):
+        await starting
+    identity.unlink()
+    identity.write_bytes(content)
+    async with Node(config) as again:  # the directory is nobody's
+        assert not again.loading

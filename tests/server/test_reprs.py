@@ -1,0 +1,33 @@
+"""The objects of a running server describe themselves in a debugger."""
+
+from __future__ import annotations
+
+import gc
+from pathlib import Path
+
+from raftfs import AsyncClient, Node
+from raftfs.config import FrontendConfig, NodeConfig
+from raftfs.server.frontend import Frontend
+from tests.support.ports import free_address
+
+
+def describe_all(before: list[object]) -> dict[str, str]:
+    """The texts of all objects made since then whose classes, in raftfs, have a ``__repr__`` of their own; by class."""
+    known = set(map(id, before))
+    made = [each for each in gc.get_objects() if id(each) not in known]
+    ours = [each for each in made if str(type(each).__module__).startswith("raftfs.")]
+    return {type(each).__name__: repr(each) for each in ours if "__repr__" in vars(type(each))}
+
+
+async def test_each_object_describes_itself(tmp_path: Path) -> None:
+    before = gc.get_objects()  # also of earlier tests
+    member = {"id": "n1", "peer": free_address(), "url": f"http://{free_address()}"}
+    node = Node(NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path, members=[member]))
+    frontend = Frontend(FrontendConfig(listen=free_address(), nodes=[member["url"]]))
+    async with node, frontend, AsyncClient(frontend.url) as client:
+        await client.write("/a", b"a")
+        texts = describe_all(before)
+    assert texts["Node"] == f"<Node n1 of c, {node.url}>"
+    assert texts["Replicas"] == "<Replicas of n1, 0 damaged chunks>"
+    assert texts["Frontend"] == f"<Frontend {frontend.url} of ['{node.url}']>"
+    assert {"Backfill", "Clocks", "NodeDirectory", "PeerTransport", "Proposals", "Rejoin", "Scrub"} < set(texts)

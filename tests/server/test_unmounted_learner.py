@@ -1,0 +1,59 @@
+"""A learner whose machine started before its disk was mounted, so that its data directory is an empty one."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from raftfs.config import MemberConfig, NodeConfig
+from raftfs.server.node import Node
+from raftfs.server.state import MakeDirectory, Place
+from tests.support.ports import free_address
+from tests.support.three_services import until
+
+
+def _bound(leader: Node) -> str:
+    """The data directory to which the learner's name is bound."""
+    member = leader.service.context.consensus.configuration.get("n2")
+    assert member is not None
+    return member.uuid
+
+
+def _refusal(leader: Node) -> str:
+    return leader.service.context.consensus.status().peers["n2"].refused or ""
+
+
+@pytest.mark.parametrize("holds_slots", [False, True])
+async def test_an_empty_directory_takes_its_name_only_if_nothing_counts_on_its_chunks(
+    tmp_path: Path, holds_slots: bool
+) -> None:
+    first, second = (
+        MemberConfig(id=name, peer=free_address(), url=f"http://{free_address()}") for name in ("n1", "n2")
+    )
+    config = NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path / "n1", members=[first])
+    # It looks for its chunks once, when it has no log yet, and so it gets no vote.
+    joining = NodeConfig(
+        id="n2", cluster_id="c", data_dir=tmp_path / "n2", members=[first, second], backfill_period_s=3600
+    )
+    async with Node(config) as leader:
+        await until(lambda: leader.service.cluster.is_leader)
+        propose = leader.service.proposer.propose
+        await leader.service.members.add("n2", second.peer, second.url)
+        await propose(Place(0, 2, [["n1", "n2"]] * 256) if holds_slots else Place(0))
+        async with Node(joining) as learner:
+            await until(lambda: bool(_bound(leader)) and learner.service.reader.placement().number == 1)
+        bound = _bound(leader)
+        joining.data_dir.rename(tmp_path / "not mounted")
+        async with Node(joining):
+            if holds_slots:
+                await until(lambda: _bound(leader) != bound or "a different data directory" in _refusal(leader))
+                for number in range(20):  # each lets the leader look at who has come
+                    await propose(MakeDirectory(f"/{number}"))
+                assert _bound(leader) == bound
+            else:
+                await until(lambda: _bound(leader) not in ("", bound))
+        joining.data_dir.rename(tmp_path / "empty")
+        (tmp_path / "not mounted").rename(joining.data_dir)
+        async with Node(joining):
+            await until(lambda: _bound(leader) == bound and leader.service.context.transport.connected("n2"))

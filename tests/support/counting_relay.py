@@ -1,0 +1,94 @@
+"""A wire between a client and a server that counts what the client sends, and can hold it back in the middle."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import socket
+import threading
+from dataclasses import dataclass
+from types import TracebackType
+from typing import Self
+
+from tests.support.http_requests import address_of
+
+_PIECE_BYTES = 64 * 1024
+_KERNEL_BYTES = 64 * 1024
+_PUT = re.compile(rb"PUT \S+[?&]upload=([\w-]+)&offset=(\d+) HTTP/1.1\r\n")
+
+
+@dataclass
+class Put:
+    """One request that brings an upload from ``offset`` on; ``sent_bytes`` of it came, with its head."""
+
+    name: str
+    offset: int
+    sent_bytes: int = 0
+
+
+class Relay:
+    """Speaks for the server at ``target``. ``sent_bytes``: all that went to it. ``puts``: of uploads, in order."""
+
+    def __init__(self, target: str) -> None:
+        self._target = address_of(target)
+        self._server = socket.create_server(("127.0.0.1", 0))
+        # Linux lets a connection's buffer grow to tens of MB; what waits there when a client is killed still arrives.
+        self._server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _KERNEL_BYTES)
+        self.url = f"http://127.0.0.1:{self._server.getsockname()[1]}"
+        self.sent_bytes = 0
+        self.puts: list[Put] = []
+        self._hold_at: int | None = None
+        self._open = threading.Event()
+        self._open.set()
+        self.held = threading.Event()
+
+    def __enter__(self) -> Self:
+        threading.Thread(target=self._accept, daemon=True).start()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self._server.close()
+        self.go_on()
+
+    def hold_after(self, more_bytes: int) -> None:
+        """Let so much pass, and then nothing until ``go_on``. ``held`` is set when it has come to that."""
+        self.held.clear()
+        self._open.clear()
+        self._hold_at = self.sent_bytes + more_bytes
+
+    def go_on(self) -> None:
+        self._hold_at = None
+        self._open.set()
+
+    def _accept(self) -> None:
+        with contextlib.suppress(OSError):  # closed
+            while True:
+                client, _ = self._server.accept()
+                threading.Thread(target=self._serve, args=(client,), daemon=True).start()
+
+    def _serve(self, client: socket.socket) -> None:
+        with client, contextlib.suppress(OSError), socket.create_connection(self._target) as server:
+            back = threading.Thread(target=_pass_on, args=(server, client), daemon=True)
+            back.start()
+            put = None
+            while data := client.recv(_PIECE_BYTES):
+                if self._hold_at is not None and self.sent_bytes >= self._hold_at:
+                    self.held.set()
+                    self._open.wait()
+                if (head := _PUT.match(data)) is not None:
+                    put = Put(head[1].decode(), int(head[2]))
+                    self.puts.append(put)
+                self.sent_bytes += len(data)
+                if put is not None:
+                    put.sent_bytes += len(data)
+                server.sendall(data)
+
+
+def _pass_on(source: socket.socket, target: socket.socket) -> None:
+    """Until one of them closes; then both are closed for good."""
+    with contextlib.suppress(OSError):
+        while data := source.recv(_PIECE_BYTES):
+            target.sendall(data)
+    for end in (source, target):
+        with contextlib.suppress(OSError):
+            end.shutdown(socket.SHUT_RDWR)

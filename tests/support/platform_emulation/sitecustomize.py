@@ -1,0 +1,167 @@
+"""Hides from raftfs what macOS or Windows lack. Python imports this module at its start if the folder is in PYTHONPATH.
+SYSTEM_VARIABLE names the system, as ``sys.platform`` does there. In a process of pytest, servers find all, and so do
+the processes that it starts.
+
+Modules of raftfs and its tests then find only those modules and names in the standard library that the system has.
+typeshed, which is part of mypy, knows them. Packages that ``pyproject.toml`` leaves out there are missing, too.
+As on Windows, open files can neither be replaced nor removed, and event loops watch no signals and files. All else,
+such as paths and the file system, is as on this machine.
+"""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import builtins
+import errno
+import fcntl
+import functools
+import io
+import os
+import re
+import socket
+import sys
+from collections.abc import Iterator
+from importlib.util import find_spec
+from pathlib import Path
+from types import ModuleType, SimpleNamespace
+
+SYSTEM_VARIABLE = "RAFTFS_TEST_SYSTEM"
+SYSTEM = os.environ.get(SYSTEM_VARIABLE, sys.platform)
+TESTS = str(Path(__file__).parents[2])
+RUNS_TESTS = "pytest" in sys.orig_argv
+SERVER = r"client\.procfs|dashboard|fault_injection|http|server|testing"
+CLIENT = re.compile(rf"raftfs_cli\b|raftfs\b(?!\.({SERVER})\b)" if RUNS_TESTS else "raftfs")
+ONLY_THERE = {
+    "win32": {"os": {"O_BINARY": 0}},
+    "darwin": {"fcntl": {"F_FULLFSYNC": fcntl.F_GETFD}, "socket": {"TCP_KEEPALIVE": socket.TCP_KEEPIDLE}},
+}
+"""Names that Linux lacks, with a number that does the same here, or nothing."""
+
+_import = builtins.__import__
+
+
+def import_as_there(name, globals=None, locals=None, fromlist=(), level=0):
+    importer = globals or {}
+    if name == "sys" and str(importer.get("__file__")).startswith(TESTS):
+        return seen(sys)
+    if level or not CLIENT.match(str(importer.get("__name__"))):
+        return _import(name, globals, locals, fromlist, level)
+    if is_missing(name.partition(".")[0]):
+        raise ModuleNotFoundError(f"No module named {name!r}", name=name)
+    return seen(_import(name, globals, locals, fromlist, level))
+
+
+@functools.cache
+def is_missing(name: str) -> bool:
+    if name in sys.stdlib_module_names:
+        return bool(names(name, sys.platform)) and not names(name, SYSTEM)
+    project = Path(__file__).parents[3].joinpath("pyproject.toml").read_text(encoding="utf-8")
+    left_out = re.findall(r'"([a-z0-9-]+)[^"]*; sys_platform != .win32."', project)
+    return SYSTEM == "win32" and name.replace("_", "-") in left_out
+
+
+@functools.cache
+def seen(module: ModuleType) -> ModuleType:
+    """The module as the system has it."""
+    name = module.__name__
+    if name == "sys":
+        return Seen(module, frozenset(), {"platform": SYSTEM})
+    if name not in sys.stdlib_module_names:
+        return module
+    hidden, more = names(name, sys.platform) - names(name, SYSTEM), ONLY_THERE[SYSTEM].get(name, {})
+    return Seen(module, hidden, more) if hidden or more else module
+
+
+class Seen(ModuleType):
+    def __init__(self, module: ModuleType, hidden: frozenset[str], more: dict[str, object]) -> None:
+        vars(self).update(more, __name__=module.__name__, _module=module, _hidden=hidden)
+
+    def __getattr__(self, name: str) -> object:
+        if name in self._hidden:
+            raise AttributeError(f"module {self.__name__!r} has no attribute {name!r}")
+        return getattr(self._module, name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self._module, name, value)
+
+    def __delattr__(self, name: str) -> None:
+        delattr(self._module, name)
+
+
+@functools.cache
+def names(module: str, system: str) -> frozenset[str]:
+    """The names that a module of the standard library has on a system; none if typeshed does not know it."""
+    stubs = Path(str(find_spec("mypy").origin)).parent / "typeshed" / "stdlib"
+    found = [path for path in (stubs / f"{module}.pyi", stubs / module / "__init__.pyi") if path.exists()]
+    return frozenset(_defined(ast.parse(found[0].read_text(encoding="utf-8")).body, system)) if found else frozenset()
+
+
+def _defined(body: list[ast.stmt], system: str) -> Iterator[str]:
+    for part in body:
+        match part:
+            case ast.If():
+                known = {"sys": SimpleNamespace(platform=system, version_info=sys.version_info)}
+                holds = eval(compile(ast.Expression(part.test), "typeshed", "eval"), known)
+                yield from _defined(part.body if holds else part.orelse, system)
+            case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
+                yield part.name
+            case ast.AnnAssign(target=ast.Name(id=name)) | ast.Assign(targets=[ast.Name(id=name)]):
+                yield name
+            case ast.Import() | ast.ImportFrom():
+                # A stub exports only what it imports under the same name.
+                yield from (alias.name for alias in part.names if alias.asname == alias.name)
+
+
+def as_on_windows() -> None:
+    def refuse(*arguments: object) -> None:
+        raise NotImplementedError
+
+    for name in ("add_reader", "add_writer", "add_signal_handler"):
+        setattr(asyncio.SelectorEventLoop, name, refuse)
+    for name in ("replace", "rename", "unlink", "remove"):
+        setattr(os, name, _unless_open(getattr(os, name)))
+
+
+def as_on_macos() -> None:
+    def without_proc(path, *arguments, **options):
+        if str(path).startswith("/proc/"):
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(path))
+        return opened(path, *arguments, **options)
+
+    opened, io.open = io.open, without_proc  # which pathlib calls
+
+
+def _unless_open(change):
+    def checked(*paths, **options):
+        if not options:
+            for path in paths:
+                _check_closed(path)
+        return change(*paths, **options)
+
+    return checked
+
+
+def _check_closed(path) -> None:
+    try:
+        found = os.lstat(path)
+    except OSError:
+        return
+    for number in os.listdir("/proc/self/fd"):
+        try:
+            if os.path.samestat(os.fstat(int(number)), found):
+                raise PermissionError(errno.EACCES, "another process, or this one, has it open", os.fspath(path))
+        except PermissionError:
+            raise
+        except OSError:
+            continue
+
+
+if sys.platform != SYSTEM:
+    if RUNS_TESTS:
+        del os.environ[SYSTEM_VARIABLE]  # the servers that they start run as usual
+    builtins.__import__ = import_as_there
+    if SYSTEM == "win32":
+        as_on_windows()
+    elif not RUNS_TESTS:
+        as_on_macos()

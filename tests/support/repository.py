@@ -1,0 +1,5 @@
+"""The location of the work tree, for tests that read its files."""
+
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]

@@ -1,0 +1,60 @@
+"""``python -m tests.system.conformance``: schemathesis makes requests of what ``/openapi.json`` says, good and bad
+ones, for a cluster of real processes: through the frontend, and at a follower. ``schemathesis.toml`` says which, and
+what for. The frontend gets one of each kind (a parameter too long, one missing, ...), the follower what chance and a
+seed make.
+
+Exits with 0 if each answer was as documented, and no server died or reported a bug. Arguments go to schemathesis.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from raftfs.testing import LocalCluster
+from tests.support.clusters import CALM
+from tests.support.repository import ROOT
+
+CONFIG = Path(__file__).with_name("schemathesis.toml")
+BUG = "internal error while handling"
+
+
+def main(arguments: list[str]) -> int:
+    failed = []
+    with LocalCluster(nodes=3, **CALM) as cluster:
+        servers = [*cluster.nodes, "frontend"]
+        pids = {name: cluster.pid(name) for name in servers}
+        follower = next(node for node in cluster.nodes if node != cluster.leader())
+        for name, url, phase in (
+            ("frontend", cluster.url, "coverage"),
+            (follower, cluster.url_of(follower), "fuzzing"),
+        ):
+            print(f"--- {name}, {url}: {phase}", flush=True)
+            if ask(url, ["--phases", phase, *arguments]) != 0:
+                failed.append(f"answers of {name} are not as documented")
+        failed += [f"{name} died" for name in servers if cluster.pid(name) != pids[name]]
+        for name in servers:
+            log = cluster.log_path(name).read_text(errors="replace")
+            if BUG in log:
+                failed.append(f"{name} reports a bug:\n{log[log.index(BUG) :][:3000]}")
+        with cluster.client() as client:
+            client.write("/after", b"it serves")
+            assert client.read("/after") == b"it serves"
+    print("\n".join(failed) or "every answer was as documented")
+    return 1 if failed else 0
+
+
+def ask(url: str, arguments: list[str]) -> int:
+    """The exit code of schemathesis. It leaves notes in the folder where it runs."""
+    command = [str(Path(sys.executable).with_name("schemathesis")), "--config-file", str(CONFIG), "run"]
+    environment = os.environ | {"PYTHONPATH": str(ROOT)}
+    with tempfile.TemporaryDirectory() as folder:
+        done = subprocess.run([*command, f"{url}/openapi.json", *arguments], cwd=folder, env=environment, check=False)
+    return done.returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,53 @@
+"""A node whose database is whole, and holds something else than the others': no checksum tells, but its hashes do."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from raftfs.client import AsyncClient
+from raftfs.server.state import StateMachine
+from raftfs.testing.ports import free_block
+from tests.system.corruption.cluster import NAMES, Ledger, nodes
+
+
+def _forget(data_dir: Path, name: str) -> None:
+    """As a defect of the state machine would: the row of a file is gone, and its checksums are right."""
+    with closing(StateMachine(data_dir / "state.db")) as state:
+        assert state._db.execute("DELETE FROM dirent WHERE name = ?", (name,)).rowcount == 1
+
+
+@pytest.mark.parametrize("leads", [False, True])
+async def test_a_node_with_another_state_is_mended(tmp_path: Path, leads: bool) -> None:
+    """Also if it leads. What is acknowledged meanwhile stays."""
+    ledger = Ledger()
+    async with nodes(tmp_path, free_block()) as group:
+        for name in NAMES:
+            await group.start(name)
+        await group.level(*NAMES)
+        for number in range(5):
+            assert await group.put("n1", f"/f{number}", b"old", ledger, f"old-{number}")
+        await group.level(*NAMES)
+        await group.stop("n3")
+        _forget(group.data_dir("n3"), "f0")
+        await group.start("n3")
+        await group.level(*NAMES)  # nothing has shown yet that its state is another one
+        assert await group.get("n3", "/f0", "stale") == 404
+        if leads:
+            async with AsyncClient(group.urls["n1"]) as client:
+                await client.cluster_transfer("n3")
+        first = group.running("n3").service
+        for number in range(5):  # the others replace a file where n3 makes one
+            await group.put("n1", f"/f{number}", b"new", ledger, f"new-{number}")
+        while group.running("n3").service is first:  # noqa: ASYNC110 - it begins anew on the others' state
+            await asyncio.sleep(0.01)
+        await group.level(*NAMES)
+        for name in NAMES:
+            for path in ledger.acknowledged:
+                assert await group.get(name, path, "linearizable") in ledger.possible(path)
+        (damage,) = group.running("n3").service.scrub.report().damages
+        assert "state database differs from that of n1, n2 at log entry" in damage.what
+        assert damage.repaired_from in ("n1", "n2")

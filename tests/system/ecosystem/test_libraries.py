@@ -1,0 +1,138 @@
+"""The libraries that people read and write data with, through raftfs://, against one real cluster.
+
+They are heavy, so they have an environment of their own: ``scripts/deep.sh data``.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import fsspec
+import numpy
+import pandas
+import pytest
+
+from raftfs import Client
+from tests.docs.conftest import blocks
+from tests.support.repository import ROOT
+
+FRAME = pandas.DataFrame({"region": ["north", "south", "north"], "sales": [12, 7, 5], "price": [1.5, 2.5, 0.25]})
+
+
+@pytest.fixture(autouse=True)
+def store(raftfs_client: Client) -> Client:
+    """``raftfs:///`` leads to an empty store."""
+    return raftfs_client
+
+
+def test_pandas(store: Client) -> None:
+    FRAME.to_csv("raftfs:///reports/q3.csv", index=False)
+    assert pandas.read_csv("raftfs:///reports/q3.csv").equals(FRAME)
+    FRAME.to_csv("raftfs:///reports/q3.csv", index=False, header=False, mode="a")
+    assert len(pandas.read_csv("raftfs:///reports/q3.csv")) == 6
+    FRAME.to_csv("raftfs:///reports/q3.csv.gz", index=False)
+    assert pandas.read_csv("raftfs:///reports/q3.csv.gz").equals(FRAME)
+    FRAME.to_parquet("raftfs:///reports/q3.parquet")
+    assert pandas.read_parquet("raftfs:///reports/q3.parquet", columns=["sales"]).equals(FRAME[["sales"]])
+    host = store.options.endpoints[0].removeprefix("http://")
+    assert pandas.read_csv(f"raftfs://{host}/reports/q3.csv.gz").equals(FRAME)
+    with pytest.raises(FileNotFoundError):
+        pandas.read_csv("raftfs:///reports/q4.csv")
+
+
+def test_pyarrow() -> None:
+    import pyarrow
+    from pyarrow import dataset, parquet
+
+    fs = fsspec.filesystem("raftfs")
+    table = pyarrow.Table.from_pandas(FRAME)
+    parquet.write_table(table, "/arrow/one.parquet", filesystem=fs)
+    assert parquet.read_table("/arrow/one.parquet", filesystem=fs).equals(table)
+    dataset.write_dataset(table, "/arrow/parts", format="parquet", partitioning=["region"], filesystem=fs)
+    found = dataset.dataset("/arrow/parts", format="parquet", partitioning=["region"], filesystem=fs)
+    assert found.to_table(filter=dataset.field("region") == "north")["sales"].to_pylist() == [12, 5]
+
+
+def test_zarr() -> None:
+    import zarr
+
+    data = numpy.arange(1_000_000, dtype="int32").reshape(1000, 1000)
+    group = zarr.open_group("raftfs:///grid.zarr", mode="w")
+    group.create_array("heights", data=data, chunks=(250, 250))
+    again = zarr.open_group("raftfs:///grid.zarr", mode="r")
+    assert numpy.array_equal(again["heights"][300:600, 10:20], data[300:600, 10:20])
+    assert list(again.array_keys()) == ["heights"]
+
+
+def test_xarray() -> None:
+    import xarray
+
+    weather = xarray.Dataset(
+        {"rain": (("day", "place"), numpy.arange(12.0).reshape(4, 3))}, coords={"place": [10, 20, 30]}
+    )
+    weather.to_zarr("raftfs:///weather.zarr", consolidated=False)
+    again = xarray.open_zarr("raftfs:///weather.zarr", consolidated=False)
+    xarray.testing.assert_identical(again.load(), weather)
+
+
+def test_dask() -> None:
+    import dask
+    from dask import dataframe
+
+    with dask.config.set(scheduler="threads"):
+        frame = dataframe.from_pandas(pandas.concat([FRAME] * 100, ignore_index=True), npartitions=4)
+        frame.to_parquet("raftfs:///dask/sales")
+        frame.to_csv("raftfs:///dask/csv/part-*.csv", index=False)
+        assert dataframe.read_parquet("raftfs:///dask/sales")["sales"].sum().compute() == 2400
+        assert dataframe.read_csv("raftfs:///dask/csv/part-*.csv")["sales"].sum().compute() == 2400
+    with dask.config.set(scheduler="processes", num_workers=2):
+        assert dataframe.read_parquet("raftfs:///dask/sales")["sales"].sum().compute() == 2400
+
+
+def test_duckdb() -> None:
+    import duckdb
+
+    with duckdb.connect() as db:
+        db.register_filesystem(fsspec.filesystem("raftfs"))
+        db.sql("create table sales as select * from (values ('north', 12), ('south', 7)) as t(region, sales)")
+        db.sql("copy sales to 'raftfs:///duck/sales.parquet' (format parquet)")
+        db.sql("copy sales to 'raftfs:///duck/sales.csv' (header)")
+        for name in ("sales.parquet", "sales.csv", "*.parquet"):
+            assert db.sql(f"select sum(sales) from 'raftfs:///duck/{name}'").fetchall() == [(19,)], name
+
+
+def test_universal_pathlib() -> None:
+    from upath import UPath
+
+    top = UPath("raftfs:///notes")
+    (top / "a").mkdir(parents=True)
+    (top / "a" / "one.txt").write_text("one")
+    (top / "two.txt").write_bytes(b"two")
+    assert (top / "a" / "one.txt").read_text() == "one"
+    assert sorted(map(str, top.iterdir())) == ["raftfs:///notes/a", "raftfs:///notes/two.txt"]
+    assert [path.name for path in top.glob("**/one.*")] == ["one.txt"]
+    assert (top / "two.txt").stat().st_size == 3
+    assert (top / "two.txt").stat().st_mtime == fsspec.filesystem("raftfs").modified("/notes/two.txt").timestamp()
+    assert (top / "two.txt").exists()
+    (top / "two.txt").rename(top / "a" / "three.txt")
+    assert [path.name for path in sorted((top / "a").iterdir(), key=str)] == ["one.txt", "three.txt"]
+    (top / "a" / "three.txt").unlink()
+    assert not (top / "a" / "three.txt").exists()
+    for name in ("a?b", "a b", "d [1]/f"):
+        (top / name).write_text(name)
+    (top / "a?b").unlink()
+    (top / "a?b").unlink(missing_ok=True)
+    assert (top / "a b").read_text() == "a b"
+    assert [path.name for path in (top / "d [1]").glob("*")] == ["f"]
+
+
+def test_the_page_about_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    page = ROOT / "docs" / "how-to" / "fsspec.md"
+    monkeypatch.chdir(tmp_path)
+    names: dict[str, Any] = {}
+    for block in blocks(page.read_text(encoding="utf-8")):
+        if block.language == "python" and block.not_run is None:
+            # Empty lines before it make the line numbers of a traceback those of the page.
+            exec(compile("\n" * (block.line - 1) + block.text, page.name, "exec"), names)
+    assert names

@@ -1,0 +1,103 @@
+"""kill -9 of the leader, of a follower, of all at once, while clients write. Nothing acknowledged may be lost, nothing
+half written may be seen, and the cluster must be well again without help."""
+
+from __future__ import annotations
+
+import random
+import secrets
+from typing import Any
+
+import pytest
+
+from raftfs.testing import LocalCluster
+from tests.support.clusters import kill_all, running, settle, start_all, wait_until
+from tests.support.host_resources import check_chunks
+from tests.support.write_ledger import Ledger, Writers, fetcher
+
+CRASH_OPTIONS: dict[str, Any] = {"chunk_grace_s": 4.0}
+"""Short, so that the collector is at work while nodes die."""
+
+
+def _writes_more(ledger: Ledger, number: int) -> None:
+    goal = ledger.acknowledged + number
+    wait_until(f"{number} more acknowledged writes", lambda: ledger.acknowledged >= goal)
+
+
+def _check_everywhere(cluster: LocalCluster, ledger: Ledger) -> None:
+    print(ledger)
+    for name, url in {"frontend": cluster.url, **cluster.node_urls}.items():
+        complaints = ledger.check(fetcher(url))
+        assert not complaints, f"through {name}: {complaints}"
+
+
+def _check_own_disk(cluster: LocalCluster, node: str, ledger: Ledger) -> None:
+    """That a node serves every byte with the others stopped, so from nothing but its own disk."""
+    check_chunks(cluster.data_dir(node))
+    others = [other for other in cluster.nodes if other != node]
+    for other in others:
+        cluster.stop(other)
+    complaints = ledger.check(fetcher(cluster.node_urls[node], "?consistency=stale"))
+    assert not complaints, f"{node} alone: {complaints}"
+    for other in others:
+        cluster.start(other, wait=False)
+    cluster.wait_ready()
+
+
+def test_a_node_killed_in_a_stream_of_writes() -> None:
+    """A follower, and then the leader."""
+    ledger = Ledger()
+    with running(**CRASH_OPTIONS) as cluster:
+        for victim in ("follower", "leader"):
+            with Writers(ledger, cluster.url, seed=secrets.randbits(32)):
+                _writes_more(ledger, 50)
+                leader = cluster.leader()
+                dead = leader if victim == "leader" else next(node for node in cluster.nodes if node != leader)
+                ledger.forget_pauses()
+                cluster.kill(dead)
+                _writes_more(ledger, 50)
+            print(f"the longest time without an acknowledgement was {ledger.longest_pause_s:.2f} s")
+            print(f"killed {dead}, the {victim}; {cluster.leader()} leads; {ledger}")
+            for node in cluster.nodes:
+                complaints = [] if node == dead else ledger.check(fetcher(cluster.node_urls[node]))
+                assert not complaints, f"through {node}: {complaints}"
+            with Writers(ledger, cluster.url, seed=secrets.randbits(32)):
+                cluster.start(dead, wait=False)
+                _writes_more(ledger, 50)
+            assert not ledger.noticed()
+        settle(cluster)
+        _check_everywhere(cluster, ledger)
+        _check_own_disk(cluster, dead, ledger)
+        settle(cluster)
+
+
+def test_all_nodes_killed_at_once_again_and_again() -> None:
+    rounds = 3
+    with running(**CRASH_OPTIONS) as cluster:
+        ledger = Ledger()
+        with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=5):
+            for number in range(rounds):
+                _writes_more(ledger, 30)
+                kill_all(cluster)
+                start_all(cluster)
+                print(f"round {number + 1} of {rounds}: {ledger.acknowledged} acknowledged, {cluster.leader()} leads")
+            _writes_more(ledger, 20)
+        settle(cluster)
+        _check_everywhere(cluster, ledger)
+
+
+@pytest.mark.deep
+def test_nodes_killed_and_restarted_one_after_the_other_without_a_rest() -> None:
+    dice_seed = secrets.randbits(32)
+    print(f"seed of the victims: {dice_seed}")
+    dice = random.Random(dice_seed)
+    with running(**CRASH_OPTIONS) as cluster:
+        ledger = Ledger()
+        with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4):
+            for _ in range(4):
+                dead = dice.choice([cluster.leader(), *cluster.nodes])
+                cluster.kill(dead)
+                _writes_more(ledger, 15)
+                cluster.start(dead)
+        assert not ledger.noticed()
+        settle(cluster)
+        _check_everywhere(cluster, ledger)

@@ -1,0 +1,137 @@
+"""A leader whose disk hangs (no error, no answer, and heartbeats that go on), and then fails.
+
+Needs the right to mount a small file system and to freeze it; where that is missing the test is skipped, and says so.
+The disks are thin: what is written takes room of a file system below them, and without any there the kernel reports
+errors of input and output, and takes away the right to write, as it does when hardware fails.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from raftfs.disk.fsync import FSYNC_FAILED_EXIT
+from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command, raftfs_environment
+from raftfs_cli.terminal import exit_codes
+from tests.support.clusters import running, settle, wait_until
+from tests.support.host_resources import MIB, fill_disk, not_shown
+from tests.support.write_ledger import Ledger, Writers, fetcher
+from tests.system.corruption.test_rejoin import fsck
+
+DISK_BYTES = 768 * MIB  # more than the writers can write meanwhile
+NODES = ("n1", "n2", "n3")
+
+
+def _run(*command: str) -> str | None:
+    """None, or why it failed."""
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+    except FileNotFoundError as error:
+        return str(error)
+    return done.stderr.strip() or f"code {done.returncode}" if done.returncode else None
+
+
+def _mount(image: Path, target: Path) -> str | None:
+    return _run("mount", "-o", "loop", str(image), str(target))
+
+
+@pytest.fixture
+def disks(tmp_path: Path) -> Iterator[Path]:
+    """A directory for a cluster whose nodes n1 to n3 have a file system each, in ``below/NODE/image``."""
+    mounted: list[Path] = []
+    try:
+        for node in NODES:
+            below, target = tmp_path / "below" / node, tmp_path / "cluster" / node / "data"
+            below.mkdir(parents=True)
+            target.mkdir(parents=True)
+            why = _run("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(below))
+            if why is None:
+                mounted.append(below)
+                image = below / "image"
+                with image.open("wb") as file:
+                    file.truncate(DISK_BYTES)
+                why = _run("mkfs.ext4", "-q", "-F", str(image)) or _mount(image, target)
+            if why:
+                not_shown(f"disks that hang or fail; no file system can be mounted here: {why}")
+            mounted.append(target)
+            target.chmod(0o700)
+        yield tmp_path / "cluster"
+    finally:
+        for target in reversed(mounted):
+            subprocess.run(["umount", "--lazy", str(target)], check=True)
+
+
+@contextmanager
+def _hanging(disk: Path) -> Iterator[None]:
+    why = _run("fsfreeze", "--freeze", str(disk))
+    if why:
+        not_shown(f"hanging disks; no file system can be frozen here: {why}")
+    try:
+        yield
+    finally:
+        subprocess.run(["fsfreeze", "--unfreeze", str(disk)], check=True)
+
+
+def _repair(disk: Path, image: Path) -> None:
+    """What an operator does once there is a disk again. It is a copy, because the kernel keeps the broken file system,
+    and gives it back, for as long as any mount namespace of this machine has it."""
+    subprocess.run(["umount", str(disk)], check=True)
+    new = image.with_name("new-image")
+    subprocess.run(["cp", "--sparse=always", str(image), str(new)], check=True)
+    assert subprocess.run(["e2fsck", "-p", str(new)], check=False, capture_output=True).returncode in (0, 1)
+    assert _mount(new, disk) is None
+
+
+def _start_again(cluster: LocalCluster, node: str) -> subprocess.CompletedProcess[str]:
+    """What a supervisor does that knows nothing of exit codes."""
+    command = [*raftfs_command(), "node", "run", "--config", str(cluster.dir / node / "raftfs.toml")]
+    return subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False)
+
+
+def test_a_leader_whose_disk_hangs_or_fails_is_replaced_and_loses_nothing(disks: Path) -> None:
+    ledger = Ledger()
+
+    def more(what: str, number: int) -> None:
+        goal = ledger.acknowledged + number
+        wait_until(f"writes {what}", lambda: ledger.acknowledged >= goal)
+
+    with running(disks) as cluster:
+        with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4):
+            more("at first", 20)
+            leader = cluster.leader()
+            with _hanging(cluster.data_dir(leader)):
+                ledger.forget_pauses()
+                more("while the disk hangs", 60)
+            print(f"the disk of {leader} hung; the longest time without an answer: {ledger.longest_pause_s:.2f} s")
+            more("after that", 20)
+
+            leader = cluster.leader()
+            pid, below = cluster.pid(leader), disks.parent / "below" / leader
+            assert pid is not None
+            ballast = fill_disk(below)
+            ended = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+            assert ended is not None
+            assert ended.si_status == FSYNC_FAILED_EXIT
+            assert "Stopping now, because written data may not have reached the disk" in cluster.log_tail(leader)
+            more("without it", 20)
+            again = _start_again(cluster, leader)
+            # The file system is read-only by now, which a node says before it uses it; or it fails the next write.
+            refused = {2: "Read-only file system", FSYNC_FAILED_EXIT: "Stopping now"}
+            assert refused.get(again.returncode, "another code") in again.stderr, again
+            ballast.unlink()
+            _repair(cluster.data_dir(leader), below / "image")
+            # What it had confirmed just before it failed may be gone all the same.
+            if fsck(cluster.data_dir(leader))[0] == exit_codes.DAMAGED:
+                assert fsck(cluster.data_dir(leader), "--repair")[0] == 0
+            cluster.start(leader)
+        settle(cluster)
+        for name, url in {"frontend": cluster.url, **cluster.node_urls}.items():
+            complaints = ledger.check(fetcher(url))
+            assert not complaints, f"through {name}: {complaints}"

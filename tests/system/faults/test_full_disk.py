@@ -1,0 +1,136 @@
+"""Full disks: a clear error, nothing half visible, and a cluster that keeps serving, and serves all again by itself.
+
+Needs the right to mount a small tmpfs; where that is missing the tests are skipped, and say so.
+"""
+
+from __future__ import annotations
+
+import json
+import random
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command, raftfs_environment
+from tests.support.clusters import running, settle, wait_until
+from tests.support.host_resources import MIB, fill_disk, not_shown
+from tests.support.http_requests import ask, get, put, status_of
+from tests.support.no_fallocate_disk import hollow_disk
+from tests.support.write_ledger import Ledger, fetcher
+
+DISK_BYTES = 160 * MIB
+NODES = ("n1", "n2", "n3")
+
+
+@contextmanager
+def small_disk(folder: Path, size: int) -> Iterator[None]:
+    command = ["mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", str(folder)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        not_shown(f"full disks; this user may not mount a tmpfs: {done.stderr.strip()}")
+    try:
+        yield
+    finally:
+        subprocess.run(["umount", str(folder)], check=True)
+
+
+@pytest.fixture(params=[small_disk, pytest.param(hollow_disk, marks=pytest.mark.deep)])
+def disks(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
+    """A directory for a cluster whose nodes have a small disk each."""
+    with ExitStack() as mounted:
+        for node in NODES:
+            folder = tmp_path / "cluster" / node / "data"
+            folder.mkdir(parents=True)
+            mounted.enter_context(request.param(folder, DISK_BYTES))
+        yield tmp_path / "cluster"
+
+
+def full_members(cluster: LocalCluster) -> set[str]:
+    return {member["id"] for member in status_of(cluster.url)["members"] if member["full"]}
+
+
+def refuses(cluster: LocalCluster, data: bytes) -> None:
+    """Clearly, with what to do, and with nothing left behind."""
+    answer = put(cluster.url, "/refused", data)
+    assert (answer.status, answer.code, answer.outcome) == (507, "storage_full", "not_applied"), str(answer)
+    assert "Delete unneeded files and shorten the history retention" in answer.json["detail"]
+    assert get(cluster.url, "/refused").status == 404
+
+
+def delete(cluster: LocalCluster, path: str) -> None:
+    assert ask(cluster.url, "DELETE", f"/v1/files{path}").status == 204
+    for url in [cluster.url, *cluster.node_urls.values()]:
+        assert get(url, path).status == 404
+
+
+def raftfs(cluster: LocalCluster, *arguments: str) -> str:
+    command = [*raftfs_command(), "-e", cluster.url, *arguments]
+    return subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False).stdout
+
+
+def reads(cluster: LocalCluster, ledger: Ledger) -> None:
+    for url in [cluster.url, *cluster.node_urls.values()]:
+        complaints = ledger.check(fetcher(url))
+        assert not complaints, complaints
+
+
+def test_one_two_and_all_disks_full_to_the_last_byte(disks: Path) -> None:
+    """What is asked for: with one, everything goes on. With more, deletions, reads and elections; and writes, too, as
+    soon as there is room, without a restart."""
+    dice, ledger = random.Random(1), Ledger()
+    small, large = dice.randbytes(30_000), dice.randbytes(5 * MIB)
+
+    def write(*paths: str) -> None:
+        for path in paths:
+            data = dice.randbytes(5 * MIB if "large" in path else 30_000)
+            assert ledger.write(cluster.url, path, data) == "acknowledged", str(ledger)
+
+    with running(dir=disks) as cluster:
+        write("/large", "/small")
+        for number in range(3):
+            assert put(cluster.url, f"/old-{number}", large + bytes([number])).status == 201
+        pids = {node: cluster.pid(node) for node in NODES}
+
+        first = cluster.leader()
+        ballast = {first: fill_disk(cluster.data_dir(first))}
+        wait_until("a leader with room", lambda: cluster.leader() != first)
+        assert full_members(cluster) == {first}
+        assert f"the disk of {first} is full" in raftfs(cluster, "cluster", "status")
+        findings = json.loads(raftfs(cluster, "doctor", "--json"))["findings"]
+        assert {each["where"]: each["severity"] for each in findings if each["about"] == "disk"} == {first: "critical"}
+        write(*[f"/one-full-{number}" for number in range(20)], "/large-one-full")
+        delete(cluster, "/old-0")
+
+        second = next(node for node in NODES if node not in (first, cluster.leader()))
+        ballast[second] = fill_disk(cluster.data_dir(second))
+        wait_until("two full members", lambda: full_members(cluster) == {first, second})
+        wait_until("the leader to know", lambda: put(cluster.url, "/noticed", small).status == 507)
+        refuses(cluster, small)
+        refuses(cluster, large)
+        delete(cluster, "/old-1")
+        reads(cluster, ledger)
+
+        third = cluster.leader()
+        ballast[third] = fill_disk(cluster.data_dir(third))
+        wait_until("three full members", lambda: full_members(cluster) == set(NODES))
+        refuses(cluster, small)
+        cluster.kill(third)
+        wait_until("another leader", lambda: cluster.leader() != third)
+        wait_until("a deletion", lambda: ask(cluster.url, "DELETE", "/v1/files/old-2").status in (204, 404))
+        cluster.start(third)
+        refuses(cluster, large)
+        reads(cluster, ledger)
+
+        for file in ballast.values():
+            file.unlink()
+        wait_until("room", lambda: put(cluster.url, "/refused", small).status == 201)
+        write("/large-again", "/small-again")
+        settle(cluster)
+        reads(cluster, ledger)
+        assert full_members(cluster) == set()
+        del pids[third]
+        assert pids == {node: cluster.pid(node) for node in pids}, "no other node was started again"

@@ -1,0 +1,187 @@
+"""Large uploads that are broken off at every joint, and send nothing again that was durable: counted on the wire."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from raftfs import Client
+from raftfs.limits import PART_BYTES_MAX
+from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command, raftfs_environment
+from tests.support.clusters import running, settle, wait_until
+from tests.support.counting_relay import Relay
+from tests.support.host_resources import MIB
+from tests.support.http_requests import ask, fetch, put_local
+from tests.support.next_release import make_release
+
+SIZE = 40 * MIB
+PART = 9 * MIB  # more than two chunks
+HEAD_BYTES_MAX = 2000
+LONG = 2048 * MIB
+KILL_PAUSE_S = 3.0
+
+TUS = f"""
+import sys
+from tusclient.client import TusClient
+from tusclient.storage.filestorage import FileStorage
+
+url, source, storage, stop_at = sys.argv[1:]
+uploader = TusClient(url).uploader(
+    source, chunk_size={PART}, metadata={{"filename": "from-tus", "filetype": "text/plain"}}, upload_checksum=True,
+    store_url=True, url_storage=FileStorage(storage),
+)
+begin = uploader.offset
+uploader.upload(stop_at=int(stop_at))
+print(uploader.url, begin)
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with running() as cluster:
+        yield cluster
+        settle(cluster)
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Path:
+    path = tmp_path / "source"
+    path.write_bytes(os.urandom(SIZE))
+    return path
+
+
+def digest(path: Path) -> str:
+    return hashlib.sha256(path.read_bytes()).hexdigest()
+
+
+def durable(url: str, name: str) -> int:
+    """How much of an upload is durable at least."""
+    return int(ask(url, "HEAD", f"/v1/uploads/{name}?peek").headers.get("upload-offset", 0))
+
+
+def hold(relay: Relay, url: str) -> int:
+    """Wait until the relay holds back the upload that is under way, and something of what came through is durable."""
+    assert relay.held.wait(60)
+    put = relay.puts[-1]
+    return wait_until("a durable part", lambda: max(durable(url, put.name) - put.offset, 0)) + put.offset
+
+
+def test_put_goes_on_after_it_was_killed(cluster: LocalCluster, source: Path, tmp_path: Path) -> None:
+    environment = raftfs_environment() | {"XDG_STATE_HOME": str(tmp_path / "state")}
+    with Relay(cluster.url) as relay:
+        command = [*raftfs_command(), "--no-direct", "put", "--endpoint", relay.url, str(source), "/killed"]
+        relay.hold_after(2 * PART)
+        with subprocess.Popen(command, env=environment) as first:
+            held = hold(relay, cluster.url)
+            first.kill()
+        relay.go_on()
+        second = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=True)
+        broken, rest = relay.puts
+        print(f"{held} bytes were durable when it was killed; then: {second.stderr}")
+        assert second.stderr.startswith("resuming /killed: ")
+        assert rest.name == broken.name
+        assert rest.offset >= held
+        assert rest.sent_bytes < SIZE - rest.offset + HEAD_BYTES_MAX
+    assert fetch(cluster.url, "/killed").sha256 == digest(source)
+
+
+def test_put_goes_on_when_leaders_and_frontends_die(cluster: LocalCluster, source: Path) -> None:
+    with Relay(cluster.url) as relay, Client(relay.url, direct=False) as fs, ThreadPoolExecutor(1) as pool:
+        relay.hold_after(PART)
+        sending = pool.submit(fs.put, source, "/interrupted")
+        kept = []
+        for who in (cluster.leader(), "frontend", ""):
+            held = hold(relay, cluster.url)
+            kept.append((held, len(relay.puts)))
+            victim = who or cluster.leader()
+            cluster.kill(victim)
+            cluster.start(victim)
+            if who:
+                relay.hold_after(PART)
+            else:
+                relay.go_on()
+        assert sending.result(120).size == SIZE
+        print(f"durable at each kill: {kept}; PUTs: {relay.puts}")
+        assert len({put.name for put in relay.puts}) == 1
+        for held, before in kept:
+            assert all(put.offset >= held for put in relay.puts[before:])
+    assert fetch(cluster.url, "/interrupted").sha256 == digest(source)
+
+
+def put_while_leaders_die(cluster: LocalCluster) -> None:
+    """Through the frontend, in more than one part. The client sends each byte once, and hears of nothing."""
+    data = os.urandom(PART_BYTES_MAX + SIZE)
+
+    def body() -> Iterator[bytes]:
+        for start in range(0, len(data), PART):
+            yield data[start : start + PART]
+            if start in (PART, PART_BYTES_MAX // PART * PART + PART):
+                leader = cluster.leader()
+                cluster.kill(leader)
+                cluster.start(leader)
+
+    sent = ask(cluster.url, "PUT", "/v1/files/plain", body=body(), headers={"Content-Length": str(len(data))})
+    assert sent.status == 201, str(sent)
+    assert fetch(cluster.url, "/plain").sha256 == hashlib.sha256(data).hexdigest()
+
+
+def test_a_plain_put_through_the_frontend_outlives_its_leaders(cluster: LocalCluster) -> None:
+    put_while_leaders_die(cluster)
+
+
+def test_a_plain_put_outlives_leaders_of_an_older_release(tmp_path: Path) -> None:
+    """They know no parts of a PUT. Each one that dies comes back with this release."""
+    older = make_release(tmp_path, ("server/api/files/writing.py", "PARENTS, *_UPLOAD)", "PARENTS, *_UPLOAD[:2])"))
+    with running() as cluster:
+        for node in cluster.nodes:
+            cluster.stop(node)
+            cluster.start(node, program=older.program)
+        refused = ask(cluster.node_urls[cluster.leader()], "PUT", f"/v1/files/f?upload={'n' * 32}&size=2", body=b"x")
+        assert (refused.status, refused.code) == (400, "invalid_request")
+        put_while_leaders_die(cluster)
+
+
+@pytest.mark.deep  # writes 8 GiB
+@pytest.mark.parametrize("way", ["library", "plain PUT"])
+def test_two_gigabytes_while_the_leader_is_killed_every_few_seconds(tmp_path: Path, way: str) -> None:
+    block, sha256, source = os.urandom(MIB - 8), hashlib.sha256(), tmp_path / "long"
+    with source.open("wb") as file:
+        for number in range(LONG // MIB):
+            piece = number.to_bytes(8, "big") + block  # so that no two chunks are equal
+            sha256.update(piece)
+            file.write(piece)
+    with running(tmp_path / "cluster") as cluster:
+        with cluster.killing_leaders(KILL_PAUSE_S) as killed:
+            if way == "library":
+                with cluster.client() as fs:
+                    assert fs.put(source, "/long").size == LONG
+            else:
+                assert put_local(cluster.url, "/long", source).status == 201
+        print(f"{len(killed)} leaders were killed meanwhile")
+        assert len(killed) >= 3
+        assert fetch(cluster.url, "/long").sha256 == sha256.hexdigest()
+
+
+def test_a_tus_client_from_elsewhere(cluster: LocalCluster, source: Path, tmp_path: Path) -> None:
+    """tuspy, the Python client by the authors of the protocol, in two processes, between which the leader dies."""
+
+    def upload(stop_at: int) -> str:
+        """Returns where the upload is, and from where on it was sent."""
+        command = [sys.executable, "-c", TUS, f"{cluster.url}/v1/uploads", source, tmp_path / "urls", str(stop_at)]
+        return subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=120, check=True).stdout
+
+    where, offset = upload(2 * PART).split()
+    assert offset == "0"
+    cluster.kill(leader := cluster.leader())
+    assert upload(SIZE).split() == [where, str(2 * PART)]
+    cluster.start(leader)
+    assert fetch(cluster.url, "/from-tus").sha256 == digest(source)
+    assert ask(cluster.url, "HEAD", "/v1/files/from-tus").headers["content-type"] == "text/plain"

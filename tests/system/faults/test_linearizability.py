@@ -1,0 +1,138 @@
+"""One file written and read through different nodes at once: a single order must explain all answers."""
+
+from __future__ import annotations
+
+import http.client
+import secrets
+import threading
+import time
+from collections.abc import Callable
+
+from raftfs.fault_injection.checkers import history as h
+from raftfs.fault_injection.checkers.history import NEVER, Operation
+from raftfs.fault_injection.checkers.linearizability import check, revision_faults
+from raftfs.http import header_names
+from raftfs.testing import LocalCluster
+from tests.support.clusters import running, wait_until
+from tests.support.http_requests import Answer, get, put
+from tests.support.write_ledger import classify
+
+
+class _Recorder:
+    """Clients of one file, each with a door of its own, and what they did and saw."""
+
+    def __init__(self, doors: dict[str, str], path: str) -> None:
+        self._doors, self._path = doors, path
+        self.history: list[Operation] = []
+        self._stop = threading.Event()
+        self._failed: list[BaseException] = []
+        self._lock = threading.Lock()
+
+    def run(self, operations: int, meanwhile: Callable[[], None]) -> list[Operation]:
+        """Two readers and a writer at each door until there are so many operations and ``meanwhile`` has returned."""
+        todo = [(self._write, door) for door in self._doors] + [(self._read, door) for door in self._doors] * 2
+        threads = [threading.Thread(target=self._repeat, args=one, daemon=True) for one in todo]
+        for thread in threads:
+            thread.start()
+        try:
+            meanwhile()
+            wait_until("enough operations", lambda: self._failed or len(self.history) >= operations)
+        finally:
+            self._stop.set()
+            for thread in threads:
+                thread.join(60)
+        assert not self._failed, self._failed
+        return self.history
+
+    def _repeat(self, step: Callable[[str, str], Operation | None], door: str) -> None:
+        try:
+            while not self._stop.is_set():
+                operation = step(door, self._doors[door])
+                if operation is None:
+                    time.sleep(0.02)
+                    continue
+                with self._lock:
+                    self.history.append(operation)
+                time.sleep(0.005)
+        except BaseException as error:
+            self._failed.append(error)
+
+    def _write(self, door: str, url: str) -> Operation | None:
+        call, begin = h.Write(self._path, secrets.token_hex(8)), time.monotonic()
+        try:
+            answer = put(url, self._path, call.value.encode())
+        except ConnectionRefusedError:
+            return None
+        except (OSError, http.client.HTTPException):
+            return Operation(call, None, begin, NEVER, door)
+        outcome = classify(answer)[0]
+        if outcome == "refused":
+            return None  # if its value is read nevertheless, no order explains that
+        if outcome == "unknown":
+            return Operation(call, None, begin, NEVER, door)
+        result = h.CREATED if answer.status == 201 else h.REPLACED
+        return Operation(call, result, begin, time.monotonic(), door, _revision(answer))
+
+    def _read(self, door: str, url: str) -> Operation | None:
+        begin = time.monotonic()
+        try:
+            answer = get(url, self._path)
+        except (OSError, http.client.HTTPException):
+            return None
+        if answer.status not in (200, 404):
+            assert answer.status in (503, 504), str(answer)
+            return None
+        result = answer.body.decode() if answer.status == 200 else h.MISSING
+        return Operation(h.Read(self._path), result, begin, time.monotonic(), door, _revision(answer))
+
+
+def _revision(answer: Answer) -> int | None:
+    text = answer.headers.get(header_names.REVISION.lower())
+    return None if text is None else int(text)
+
+
+def _undisturbed(cluster: LocalCluster) -> None:
+    pass
+
+
+def _kill_and_freeze(cluster: LocalCluster) -> None:
+    time.sleep(0.5)
+    dead = cluster.leader()
+    cluster.kill(dead)
+    time.sleep(1)
+    cluster.start(dead)
+    frozen = cluster.leader()
+    cluster.pause(frozen)
+    time.sleep(1.5)
+    cluster.resume(frozen)
+    time.sleep(0.5)
+
+
+def test_reads_and_writes_of_one_file_through_all_nodes() -> None:
+    with running() as cluster:
+        doors = {**cluster.node_urls, "frontend": cluster.url}
+        for fault in (_undisturbed, _kill_and_freeze):
+            _judge(_Recorder(doors, f"/{fault.__name__}").run(400, lambda fault=fault: fault(cluster)))
+
+
+def _judge(history: list[Operation]) -> None:
+    reads = [one for one in history if isinstance(one.call, h.Read)]
+    unknown = sum(not one.known for one in history)
+    print(
+        f"{len(history)} operations, {len(reads)} of them reads, {unknown} of unknown outcome: an order explains them"
+    )
+    assert reads
+    verdict = check(history)
+    assert verdict.linearizable, "\n".join(map(str, verdict.violations))
+    assert not revision_faults(history)
+    assert check(_with_a_stale_read(history)).violations, "the checker does not see a planted stale read"
+
+
+def _with_a_stale_read(history: list[Operation]) -> list[Operation]:
+    """The history with two more operations, long after: a write, and then a read that sees what the first write wrote
+    long before."""
+    first = min((one for one in history if isinstance(one.call, h.Write) and one.known), key=lambda one: one.end)
+    assert isinstance(first.call, h.Write)
+    later = max(one.begin for one in history) + 1000
+    last = Operation(h.Write(first.call.path, "the-last-one"), h.REPLACED, later, later + 1)
+    return [*history, last, Operation(h.Read(first.call.path), first.call.value, later + 2, later + 3)]

@@ -1,0 +1,64 @@
+"""A watcher through the frontend, while many write and the leader is killed: it hears all that happened, once, in
+order."""
+
+from __future__ import annotations
+
+import secrets
+import threading
+
+import pytest
+
+from raftfs.models import WatchEvent
+from raftfs.testing import LocalCluster
+from tests.support.clusters import running, settle, wait_until
+from tests.support.write_ledger import Ledger, Writers
+
+pytestmark = pytest.mark.cluster
+
+
+class Watcher(threading.Thread):
+    """Receives all events until a client makes the directory ``/end``."""
+
+    def __init__(self, cluster: LocalCluster) -> None:
+        super().__init__()
+        self._fs = cluster.client()
+        self.events: list[WatchEvent] = []
+
+    def run(self) -> None:
+        with self._fs as fs:
+            for event in fs.watch(since=0):
+                self.events.append(event)
+                if event.changes[0].path == "/end":
+                    return
+
+
+def test_events_are_the_history_though_leaders_die() -> None:
+    ledger = Ledger()
+    with running() as cluster, cluster.client() as fs:
+        watcher = Watcher(cluster)
+        watcher.start()
+        with Writers(ledger, cluster.url, seed=secrets.randbits(32)):
+            for _ in range(2):
+                goal = ledger.acknowledged + 50
+                wait_until("50 more acknowledged writes", lambda goal=goal: ledger.acknowledged >= goal)
+                dead = cluster.leader()
+                cluster.kill(dead)
+                goal = ledger.acknowledged + 50
+                wait_until("50 more after a leader's death", lambda goal=goal: ledger.acknowledged >= goal)
+                cluster.start(dead)
+        end = fs.mkdir("/end").revision
+        watcher.join(60)
+        assert not watcher.is_alive(), f"{len(watcher.events)} events of {end}"
+        settle(cluster)
+        assert [event.revision for event in watcher.events] == [*range(1, end + 1)]
+        # Each version that is there now was told, as it is, by the event of its revision.
+        told = {change.revision: change for event in watcher.events for change in event.changes}
+        for entry in fs.list(recursive=True):
+            if entry.type == "file":
+                change = told[entry.revision]
+                assert (change.path, change.size) == (entry.path, entry.size)
+        for path, attempts in ledger.attempts.items():
+            if all(attempt.outcome == "acknowledged" for attempt in attempts):
+                sizes = [change.size for change in told.values() if change.path == path]
+                assert sizes == [attempt.size for attempt in attempts], path
+        print(f"{end} events, {ledger}")

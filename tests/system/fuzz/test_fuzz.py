@@ -1,0 +1,272 @@
+"""A little of it at each run of the tests, and that each oracle notices a parser that is broken on purpose."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import secrets
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any, get_args
+
+import msgspec
+import pytest
+
+from raftfs.client import AsyncClient
+from raftfs.config import FrontendConfig
+from raftfs.http import HttpMetrics, HttpServer, Request, Response
+from raftfs.http.connection import Head, read_head
+from raftfs.net import frames
+from raftfs.server.chunks import ChunkStore
+from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.core.raft import Raft
+from raftfs.server.consensus.log import segments
+from raftfs.server.consensus.log.journal import Journal
+from raftfs.server.consensus.log.term_file import TermFile
+from raftfs.server.consensus.recovery.rejoin_file import Content
+from raftfs.server.consensus.transport import rpc
+from raftfs.server.consensus.transport.peer_port import Hello, PeerTransport
+from raftfs.server.data_directory import Identity
+from raftfs.server.frontend import Forwarder, FrontendApp, NodeDirectory
+from raftfs.server.frontend.upstream import Upstream
+from raftfs.server.offline.recovery import Recovery
+from raftfs.server.state import Reader, StateMachine
+from raftfs.server.state.commands import Command, decode_envelope
+from tests.support.stages import first
+from tests.system.fuzz import file_targets, targets
+from tests.system.fuzz import http_targets as over_http
+from tests.system.fuzz.run import Finding, fuzz_one
+from tests.system.fuzz.seeds import COMMANDS, CORPUS
+
+EXAMPLES = int(os.environ.get("RAFTFS_TEST_FUZZ_EXAMPLES", "300"))
+SEED = int(os.environ.get("RAFTFS_TEST_SEED", "1"))
+"""0: another one each time."""
+SLOW = {"messages": 5, "http": 4, "frontend": 40, "client": 40, "commands": 2, "journal": 2, "greetings": 4}
+"""How many times fewer inputs a target gets, because each costs more."""
+
+
+@pytest.mark.parametrize("name", [*targets.TARGETS, *over_http.WEB])
+def test_fuzz(name: str) -> None:
+    seed = SEED or secrets.randbits(32)
+    print(f"seed {seed}")
+    tried = fuzz_one(name, EXAMPLES // SLOW.get(name, 1), seed)
+    print(f"{tried} inputs")
+
+
+class LateLimit(frames.Connection):
+    """Takes a frame of any length."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**{**options, "frame_bytes_max": 10**9})
+
+
+class TrustingClient(rpc.BulkClient):
+    """Takes every frame for an answer."""
+
+    def _frame(self, connection: frames.Connection, raw: bytes) -> None:
+        msgspec.msgpack.decode(raw[2:])
+
+
+class ForgetfulRaft(Raft):
+    """Lets a leader's entries replace what is committed."""
+
+    def _skip_known(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
+        return prev, entries
+
+
+def journal_without_checksums(directory: Path, **options: Any) -> Journal:
+    """Makes the checksum of each record fit before it is looked at."""
+    for path in directory.glob("*.segment"):
+        raw, offset = bytearray(path.read_bytes()), segments.SEGMENT_HEADER_BYTES
+        while offset + segments.RECORD_HEADER_BYTES < len(raw):
+            length, _, index, term, synced = segments._RECORD.unpack_from(raw, offset)
+            start = offset + segments.RECORD_HEADER_BYTES
+            if length > len(raw) - start:
+                break
+            data = bytes(raw[start : start + length])
+            record = segments.encode_record(segments.segment_number(path), offset, index, term, data, synced)
+            raw[offset:start] = record[: segments.RECORD_HEADER_BYTES]
+            offset = start + length
+        path.write_bytes(raw)
+    return Journal(directory, **options)
+
+
+class GuessingTermFile(TermFile):
+    """Takes a bad copy for a vote that was never given."""
+
+    def _load(self) -> None:
+        if self._read_slot(0) is None:
+            return
+        super()._load()
+
+
+def identity_as_it_stands(data_dir: Path) -> Identity | None:
+    """Without its checksum."""
+    found = msgspec.json.decode((data_dir / "node.json").read_bytes())
+    return Identity(str(found["uuid"]), str(found["id"]), str(found["cluster_id"]))
+
+
+class TrustingStore(ChunkStore):
+    """Takes a chunk under any digest."""
+
+    def put(self, digest: bytes, data: Any, *, verified: bool = False) -> bool:
+        return super().put(digest, data, verified=True)
+
+
+def rejoin_as_it_stands(data_dir: Path) -> Content:
+    """Without its checksum."""
+    return msgspec.convert(msgspec.json.decode((data_dir / "rejoin.json").read_bytes())["content"], Content)
+
+
+def recovery_as_it_stands(data_dir: Path) -> Recovery:
+    """Without its checksum."""
+    found = msgspec.json.decode((data_dir / "recovery.json").read_bytes())
+    return msgspec.convert(found["recovery"], Recovery)
+
+
+def copy_as_announced(data_dir: Path) -> bool:
+    """Without a look at the copy."""
+    return "index" in msgspec.json.decode((data_dir / "snapshot" / "ready.json").read_bytes())
+
+
+class StrictMachine(StateMachine):
+    """Raises for what it cannot decode."""
+
+    def apply(self, index: int, term: int, commands: Any) -> Any:
+        for command in commands:
+            decode_envelope(command)
+        return super().apply(index, term, commands)
+
+
+def list_anything(reader: Reader, path: str, *, limit: int, cursor: str, recursive: bool) -> Any:
+    """Gives a wrong cursor the first page, in the wrong length."""
+    return reader.list(path, limit=limit + 1, recursive=True)
+
+
+def parse_anything(model: Any, body: bytes, url: str) -> Any:
+    return model(**msgspec.json.decode(body))
+
+
+class _Buggy:
+    """An application with a bug in it."""
+
+    metrics, deadline_s, audited = HttpMetrics(), 2.0, False
+
+    async def respond(self, request: Request) -> Response:
+        if request.route == "files":
+            raise ZeroDivisionError("a planted bug")
+        return Response(b"ok\n")
+
+
+@contextmanager
+def http_with_a_bug() -> Iterator[Callable[[bytes], None]]:
+    loop, started = asyncio.new_event_loop(), threading.Event()
+    urls: list[str] = []
+
+    async def serve(stop: asyncio.Event) -> None:
+        async with HttpServer(_Buggy(), "127.0.0.1:0", grace_s=0.1) as server:
+            urls.append(server.url)
+            started.set()
+            await stop.wait()
+
+    stop = asyncio.Event()
+    thread = threading.Thread(target=loop.run_until_complete, args=(serve(stop),))
+    thread.start()
+    started.wait()
+    try:
+        with over_http.http(urls[0]) as check:
+            yield check
+    finally:
+        loop.call_soon_threadsafe(stop.set)
+        thread.join()
+        loop.close()
+
+
+class GuessingForwarder(Forwarder):
+    """Takes every tag of a node for one of ours."""
+
+    async def read(self, request: Request, *, leader_first: bool = False) -> Response:
+        answer = await super().read(request, leader_first=leader_first)
+        int(answer.headers.get("ETag", '"r0"')[2:-1])
+        return answer
+
+
+@asynccontextmanager
+async def frontend_that_guesses(config: FrontendConfig) -> AsyncIterator[HttpServer]:
+    upstream = Upstream()
+    directory = NodeDirectory(upstream, config.nodes)
+    app = FrontendApp(GuessingForwarder(directory, upstream), deadline_s=config.request_deadline_s)
+    try:
+        async with HttpServer(app, config.listen) as server:
+            yield server
+    finally:
+        await directory.close()
+        await upstream.close()
+
+
+class RaisingClient(AsyncClient):
+    """Lets an error of another kind out."""
+
+    async def stat(self, *arguments: Any, **options: Any) -> Any:
+        raise KeyError("size")
+
+
+class Hospitable(PeerTransport):
+    """Welcomes every connection that names a member."""
+
+    def _check_hello(self, hello: Hello, connection: frames.Connection) -> str | None:
+        return None if hello.sender in self._peers else "no member"
+
+
+def read_lenient_head(data: bytes) -> Head | None:
+    """Takes any spaces, as people write them."""
+    head = read_head(re.sub(rb" +:", b":", data))
+    return head if head is None or head.ends is None else head._replace(ends=len(data))
+
+
+BROKEN: dict[str, Any] = {
+    "frames": partial(targets.frames_, LateLimit),
+    "greetings": partial(targets.greetings, Hospitable),
+    "bulk": partial(targets.bulk, TrustingClient),
+    "messages": partial(targets.messages, ForgetfulRaft),
+    "journal": partial(file_targets.journal, journal_without_checksums),
+    "term": partial(file_targets.term_file, GuessingTermFile),
+    "identity": partial(file_targets.identity, identity_as_it_stands),
+    "commands": partial(targets.commands, StrictMachine),
+    "cursors": partial(targets.cursors, list_anything),
+    "bodies": partial(targets.bodies, parse_anything),
+    "heads": partial(targets.heads, read_lenient_head),
+    "handlers": partial(targets.handlers, TrustingStore),
+    "rejoin": partial(file_targets.rejoin, rejoin_as_it_stands),
+    "recovery": partial(file_targets.recovery, recovery_as_it_stands),
+    "snapshot": partial(file_targets.snapshot, copy_as_announced),
+    "http": http_with_a_bug,
+    "frontend": partial(over_http.frontend, frontend_that_guesses),
+    "client": partial(over_http.client, RaisingClient),
+}
+
+
+def test_each_target_has_a_broken_parser() -> None:
+    assert set(BROKEN) == {*targets.TARGETS, *over_http.WEB}
+
+
+@pytest.mark.parametrize("name", first(3, BROKEN))
+@pytest.mark.filterwarnings("ignore")  # what is broken leaves things behind
+def test_a_broken_parser_is_noticed(name: str, tmp_path: Path) -> None:
+    with pytest.raises(Finding) as found:
+        fuzz_one(name, 3000, 3, BROKEN[name])
+    found.value.path.unlink()
+
+
+def test_each_kind_of_command_is_tried() -> None:
+    assert {type(command) for command in COMMANDS} == set(get_args(Command))
+
+
+def test_what_was_found_is_kept_and_tried_first() -> None:
+    kept = list(CORPUS.glob("*/found-*"))
+    assert len(kept) >= 5
+    assert {path.parent.name for path in kept} <= {*targets.TARGETS, "http", "answers"}

@@ -1,0 +1,128 @@
+"""Clients as they are on macOS and Windows, and local clusters on macOS, as far as Linux can show that: raftfs does not
+find what these systems lack (tests/support/platform_emulation)."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftfs import connect, errors
+from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command, raftfs_environment
+from tests.support.no_fallocate_disk import hollow_disk
+from tests.support.repository import ROOT
+from tests.support.stages import first
+
+OF_CLIENTS = [
+    "client/blocking/test_blocking.py",
+    "client/api/test_calls.py",
+    "client/api/test_open_files.py",
+    "client/local/test_local_files.py",
+    "client/api/test_tree_transfer.py",
+    "client/synchronization/test_local_sync.py",
+    "cli/commands/files/test_file_commands.py",
+    "cli/terminal/test_file_names.py",
+    "cli/arguments/test_targets.py",
+    "fsspec/test_filesystem.py",
+]
+LACKING = {
+    "darwin": ["client/local/test_local_files.py::test_a_private_file_stays_private"],  # Python has no xattrs there
+    "win32": [
+        "client/local/test_local_files.py::test_a_private_file_stays_private",  # the directory says who may read it
+        "client/local/test_local_files.py::test_a_file_that_changes_meanwhile[replace-True]",  # cannot be replaced
+        "client/local/test_local_files.py::test_nothing_yet_is_not_the_end",  # pipes always block
+        "client/synchronization/test_local_sync.py::test_a_large_download_that_was_broken_off_goes_on",  # restarts
+        # These have names that Windows does not allow.
+        "client/synchronization/test_local_sync.py::test_there_and_back",
+        "fsspec/test_filesystem.py::test_a_path_that_exists_is_no_pattern[a?b]",
+        "fsspec/test_filesystem.py::test_a_path_that_exists_is_no_pattern[a*b]",
+    ],
+}
+"""Tests of what does not work there."""
+
+
+def as_on(system: str, *command: str) -> subprocess.CompletedProcess[str]:
+    """What becomes of a command line of Python on another system."""
+    paths = os.pathsep.join((str(ROOT / "tests/support/platform_emulation"), str(ROOT)))
+    environment = raftfs_environment() | {"PYTHONPATH": paths, "RAFTFS_TEST_SYSTEM": system}
+    return subprocess.run(
+        [sys.executable, *command], env=environment, cwd=ROOT, capture_output=True, text=True, check=False
+    )
+
+
+@pytest.mark.parametrize("system", first(1, ["win32", "darwin"]))  # Windows lacks almost all that macOS lacks
+def test_the_tests_of_clients(system: str) -> None:
+    more = ["support/platform_emulation/windows.py"] if system == "win32" else []
+    left_out = [f"--deselect=tests/{name}" for name in LACKING[system]]
+    files = [f"tests/{name}" for name in (*OF_CLIENTS, *more)]
+    done = as_on(system, "-m", "pytest", "-q", "-p", "no:cacheprovider", *left_out, *files)
+    assert done.returncode == 0, done.stdout[-10_000:]
+    assert f" {len(left_out)} deselected" in done.stdout
+
+
+@pytest.mark.parametrize(
+    ("line", "says"),
+    [
+        ("mount files", "FUSE mounts require Linux"),
+        ("lease run name true", "`raftfs lease run` requires Linux"),
+        ("dev up", "`raftfs dev` requires Linux or macOS"),
+        ("frontend run --listen 127.0.0.1:1 --node http://127.0.0.1:2", "`raftfs frontend` requires Linux or macOS"),
+        ("s3 run", "`raftfs s3` requires Linux or macOS"),
+        ("webdav run", "`raftfs webdav` requires Linux or macOS"),
+    ],
+)
+def test_what_windows_cannot_do_says_so(line: str, says: str) -> None:
+    done = as_on("win32", *raftfs_command()[1:], *line.split())
+    assert (done.returncode, done.stdout) == (2, "")
+    assert done.stderr.startswith(f"raftfs: {says}")
+
+
+def test_windows_has_the_library_without_servers() -> None:
+    program = "import raftfs; raftfs.Client, raftfs.AsyncClient, raftfs.errors; raftfs.LocalCluster"
+    assert "raftfs.LocalCluster requires Linux or macOS" in as_on("win32", "-c", program).stderr.splitlines()[-1]
+
+
+def test_the_help_of_windows_has_all_commands() -> None:
+    done = as_on("win32", *raftfs_command()[1:], "--help")
+    assert (done.returncode, done.stderr) == (0, "")
+    assert " mount " in done.stdout
+
+
+def test_a_local_cluster_on_macos(tmp_path: Path) -> None:
+    def raftfs(*words: str) -> str:
+        done = as_on("darwin", *raftfs_command()[1:], *words)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    here = ("--dir", str(tmp_path))
+    try:
+        assert "raftfs mount" not in raftfs("dev", "up", "--detach", "--nodes", "1", *here)
+        assert "leader" in raftfs("dev", "status", *here)
+        raftfs("dev", "kill", "n1", *here)
+        assert "leader" not in raftfs("dev", "status", *here)
+        raftfs("dev", "start", "n1", *here)
+    finally:
+        raftfs("dev", "down", *here)
+
+
+def test_a_directory_in_which_upper_and_lower_case_are_the_same(tmp_path: Path) -> None:
+    here = tmp_path / "here"
+    here.mkdir()
+    with hollow_disk(here, 10_000_000, "folded"), LocalCluster(nodes=1) as cluster, connect(cluster.url) as fs:
+        fs.write("/one/Docs/README", b"first", parents=True)
+        fs.sync_get("/one", here)
+        fs.write("/one/Docs/README", b"second")
+        done = fs.sync_get("/one", here, delete=True)
+        assert (done.changed, done.removed) == (["Docs/README"], [])
+        assert (here / "docs" / "readme").read_bytes() == b"second"
+        fs.write("/one/docs/other", b"", parents=True)
+        for fetch in (fs.get_tree, fs.sync_get):
+            with pytest.raises(errors.InvalidPath, match="would be the same file"):
+                fetch("/one", here)
+        assert os.listdir(here / "docs") == ["readme"]
+        fs.get_tree("/one", tmp_path / "usual")
+        assert sorted(os.listdir(tmp_path / "usual")) == ["Docs", "docs"]

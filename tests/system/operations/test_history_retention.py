@@ -1,0 +1,68 @@
+"""History on real disks: old versions are deleted on all of them alike, and those that a snapshot holds stay."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+from pathlib import Path
+
+import pytest
+
+from raftfs import AsyncClient
+from raftfs.backup.pin import pinned_revision
+from raftfs.errors import Pruned
+from raftfs.limits import CHUNK_BYTES
+from raftfs.testing import LocalCluster
+from tests.support.clusters import running, settle, wait_until
+
+pytestmark = pytest.mark.cluster
+
+
+def chunks(cluster: LocalCluster, node: str) -> int:
+    """How many chunks lie on the disk of a node."""
+    folder: Path = cluster.data_dir(node) / "chunks"
+    return sum(path.stat().st_size == CHUNK_BYTES for path in folder.rglob("*") if path.is_file())
+
+
+class Holding(threading.Thread):
+    """A backup that takes its time."""
+
+    def __init__(self, url: str) -> None:
+        super().__init__()
+        self._url = url
+        self.begun, self.may_end = threading.Event(), threading.Event()
+        self.revision = 0
+
+    def run(self) -> None:
+        asyncio.run(self._hold())
+
+    async def _hold(self) -> None:
+        async with AsyncClient(self._url) as client, pinned_revision(client) as self.revision:
+            self.begun.set()
+            await asyncio.to_thread(self.may_end.wait)
+
+
+def test_old_versions_leave_every_disk_unless_somebody_reads_them() -> None:
+    with running(chunk_grace_s=2.0) as cluster, cluster.client() as fs:
+        bodies = [os.urandom(CHUNK_BYTES) for _ in range(4)]
+        for body in bodies[:3]:
+            fs.write("/d/f", body, parents=True)
+        backup = Holding(cluster.url)
+        backup.start()
+        assert backup.begun.wait(60)
+        fs.write("/d/f", bodies[3])
+        fs.remove("/d", recursive=True)
+        fs.cluster_configure({"history_age_s": 0})
+        wait_until("two of four versions to go", lambda: {chunks(cluster, node) for node in cluster.nodes} == {1})
+        assert fs.read("/d/f", revision=backup.revision) == bodies[2]
+        cluster.kill(cluster.leader())  # whoever leads then goes on with it
+        backup.may_end.set()
+        backup.join()
+        for node in cluster.nodes:
+            if cluster.pid(node) is None:
+                cluster.start(node)
+        wait_until("the last one to go", lambda: {chunks(cluster, node) for node in cluster.nodes} == {0})
+        with pytest.raises(Pruned):
+            fs.read("/d/f", revision=backup.revision)
+        settle(cluster)

@@ -1,0 +1,203 @@
+"""The configurations of docs/operations/reverse-proxy.md in the real nginx and Caddy, before a frontend and
+before a node."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import shutil
+import ssl
+import subprocess
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from urllib.parse import urljoin
+
+import aiohttp
+import pytest
+from selenium.webdriver.common.keys import Keys
+from yarl import URL
+
+from raftfs.testing import LocalCluster
+from raftfs.testing.ports import free_ports, is_free
+from tests.dashboard.browser import chromium
+from tests.dashboard.helpers import row
+from tests.docs.conftest import blocks
+from tests.support.clusters import wait_until
+from tests.support.host_resources import not_shown
+from tests.support.repository import ROOT
+from tests.system.tls.invalid_certificates import issued
+
+PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
+MIB = 1024 * 1024
+FAR = "127.0.0.2"
+"""An address of this machine that is no proxy's."""
+
+
+def block(language: str, folder: Path, port: int, server: str) -> str:
+    """A configuration as the page has it, for other addresses and files."""
+    found = next(each.text for each in blocks(PAGE.read_text()) if each.language == language)
+    files = issued(folder / "ca", "proxy")
+    changes = {
+        "http://127.0.0.1:7400": server,
+        "127.0.0.1:7400": server.removeprefix("http://"),
+        "listen 443": f"listen 127.0.0.1:{port}",
+        "/etc/ssl/files.example.org.crt": str(files.cert),
+        "/etc/ssl/files.example.org.key": str(files.key),
+        "files.example.org {": f"https://127.0.0.1:{port} {{\nbind 127.0.0.1\ntls {files.cert} {files.key}",
+        "files.example.org": "127.0.0.1",
+    }
+    for shown, used in changes.items():
+        found = found.replace(shown, used)
+    return found
+
+
+def nginx(folder: Path, port: int, server: str) -> list[str]:
+    kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+    places = "".join(f"{kind}_temp_path {folder / kind};\n" for kind in kinds)
+    about = (
+        f"daemon off; pid {folder / 'pid'}; error_log stderr; events {{}}\nhttp {{ access_log off; gzip on;\n{places}"
+    )
+    (folder / "nginx.conf").write_text(f"{about}{block('nginx', folder, port, server)}}}\n")
+    return ["nginx", "-e", "stderr", "-p", str(folder), "-c", str(folder / "nginx.conf")]
+
+
+def caddy(folder: Path, port: int, server: str) -> list[str]:
+    about = "{\nadmin off\nauto_https disable_redirects\n}\n"
+    (folder / "Caddyfile").write_text(about + block("text", folder, port, server))
+    return ["caddy", "run", "--config", str(folder / "Caddyfile"), "--adapter", "caddyfile"]
+
+
+@contextmanager
+def started(command: list[str], folder: Path, port: int) -> Iterator[None]:
+    program = shutil.which(command[0], path="/usr/sbin:/usr/bin:/usr/local/bin")
+    if program is None:
+        not_shown(f"raftfs behind {command[0]} (Debian's package is not here)")
+    with (folder / "log").open("w+") as log:
+        environment = {"HOME": str(folder)}
+        process = subprocess.Popen([program, *command[1:]], stdout=log, stderr=log, env=environment)
+        try:
+            wait_until(f"{command[0]} to listen", lambda: process.poll() is not None or not is_free(port))
+            yield
+        finally:
+            process.terminate()
+            process.wait()
+            print((folder / "log").read_text())
+
+
+@pytest.fixture(scope="module")
+def url() -> str:
+    return f"https://127.0.0.1:{free_ports(1)[0]}/store"
+
+
+@pytest.fixture(scope="module")
+def cluster(url: str) -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=1, auth=True, public_url=url, trusted_proxies=["127.0.0.1"]) as cluster:
+        yield cluster
+
+
+@pytest.fixture(params=["nginx frontend", "nginx n1", "caddy frontend"])
+def proxy(request: pytest.FixtureRequest, cluster: LocalCluster, url: str, tmp_path: Path) -> Iterator[str]:
+    """Which server stands behind which proxy."""
+    program, server = request.param.split()
+    port = URL(url).port or 0
+    command = {"nginx": nginx, "caddy": caddy}[program](tmp_path, port, cluster.url_of(server))
+    with started(command, tmp_path, port):
+        yield server
+
+
+def token(cluster: LocalCluster) -> str:
+    assert cluster.token is not None
+    return cluster.token.read_text().strip()
+
+
+@pytest.fixture
+async def page(proxy: str, cluster: LocalCluster, url: str, tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
+    """Asks as a page of the store does."""
+    context = ssl.create_default_context(cafile=tmp_path / "ca" / "ca.crt")
+    headers = {"Authorization": f"Bearer {token(cluster)}", "Origin": str(URL(url).origin())}
+    connector = aiohttp.TCPConnector(ssl=context, local_addr=(FAR, 0))
+    async with aiohttp.ClientSession(f"{url}/", headers=headers, connector=connector) as session:
+        yield session
+
+
+async def test_what_a_proxy_could_spoil(
+    proxy: str, cluster: LocalCluster, url: str, page: aiohttp.ClientSession, tmp_path: Path
+) -> None:
+    async with page.put("v1/files/page.html", data=b"<p>" * 1000, headers={"Content-Type": "text/html"}) as answer:
+        assert answer.ok
+    async with page.put("v1/files/page.html", headers={"Origin": "https://elsewhere.example"}) as answer:
+        assert answer.status == 403
+    async with page.get("v1/files/page.html", headers={"Accept-Encoding": "gzip"}) as answer:
+        assert re.fullmatch(r'"r\d+"', answer.headers["ETag"]), "an ETag that If-Match would not take"
+    async with page.put(URL(f"{url}/v1/files/a/../b", encoded=True), data=b"x") as answer:
+        assert (answer.status, answer.headers["Raftfs-Error"]) == (400, "invalid_path")
+    async with page.get(URL(url)) as answer:
+        assert (answer.status, str(answer.url)) == (200, f"{url}/"), "where the links of the page lead somewhere"
+    async with page.get("openapi.json") as answer:
+        assert urljoin(str(answer.url), (await answer.json())["servers"][0]["url"]) == url
+    async with page.post("v1/uploads", params={"path": "/later"}, headers={"Upload-Length": "1"}) as answer:
+        assert answer.headers["Location"].startswith("/store/v1/uploads/")
+    if proxy == "n1":
+        assert f'address="{FAR}"' in cluster.log_path("n1").read_text()
+
+    metadata = {"with_underscore": "a", "with.dot": "b", "größe": "ü" * 3000}
+    with cluster.client(url, ca=tmp_path / "ca" / "ca.crt", direct=False) as client:
+        odd = "/50%25 off?#ü;+&='.txt"
+        client.write(odd, b"odd", metadata=metadata)
+        assert client.stat(odd).metadata == metadata
+        assert client.read(odd) == b"odd"
+
+
+async def test_what_comes_goes_on_at_once(page: aiohttp.ClientSession) -> None:
+    """A body of any size, and events."""
+
+    async def body() -> AsyncIterator[bytes]:
+        yield bytes(MIB)
+        while True:  # until the server behind the proxy has the request, and not all of its body
+            async with page.get("metrics") as answer:
+                found = re.search(r"^raftfs_http_requests_in_flight (\d)", await answer.text(), re.MULTILINE)
+            if found is not None and int(found[1]) >= 3:  # this one, the watch, and the body's
+                break
+            await asyncio.sleep(0.02)
+        yield bytes(4 * MIB)
+
+    async with page.get("v1/watch") as events:
+        while await events.content.readline() != b"\n":
+            pass
+        async with page.put("v1/files/long", data=body()) as answer:
+            assert (await answer.json())["size"] == 5 * MIB
+        while b'"path":"/long"' not in await events.content.readline():
+            pass
+        assert events.connection is not None
+        assert events.connection.transport is not None
+        events.connection.transport.abort()  # else it waits for the proxy to say goodbye
+
+
+@pytest.mark.parametrize("proxy", ["nginx frontend"], indirect=True)
+def test_the_dashboard_in_a_folder(proxy: str, cluster: LocalCluster, url: str, tmp_path: Path) -> None:
+    source = tmp_path / "from the page.txt"
+    source.write_text("hello")
+    with chromium(tmp_path / "browser") as browser:
+        browser.tell("Security.setIgnoreCertificateErrors", ignore=True)
+        browser.open(f"{url}/")
+        browser.one("#token").send_keys(token(cluster), Keys.ENTER)
+        browser.one("#state", "Online")
+        browser.chrome.find_element("id", "picked").send_keys(str(source))
+        browser.one("#rows .name a", source.name)
+        browser.click(f"{row(source.name)} .size")
+        browser.click("#selection button", "Download")
+        assert browser.downloaded() == b"hello"
+        browser.click("#selection button", "Share")
+        browser.click("dialog button", "Create link")
+        link = browser.one("#secret").get_attribute("value") or ""
+        browser.click("dialog button", "Done")
+        browser.gone("dialog[open]")
+        assert link.startswith(f"{url}/s/")
+        browser.click("#views a", "Cluster")
+        browser.one("#events li", source.name)
+        assert not browser.complaints()
+        browser.open(link)
+        browser.one("h1", source.name)
+        with cluster.client() as client:
+            client.remove(f"/{source.name}")

@@ -1,0 +1,51 @@
+"""Short runs of real nodes whose power goes: of nodes as they are, and of nodes that do not sync what they must.
+
+They need root, FUSE and minutes: ``scripts/deep.sh power``.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from raftfs.fault_injection.nemesis import Report
+from raftfs.fault_injection.nemesis.machine import clean_up
+from raftfs.fault_injection.powercut.run import Options, run
+from tests.system.powercut.requirements import ROOT
+
+BROKEN = Path(__file__).parent / "broken"
+PLANTED = ("journal_unsynced", "names_unsynced", "chunks_unsynced", "chunk_names_unsynced", "votes_unsynced")
+
+SEED, ROUNDS = 7, 12
+
+pytestmark = ROOT
+
+
+def _run(tmp_path: Path, rounds: int, script: Path | None, seed: int, *, places: bool = False) -> Report:
+    report = run(Options(seed, rounds=rounds, folder=tmp_path / f"{seed}", node_script=script, places=places))
+    print(f"seed {seed}: {report.verdict}, {report.outcomes}, {report.faults}, {report.complaints[:1]}")
+    return report
+
+
+def test_power_cuts_lose_nothing_that_was_acknowledged(tmp_path: Path) -> None:
+    clean_up()  # what dead runs of others have left
+    report = _run(tmp_path, ROUNDS, None, SEED)
+    print(*report.schedule, sep="\n")
+    assert report.verdict == "clean", report.complaints
+    assert clean_up() == [], "this one has left something behind"
+
+
+def test_power_cuts_lose_nothing_while_chunks_move(tmp_path: Path) -> None:
+    report = _run(tmp_path, ROUNDS, None, SEED + 1, places=True)
+    print(*report.schedule, sep="\n")
+    assert report.verdict == "clean", report.complaints
+
+
+@pytest.mark.parametrize("name", PLANTED)
+def test_a_broken_node_is_caught(name: str, tmp_path: Path) -> None:
+    for seed in range(1, 6):  # what a cut meets is chance; so it may take more than one run
+        report = _run(tmp_path, 6, BROKEN / f"{name}.py", seed)
+        if report.verdict == "violated" and not any("too little" in one for one in report.complaints):
+            return
+    pytest.fail("five runs did not catch it")

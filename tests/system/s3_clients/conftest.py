@@ -1,0 +1,74 @@
+"""One cluster with access control, and a shell in which S3 clients know only its endpoint."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftfs import Client, LocalCluster
+from tests.support.host_resources import not_shown, require_aws
+
+INSTALLED = Path(sys.prefix) / "clients"
+"""Where scripts/clients.sh installs."""
+LARGE = b"".join(b"%08d" % number for number in range(1_400_000))  # several parts of 5 or 8 MiB
+FILES = {"a": b"a", "empty": b"", "odd näme/b c+d&e%20.txt": b"odd", "x/large": LARGE}
+MODE, MTIME = 0o640, 1_600_000_000
+_OFFLINE = {
+    "AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": "us-east-1", "MC_UPDATE": "off", "LC_ALL": "C.UTF-8",
+}  # fmt: skip
+
+
+class Shell:
+    """Runs commands in ``folder``, with an environment that has nothing of the user's but PATH. ``$BUCKET`` is a bucket
+    name that no other test uses."""
+
+    def __init__(self, cluster: LocalCluster, folder: Path, bucket: str) -> None:
+        path = os.pathsep.join((str(Path(sys.executable).parent), str(INSTALLED / "mc" / "bin"), os.environ["PATH"]))
+        self.folder, self.bucket = folder, bucket
+        self.environment = {
+            **_OFFLINE, **cluster.s3_environment, "HOME": str(folder), "PATH": path, "BUCKET": bucket,
+            "JOBS": str(Path(__file__).with_name("jobs")), "NODE_PATH": str(INSTALLED / "javascript" / "node_modules"),
+        }  # fmt: skip
+
+    def __call__(self, command: str) -> str:
+        program = command.split()[0]
+        if program == "aws":
+            require_aws()
+        if shutil.which(program, path=self.environment["PATH"]) is None:
+            not_shown(f"{program} is not installed: see scripts/packages.sh and scripts/clients.sh")
+        done = subprocess.run(
+            ["bash", "-euo", "pipefail", "-c", command], cwd=self.folder, env=self.environment, capture_output=True,
+            stdin=subprocess.DEVNULL, text=True, timeout=300, check=False,
+        )  # fmt: skip
+        assert done.returncode == 0, done.stderr + done.stdout
+        return done.stdout
+
+
+@pytest.fixture(scope="session")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=1, s3=True, auth=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def fs(cluster: LocalCluster) -> Iterator[Client]:
+    with cluster.client() as fs:
+        yield fs
+
+
+@pytest.fixture
+def run(cluster: LocalCluster, tmp_path: Path, request: pytest.FixtureRequest) -> Shell:
+    """A shell whose directory ``source`` has FILES, with MODE and MTIME."""
+    for name, data in FILES.items():
+        file = tmp_path / "source" / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(data)
+        file.chmod(MODE)
+        os.utime(file, (MTIME, MTIME))
+    return Shell(cluster, tmp_path, request.node.name.replace("_", "-"))

@@ -1,0 +1,170 @@
+"""Replication to a bucket of a foreign S3 server: MinIO, and in the deep tests SeaweedFS."""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import subprocess
+import time
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+import boto3
+import pytest
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+
+from raftfs import errors, limits
+from raftfs.client import Slice
+from raftfs.follow.bucket import Bucket
+from raftfs.testing.ports import free_ports
+from tests.follow.test_bucket import STUCK, catch_up, files, objects, source  # noqa: F401
+from tests.support.host_resources import not_shown
+from tests.system.s3_clients.conftest import INSTALLED
+
+# ruff: noqa: F811
+
+CHUNK = limits.CHUNK_BYTES
+KEY, SECRET = "replicator", "replicator-secret"
+
+
+def minio(folder: Path, port: int) -> list[str]:
+    return ["minio/bin/minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", str(folder / "data")]
+
+
+def seaweedfs(folder: Path, port: int) -> list[str]:
+    identity = {"name": KEY, "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin"]}
+    (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    names = ["s3.port.grpc", *(f"{one}.port{kind}" for one in ("master", "volume", "filer") for kind in ("", ".grpc"))]
+    ports = [f"-{name}={number}" for name, number in zip(names, free_ports(len(names)), strict=True)]
+    return [
+        "seaweedfs/bin/weed", "server", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3",
+        "-s3.ip.bind=127.0.0.1", f"-s3.port={port}", "-s3.port.iceberg=0", f"-s3.config={folder / 's3.json'}",
+        "-master.telemetry=false", "-master.volumeSizeLimitMB=100", "-volume.max=100", *ports,
+    ]  # fmt: skip
+
+
+@pytest.fixture(scope="module", params=[minio, pytest.param(seaweedfs, marks=pytest.mark.deep)])
+def server(request, tmp_path_factory) -> Iterator[dict[str, str]]:
+    """The arguments of boto3's ``client`` for a running server."""
+    folder, (port,) = tmp_path_factory.mktemp("server"), free_ports(1)
+    program, *arguments = request.param(folder, port)
+    if not (INSTALLED / program).exists():
+        not_shown(f"{program} is not installed: see scripts/clients.sh")
+    environment = {
+        "HOME": str(folder), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET,
+        "MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off",
+    }  # fmt: skip
+    options = {
+        "endpoint_url": f"http://127.0.0.1:{port}", "region_name": "us-east-1", "aws_access_key_id": KEY,
+        "aws_secret_access_key": SECRET,
+    }  # fmt: skip
+    with (
+        (folder / "log").open("w") as log,
+        subprocess.Popen([INSTALLED / program, *arguments], env=environment, cwd=folder, stdout=log, stderr=log) as one,
+    ):
+        try:
+            s3, end_s = (
+                boto3.client("s3", config=Config(retries={"max_attempts": 0}), **options),
+                time.monotonic() + 180,
+            )
+            while True:
+                try:
+                    s3.list_buckets()
+                    break
+                except (BotoCoreError, ClientError):
+                    assert one.poll() is None, (folder / "log").read_text()
+                    assert time.monotonic() < end_s, "the server has not started"
+                    time.sleep(0.2)
+            yield options
+        finally:
+            one.kill()
+
+
+@pytest.fixture(params=["plain", "object lock"])
+def target(server, request) -> Iterator[Bucket]:
+    s3, name, is_locked = boto3.client("s3", **server), f"b{uuid.uuid4().hex}", request.param == "object lock"
+    s3.create_bucket(Bucket=name, ObjectLockEnabledForBucket=is_locked)
+    if is_locked:
+        rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
+        s3.put_object_lock_configuration(
+            Bucket=name, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": rule}
+        )
+    with Bucket(f"s3://{name}/copy", **server) as bucket:
+        yield bucket
+
+
+async def replicate(source, target, **options) -> None:
+    assert (await catch_up(source, target, **options)).left_out == {}
+    found, expected = await objects(target), await files(source)
+    assert [path for path in found.keys() | expected.keys() if found.get(path) != expected.get(path)] == []
+
+
+async def test_multipart_uploads_copies_and_a_comparison(source, target):
+    data = random.Random(1).randbytes(4 * CHUNK + 5)
+    await source.write("/d/large", data, parents=True)
+    await source.write("/d/medium", data[1 : CHUNK + 2])
+    await replicate(source, target)
+    await source.rename("/d", "/e")
+    await source.copy("/e/medium", "/copy")
+    await replicate(source, target, rates=STUCK)  # so the provider must copy
+    await source.compose("/e/large", [Slice("/e/large", 0, 4 * CHUNK), b"other end"])
+    await replicate(source, target, rates=STUCK)
+    head = await target.head("copy/copy")
+    await target.call(
+        "put_object",
+        Key="copy/copy",
+        Body=data[: CHUNK + 1],
+        Metadata=head["Metadata"],
+        ContentType=head["ContentType"],
+    )
+    intact = (await target.head("copy/e/large"))["ETag"]
+    await replicate(source, target, compare=True)
+    assert (await target.head("copy/e/large"))["ETag"] == intact
+
+
+async def test_odd_names_rotations_and_changes_of_type(source, target):
+    names = ["a b+c%20", "ü?#&=;", "'\"<>", " space ", "dot.", "~*:|", "😀"]
+    for number, name in enumerate(names):
+        await source.write(f"/{name}/{name}", bytes([number]) * 40_000, parents=True, metadata={"n": str(number)})
+        await source.write(f"/log.{number}", bytes([number]) * 40_000)
+    await source.mkdir("/empty")
+    await source.write("/file", b"")
+    await replicate(source, target)
+    for number, name in reversed([*enumerate(names)]):
+        await source.rename(f"/{name}", f"/{name}2")
+        await source.rename(f"/log.{number}", f"/log.{number + 1}")
+    await replicate(source, target)
+    await source.remove("/file")
+    await source.write("/file/inside", b"x", parents=True)
+    await source.rmdir("/empty")
+    await source.write("/empty", b"x")
+    assert (await catch_up(source, target)).left_out == {}
+    for key in ("copy/empty", "copy/file/inside"):  # MinIO does not list keys below a name that has old versions
+        assert (await target.call("get_object", Key=key))["Body"] == b"x"
+
+
+async def test_what_the_server_may_reject_does_not_stop_other_files(source, target, server):
+    difficult = {
+        "/tagged": {f"field{number:02}": "v" * 85 for number in range(20)},
+        "/line\nbreak\x01": {}, "/blank/ /name": {}, "/dots/.. /x": {}, "/" + "é" * 127: {},
+    }  # fmt: skip
+    difficult["/back\\slash"] = {}
+    await source.write("/back/slash", b"other", parents=True)
+    await source.write("/parts", b"x", metadata={"s3:partsums": "A" * 2040})
+    for path, metadata in difficult.items():
+        await source.write(path, b"x", metadata=metadata, parents=True)
+    await source.write("/last", b"x")
+    left_out = (await catch_up(source, target)).left_out
+    assert left_out.keys() <= difficult.keys()
+    for path in {*difficult, "/parts", "/last"} - left_out.keys():
+        assert (await target.call("get_object", Key=f"copy{path}"))["Body"] == b"x"
+    assert (await target.call("get_object", Key="copy/back/slash"))["Body"] == b"other"
+    for path in difficult:
+        await source.remove("/" + path.split("/")[1], recursive=True)
+    await source.set_metadata("/parts", {"s3:partsums": None})
+    await replicate(source, target)
+    with Bucket(target.url, **server | {"aws_secret_access_key": "wrong"}) as denied, pytest.raises(errors.Forbidden):
+        await catch_up(source, denied)

@@ -1,0 +1,295 @@
+"""Who may use each route and method. ``test_routes`` sends every row as every role in every scope."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from tests.system.security.canary_cluster import TUS, Caller, Rule, needs
+
+Body = bytes | dict[str, Any] | None
+
+
+@dataclass(frozen=True)
+class Row:
+    """A request, the callers that are ``allowed`` to send it, and the ``status`` that they get. All others must get
+    403, and anonymous ones the status ``anonymous``. ``before``: requests of the root token that prepare it.
+
+    ``<n>`` stands for a new number of 32 digits, and other placeholders for ``World.values``.
+    """
+
+    target: str
+    allowed: Rule
+    status: int = 200
+    body: Body = None
+    before: Sequence[tuple[str, str, Body]] = ()
+    headers: Mapping[str, str] = field(default_factory=dict)
+    anonymous: int = 401
+
+
+def fill(template: str | Body, values: Mapping[str, Any]) -> Any:
+    """Replace the placeholders. In JSON, the fencing token becomes a number."""
+    if isinstance(template, dict):
+        return json.loads(fill(json.dumps(template).replace('"<lease>"', "<lease>"), values))
+    return re.sub(r"<(\w+)>", lambda found: str(values[found[1]]), template) if isinstance(template, str) else template
+
+
+def examples() -> Iterator[tuple[str, str, Body]]:
+    """Yield the method, target and body of one well-formed request for each route and method."""
+    values = defaultdict(lambda: 32 * "a", lease="1", revision="1", secret=43 * "a")
+    for (_, method), (row, *_) in TABLE.items():
+        yield method, fill(row.target, values), fill(row.body, values)
+
+
+def anyone(_caller: Caller) -> bool:
+    return True
+
+
+def authenticated(caller: Caller) -> bool:
+    return caller.token is not None
+
+
+def any_grant(caller: Caller) -> bool:
+    return bool(caller.role)
+
+
+def overlaps_team(caller: Caller) -> bool:
+    """Directories above a caller's scope show the names that lead there."""
+    return caller.has("reader", "/team") or caller.scope.startswith("/team/")
+
+
+READ, WRITE, MANAGE = (needs(role, "/team") for role in ("reader", "writer", "admin"))
+READ_ALL, WRITE_ALL, ADMIN = (needs(role, "/") for role in ("reader", "writer", "admin"))
+
+_FILE = [("PUT", "/v1/files/team/w/<n>?parents", b"x")]
+_REMOVED = [*_FILE, ("DELETE", "/v1/files/team/w/<n>", None)]
+_UPLOAD = [("PUT", "/v1/uploads?path=/team/w/<n>&upload=<n>", b"x")]
+_GRANT = {"name": "t<n>", "sha256": "<n><n>", "grants": [{"role": "reader", "prefix": "/team"}]}
+_SHARE = {"path": "/team/f", "sha256": "<r><n>"}
+_CLAIM = {"lease": "/team/lease", "token": "<lease>"}
+_DELEGATION = {"path": "/team/w/<n>", "number": 1, **_CLAIM}
+_NEW_LEASE = {"name": "/team/w/<n>", "holder": "x"}
+_FILE_READS = [
+    Row("/v1/files/team/f", READ),
+    Row("/v1/files/team/f?revision=<revision>", READ),
+    Row("/v1/files/team/missing", READ, 404),
+    Row("/v1/files/public/f", anyone),
+    Row("/v1/files/public/f?revision=1", READ_ALL, 404, anonymous=403),
+]
+
+
+def _move(source: str, target: str) -> dict[str, Any]:
+    return {"from": source, "to": target, "parents": True}
+
+
+def _compose(part: dict[str, str], path: str = "/team/w/<n>") -> dict[str, Any]:
+    return {"path": path, "parents": True, "parts": [part]}
+
+
+TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
+    ("files", "GET"): _FILE_READS,
+    ("files", "HEAD"): [*_FILE_READS, Row("/v1/files/", any_grant), Row("/v1/files/team", overlaps_team)],
+    ("files", "PUT"): [
+        Row("/v1/files/team/w/<n>?parents", WRITE, 201, b"x"),
+        Row("/v1/files/public/<n>", WRITE_ALL, 201, b"x"),
+        Row("/v1/files/team/f", WRITE, 412, b"x", headers={"If-None-Match": "*"}),
+        Row("/v1/files/team/f", WRITE_ALL, 412, b"x", headers={"Raftfs-Lease": "/vault/zqLeaseName=999"}),
+    ],
+    ("files", "PATCH"): [Row("/v1/files/team/w/<n>", WRITE, 200, {"metadata": {"a": "b"}}, _FILE)],
+    ("files", "DELETE"): [Row("/v1/files/team/w/<n>", WRITE, 204, None, _FILE)],
+    ("dirs", "GET"): [
+        Row("/v1/dirs/team", overlaps_team),
+        Row("/v1/dirs/team?order=keys", overlaps_team),
+        Row("/v1/dirs/?recursive&revision=<revision>", any_grant),
+        Row("/v1/dirs/?recursive&revision=<revision>&glob=**/zq*", any_grant),
+        Row("/v1/dirs/?recursive&revision=<revision>&order=keys", any_grant),
+        Row("/v1/dirs/?limit=1", any_grant),
+        Row("/v1/dirs/vault", READ_ALL),
+        Row("/v1/dirs/public", anyone),
+        Row("/v1/dirs/public?revision=<revision>", READ_ALL, anonymous=403),
+    ],
+    ("dirs", "HEAD"): [
+        Row("/v1/dirs/team", overlaps_team),
+        Row("/v1/dirs/", any_grant),
+        Row("/v1/dirs/vault", READ_ALL),
+        Row("/v1/dirs/public", anyone),
+    ],
+    ("dirs", "PUT"): [Row("/v1/dirs/team/w/<n>?parents", WRITE, 201)],
+    ("dirs", "DELETE"): [Row("/v1/dirs/team/w/<n>", WRITE, 204, None, [("PUT", "/v1/dirs/team/w/<n>?parents", None)])],
+    ("thumbnails", "GET"): [
+        Row("/v1/thumbnails/team/missing", READ, 404),
+        Row("/v1/thumbnails/public/x", READ_ALL, 404),
+    ],
+    ("archive", "GET"): [
+        Row("/v1/archive/team?names=f//zqTeamName//moved", READ),
+        Row("/v1/archive/?names=vault", READ_ALL),
+        Row("/v1/archive/public?names=f", anyone),
+        Row("/v1/archive/public?revision=<revision>", READ_ALL, anonymous=403),
+    ],
+    ("export", "GET"): [
+        Row("/v1/export?path=/team&revision=<revision>", READ),
+        Row("/v1/export?revision=<revision>", READ_ALL),
+        Row("/v1/export?path=/public", READ_ALL),
+    ],
+    ("export/written", "GET"): [
+        Row("/v1/export/written?path=/team&until=<revision>", READ),
+        Row("/v1/export/written?path=/public&until=<revision>", READ_ALL),
+    ],
+    ("uploads", "OPTIONS"): [Row("/v1/uploads", anyone, 204)],
+    ("uploads", "GET"): [Row("/v1/uploads?path=/team", WRITE), Row("/v1/uploads", WRITE_ALL)],
+    ("uploads", "POST"): [
+        Row("/v1/uploads?path=/team/<n>", WRITE, 201, headers=TUS),
+        Row(f"/v1/uploads?path=/team/<n>&upload={'o' * 32}", WRITE_ALL, 201, headers=TUS),
+        Row("/v1/uploads?path=/team/<n>", WRITE, 413, headers=TUS | {"Upload-Length": str(2**31)}),
+    ],
+    ("uploads", "PUT"): [
+        Row("/v1/uploads?path=/team/<n>&upload=<n>", WRITE, 204, b"x"),
+        Row(f"/v1/uploads?path=/team/<n>&upload={'o' * 32}", WRITE_ALL, 409, b"x"),
+    ],
+    ("upload", "OPTIONS"): [Row("/v1/uploads/<n>", anyone, 204)],
+    ("upload", "HEAD"): [Row(f"/v1/uploads/{'t' * 32}", WRITE), Row(f"/v1/uploads/{'o' * 32}?peek", WRITE_ALL)],
+    ("upload", "PATCH"): [Row("/v1/uploads/<n>", WRITE, 204, b"y", _UPLOAD, TUS | {"Upload-Offset": "1"})],
+    ("upload", "DELETE"): [Row("/v1/uploads/<n>", WRITE, 204, None, _UPLOAD)],
+    ("rename", "POST"): [
+        Row("/v1/rename", WRITE, 200, _move("/team/w/<n>", "/team/w/<n>-2"), _FILE),
+        Row("/v1/rename", WRITE_ALL, 200, _move("/team/w/<n>", "/tea/w/<n>"), _FILE),
+    ],
+    ("copy", "POST"): [
+        Row("/v1/copy", WRITE, 200, _move("/team/moved/f", "/team/w/<n>")),
+        Row("/v1/copy", WRITE_ALL, 200, _move("/team/moved/f", "/tea/w/<n>")),
+    ],
+    ("undelete", "POST"): [
+        Row("/v1/undelete", WRITE, 201, {"from": "/team/w/<n>"}, _REMOVED),
+        Row("/v1/undelete", WRITE_ALL, 201, _move("/team/w/<n>", "/tea/w/<n>"), _REMOVED),
+        Row("/v1/undelete", WRITE, 404, {"from": "/team/moved/zqRemovedBeforeTheMove"}),
+    ],
+    ("forget", "POST"): [
+        Row("/v1/forget", WRITE, 200, {"path": "/team/f", "revisions": [1]}),
+        Row("/v1/forget", lambda _: False, 200, {"path": "/zqReplicatedPath/f", "revisions": [1]}),
+        Row("/v1/forget", ADMIN, 200, {"path": "/zqReplicatedPath/f", "revisions": [1], "as_replicator": True}),
+    ],
+    ("compose", "POST"): [
+        Row("/v1/compose", WRITE, 201, _compose({"path": "/team/moved/f"})),
+        Row("/v1/compose", WRITE_ALL, 201, _compose({"path": "/team/moved/f"}, "/tea/w/<n>")),
+        Row("/v1/compose", WRITE_ALL, 201, _compose({"upload": "<n>"}, "/tea/w/<n>"), _UPLOAD),
+    ],
+    ("transactions", "POST"): [
+        Row("/v1/transactions", WRITE, 200, {"do": [{"op": "mkdir", "path": "/team/w/<n>", "parents": True}]}),
+        Row("/v1/transactions", any_grant, 200, {}),
+        Row("/v1/transactions", READ, 200, {"if": [{"path": "/team/f"}], "do": []}),
+        Row(
+            "/v1/transactions",
+            ADMIN,
+            412,
+            {"do": [], "marker": {"if_match": 9, "marker": {"source": "a", "paths": ["/team"]}}},
+        ),
+    ],
+    ("history", "GET"): [
+        Row("/v1/history/team/moved/f", READ),
+        Row("/v1/history/team/leaves", READ),
+        Row("/v1/history/team/moved?recursive", READ),
+        Row("/v1/history/team/moved?removed", READ),
+        Row("/v1/history/team/moved?removed&recursive", READ),
+        Row("/v1/history/vault?recursive", READ_ALL),
+        Row("/v1/history/public/f", READ_ALL),
+    ],
+    ("bookmark", "GET"): [Row("/v1/bookmark", any_grant)],
+    ("watch", "GET"): [
+        Row("/v1/watch?prefix=/team&since=0&progress", overlaps_team),
+        Row("/v1/watch?since=0&progress", any_grant),
+        Row("/v1/watch?prefix=/public&since=0&progress", READ_ALL),
+    ],
+    ("quotas/all", "GET"): [Row("/v1/quotas", any_grant)],
+    ("quotas", "GET"): [Row("/v1/quotas/team", READ), Row("/v1/quotas/", READ_ALL)],
+    ("quotas", "PUT"): [Row("/v1/quotas/team/moved", MANAGE, 200, {}), Row("/v1/quotas/team", ADMIN, 200, {})],
+    ("snapshots", "GET"): [Row("/v1/snapshots", any_grant)],
+    ("snapshots", "POST"): [
+        Row("/v1/snapshots", ADMIN, 201, {"name": "<n>"}),
+        Row("/v1/snapshots", READ_ALL, 201, {"name": "backup-<n>", "expires_s": 600}),
+    ],
+    ("snapshot", "DELETE"): [
+        Row("/v1/snapshots/<n>", ADMIN, 204, None, [("POST", "/v1/snapshots", {"name": "<n>"})]),
+        Row(
+            "/v1/snapshots/backup-<n>",
+            ADMIN,
+            204,
+            None,
+            [("POST", "/v1/snapshots", {"name": "backup-<n>", "expires_s": 600})],
+        ),
+    ],
+    ("tokens", "GET"): [Row("/v1/tokens", any_grant), Row("/v1/tokens?hashes", ADMIN)],
+    ("tokens", "POST"): [
+        Row("/v1/tokens", MANAGE, 201, _GRANT),
+        Row("/v1/tokens", ADMIN, 201, _GRANT | {"grants": []}),
+    ],
+    ("token", "DELETE"): [
+        Row("/v1/tokens/t<n>", MANAGE, 204, None, [("POST", "/v1/tokens", _GRANT)]),
+        Row("/v1/tokens/t<n>?shares", MANAGE, 204, None, [("POST", "/v1/tokens", _GRANT)]),
+        Row("/v1/tokens/missing?shares", ADMIN, 404),
+    ],
+    ("token/s3", "GET"): [Row("/v1/tokens/missing/s3", ADMIN, 404)],
+    ("shares", "GET"): [Row("/v1/shares", any_grant), Row("/v1/shares?token=zqShareMaker", any_grant)],
+    ("shares", "POST"): [Row("/v1/shares", WRITE, 201, _SHARE)],
+    ("share", "DELETE"): [Row("/v1/shares/<name>", WRITE, 204, None, [("POST", "/v1/shares", _SHARE)])],
+    ("leases", "GET"): [Row("/v1/leases", any_grant)],
+    ("leases", "POST"): [
+        Row("/v1/leases", WRITE, 201, _NEW_LEASE),
+        Row("/v1/leases", WRITE_ALL, 409, {"name": "/vault/zqLeaseName", "holder": "x"}),
+    ],
+    ("lease", "PATCH"): [Row("/v1/leases/team/lease", WRITE, 200, {"token": "<lease>", "ttl_s": 3600})],
+    ("lease", "DELETE"): [Row("/v1/leases/team/w/<n>", WRITE, 204, None, [("POST", "/v1/leases", _NEW_LEASE)])],
+    ("locks", "GET"): [Row("/v1/locks?path=/team/locked", READ)],
+    ("locks", "POST"): [
+        *(
+            Row("/v1/locks", WRITE, 204, {"path": "/team/f", "type": kind, **_CLAIM})
+            for kind in ("write", "read", "none")
+        ),
+        Row("/v1/locks", WRITE, 409, {"path": "/team/locked", "type": "read", **_CLAIM}),
+        Row(
+            "/v1/locks",
+            WRITE_ALL,
+            412,
+            {"path": "/team/f", "type": "none", "lease": "/vault/zqLeaseName", "token": 999},
+        ),
+    ],
+    ("delegations", "GET"): [Row("/v1/delegations?lease=/team/lease&token=<lease>", WRITE)],
+    ("delegations", "POST"): [
+        Row("/v1/delegations", WRITE, 204, _DELEGATION),
+        Row("/v1/delegations", WRITE, 409, _DELEGATION | {"path": "/team/locked"}),
+    ],
+    ("delegations/return", "POST"): [Row("/v1/delegations/return", WRITE, 204, _DELEGATION)],
+    ("follow", "GET"): [Row("/v1/follow", any_grant)],
+    ("follow/lag", "POST"): [Row("/v1/follow/lag", READ_ALL, 204, {"source": "a", "target": "b"})],
+    ("whoami", "GET"): [Row("/v1/whoami", authenticated)],
+    ("cluster", "GET"): [Row("/v1/cluster", authenticated)],
+    ("cluster/leader", "GET"): [Row("/v1/cluster/leader", anyone)],
+    ("cluster/leader", "POST"): [Row("/v1/cluster/leader", ADMIN, 404, {"to": "missing"})],
+    ("cluster/members", "GET"): [Row("/v1/cluster/members", authenticated)],
+    ("cluster/members", "POST"): [Row("/v1/cluster/members", ADMIN, 400, {"id": "no/id", "peer": "", "url": ""})],
+    ("cluster/member", "DELETE"): [Row("/v1/cluster/members/missing", ADMIN, 404)],
+    ("cluster/placement", "GET"): [Row("/v1/cluster/placement", authenticated)],
+    ("cluster/placement", "POST"): [Row("/v1/cluster/placement", ADMIN, 409, {})],
+    ("cluster/replace", "POST"): [Row("/v1/cluster/members/missing/replace", ADMIN, 404, {})],
+    ("cluster/move", "POST"): [Row("/v1/cluster/members/missing/move", ADMIN, 404, {})],
+    ("cluster/scrub", "GET"): [Row("/v1/cluster/scrub", any_grant)],
+    ("cluster/scrub", "POST"): [Row("/v1/cluster/scrub", ADMIN)],
+    ("cluster/settings", "GET"): [Row("/v1/cluster/settings", any_grant)],
+    ("cluster/settings", "PATCH"): [Row("/v1/cluster/settings", ADMIN, 200, {"history_versions": 20})],
+    ("link", "GET"): [
+        Row("/s/<secret>", anyone),
+        Row("/s/<secret>/f", anyone),
+        Row("/s/<secret>/f?revision=1", anyone),
+        Row(f"/s/{'a' * 43}", anyone, 404),
+    ],
+    ("link", "POST"): [Row("/s/<secret>", anyone, 303, b""), Row(f"/s/{'a' * 43}", anyone, 404, b"")],
+    ("livez", "GET"): [Row("/livez?verbose", anyone)],
+    ("readyz", "GET"): [Row("/readyz?verbose", anyone)],
+    ("metrics", "GET"): [Row("/metrics", authenticated)],
+    ("openapi", "GET"): [Row("/openapi.json", anyone)],
+    ("page", "GET"): [Row("/", anyone)],
+}
+"""(Route, method) → rows. HEAD uses the rows of GET unless it has its own."""

@@ -1,0 +1,104 @@
+"""Client certificates as identity: through every door, and by clients that claim another identity."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import aiohttp
+import pytest
+from msgspec.structs import replace
+
+from raftfs import AsyncClient, errors
+from raftfs.net.tls import client_context
+from tests.system.security.nodes import Doors, doors, get
+from tests.system.security.token_requests import AUTH, ROOT
+from tests.system.tls.invalid_certificates import forge, issued
+
+
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[Doors]:
+    auth = replace(AUTH, frontends=["frontend"])
+    async with (
+        doors(tmp_path, auth=auth) as cluster,
+        AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root,
+    ):
+        await root.certificate_allow("alice", ["writer:/alice"])
+        await root.mkdir("/alice")
+        yield cluster
+
+
+def client(cluster: Doors, url: str, name: str) -> AsyncClient:
+    files = issued(cluster.ca, name)
+    return AsyncClient(url, ca=files.ca, cert=files.cert, key=files.key)
+
+
+async def test_a_certificate_is_known_through_every_door(cluster: Doors, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, logger="raftfs.audit")
+    for door, url in cluster.urls.items():
+        async with client(cluster, url, "alice") as alice:
+            assert (await alice.whoami()).name == "alice", door
+            await alice.write(f"/alice/{door}", b"x")
+            with pytest.raises(errors.Forbidden, match="alice has writer:/alice"):
+                await alice.write("/x", b"x")
+    lines = [record.getMessage() for record in caplog.records if "status=201" in record.getMessage()]
+    assert [line.split()[0] for line in lines] == ['caller="alice"'] * 3
+
+
+async def test_nobody_can_say_that_he_is_somebody_else(cluster: Doors) -> None:
+    """Neither with the headers that forwarders use, nor with a forwarder's own certificate."""
+    lies = {"Raftfs_Certificate": "alice", "Raftfs_Forwarded": "1"}
+    for door, url in cluster.urls.items():
+        for name in (None, "bob", "frontend"):
+            context = cluster.context(name)
+            assert (await get(url, context))[0] == 401, (door, name)
+            assert (await get(url, context, Raftfs_Certificate="alice"))[0] == 401, (door, name)
+        for name in (None, "bob"):
+            assert (await get(url, cluster.context(name), **lies))[0] == 401, (door, name)
+        # An administrator is not made of somebody who is known, either.
+        said = await get(url, cluster.context("alice"), Raftfs_Certificate="n1")
+        assert (said[0], said[1]["name"]) == (200, "alice")
+    # Who has a frontend's key can say whose certificate it saw, but not that it was a member's.
+    node = cluster.urls["leader"]
+    assert (await get(node, cluster.context("frontend"), **lies))[1]["name"] == "alice"
+    assert (await get(node, cluster.context("frontend"), **{**lies, "Raftfs_Certificate": "n1"}))[0] == 401
+
+
+async def test_wrong_certificates_get_no_connection(cluster: Doors, tmp_path: Path) -> None:
+    expired = forge(cluster.ca, tmp_path / "expired", "alice", start_days=-2, end_days=-1)
+    early = forge(cluster.ca, tmp_path / "early", "alice", start_days=1, end_days=2)
+    trusted = cluster.ca / "ca.crt"
+    contexts = {
+        "another CA's": cluster.context("alice", tmp_path / "other"),
+        "expired": client_context(trusted, expired.cert, expired.key),
+        "not yet valid": client_context(trusted, early.cert, early.key),
+    }
+    for url in cluster.urls.values():
+        for what, context in contexts.items():
+            with pytest.raises(aiohttp.ClientError):
+                print(what, await get(url, context))
+
+
+async def test_a_member_may_do_everything_until_it_is_removed(cluster: Doors) -> None:
+    """Who has its key could do so on the peer port."""
+    leader = cluster.leader()
+    victim, other = (name for name in cluster.nodes if name != leader)
+    async with client(cluster, cluster.nodes[other].url, victim) as member:
+        assert (await member.whoami()).name == f"member {victim}"
+        await member.token_create("by-a-member", ["reader:/"])
+        await member.cluster_remove(victim)
+        for call in (member.whoami, lambda: member.mkdir("/x"), lambda: member.token_revoke("alice")):
+            with pytest.raises(errors.Unauthorized):
+                await call()
+
+
+async def test_a_certificate_is_revoked_like_a_token(cluster: Doors) -> None:
+    async with client(cluster, cluster.frontend, "alice") as alice, client(cluster, cluster.frontend, "n1") as none:
+        await alice.write("/alice/f", b"x")
+        with pytest.raises(errors.Unauthorized):  # a frontend does not speak for members
+            await none.whoami()
+        async with AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root:
+            await root.token_revoke("alice")
+        with pytest.raises(errors.Unauthorized):
+            await alice.read("/alice/f")

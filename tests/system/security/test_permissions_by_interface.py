@@ -1,0 +1,412 @@
+"""One rule decides what each client may do. Each way in is asked everything that the rule is about, with all kinds of
+rights."""
+
+from __future__ import annotations
+
+import base64
+import errno
+import http.client
+import itertools
+import json
+import os
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Any, NamedTuple, Protocol
+from urllib.parse import urlsplit
+from xml.etree import ElementTree
+
+import boto3
+import pytest
+from botocore.config import Config
+from botocore.exceptions import ClientError
+
+from raftfs import Client, Node, NodeConfig, paths
+from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.options import Options
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.config import FrontendConfig, MemberConfig, RaftTimes
+from raftfs.http import header_names
+from raftfs.net.tokens import s3_token
+from raftfs.s3.auth.access_keys import Keys
+from raftfs.s3.server import S3Config, S3Server
+from raftfs.server.frontend import Frontend
+from raftfs.testing.ports import free_ports
+from raftfs.testing.processes import raftfs_command
+from raftfs.webdav.callers import Callers
+from raftfs.webdav.server import WebdavConfig, WebdavServer
+from raftfs_cli.main import run
+from raftfs_cli.terminal.exit_codes import DENIED
+from tests.mount.conftest import check_can_mount
+from tests.system.security.token_requests import AUTH, ROOT
+
+ROLES = ("reader", "writer", "admin")
+RIGHTS = {
+    "none": [], "reader of a part": ["reader:/a/b"], "writer of a part": ["writer:/a/b"], "reader": ["reader:/"],
+    "writer": ["writer:/"], "administrator": ["admin:/"], "expired": ["admin:/"], "revoked": ["admin:/"],
+}  # fmt: skip
+ENDED = ("expired", "revoked")
+FILES = ("/a/b/f", "/a/c/f", "/d/f")
+_numbers = itertools.count(1)
+
+
+def may(right: str, role: str, path: str) -> bool:
+    """The rule."""
+    grants = [] if right in ENDED else [grant.split(":") for grant in RIGHTS[right]]
+    return any(ROLES.index(has) >= ROLES.index(role) and paths.is_inside(path, top) for has, top in grants)
+
+
+def shown(right: str, path: str) -> set[str] | None:
+    """The names in a directory: those that may be read, and those on the way there. None: it is refused."""
+    prefix = "/" if path == "/" else f"{path}/"
+    found = {file.removeprefix(prefix).partition("/")[0]: file for file in FILES if file.startswith(prefix)}
+    tops = [] if right in ENDED else [grant.split(":")[1] for grant in RIGHTS[right]]
+    seen = {name for name in found for top in tops if _meet(prefix + name, top)}
+    return seen or None
+
+
+def _meet(one: str, other: str) -> bool:
+    return paths.is_inside(one, other) or paths.is_inside(other, one)
+
+
+class Refused(Exception):
+    """The way in says that the caller may not."""
+
+
+class Way(Protocol):
+    """What one caller does by one way in. Each raises Refused."""
+
+    def read(self, path: str) -> bytes: ...
+    def write(self, path: str) -> None: ...
+    def remove(self, path: str) -> None: ...
+    def names(self, path: str) -> set[str]: ...
+
+
+class Key(NamedTuple):
+    """A token, and what S3 clients sign with."""
+
+    name: str
+    secret: str
+
+    @property
+    def token(self) -> str:
+        return s3_token(self.secret)
+
+
+class Http:
+    """Requests to a server, with these headers."""
+
+    def __init__(self, url: str, **headers: str) -> None:
+        self.url, self.headers = url, {name.replace("_", "-"): value for name, value in headers.items()}
+
+    def ask(self, method: str, target: str, body: bytes | None = None, **headers: str) -> bytes:
+        host = urlsplit(self.url)
+        with closing(http.client.HTTPConnection(host.hostname or "", host.port, timeout=60)) as connection:
+            connection.request(method, target, body, self.headers | headers)
+            answer = connection.getresponse()
+            content = answer.read()
+        if answer.status in (401, 403):
+            raise Refused(content)
+        assert answer.status < 300, (method, target, answer.status, content)
+        return content
+
+
+class Api(Http):
+    def __init__(self, url: str, key: Key) -> None:
+        super().__init__(url, Authorization=f"Bearer {key.token}")
+
+    def read(self, path: str) -> bytes:
+        return self.ask("GET", f"/v1/files{path}")
+
+    def write(self, path: str) -> None:
+        self.ask("PUT", f"/v1/files{path}", b"new")
+
+    def remove(self, path: str) -> None:
+        self.ask("DELETE", f"/v1/files{path}")
+
+    def names(self, path: str) -> set[str]:
+        return {entry["name"] for entry in json.loads(self.ask("GET", f"/v1/dirs{path}"))["entries"]}
+
+
+class Dashboard(Api):
+    """As its page asks, which lets the browser itself download files."""
+
+    def __init__(self, url: str, key: Key) -> None:
+        super().__init__(url, key)
+        self.headers |= {"Origin": url, "Sec-Fetch-Site": "same-origin"}
+        self._download = Http(url, Cookie=f"{header_names.DOWNLOAD_COOKIE}={key.token}")
+
+    def read(self, path: str) -> bytes:
+        return self._download.ask("GET", f"/v1/files{path}")
+
+
+class Webdav(Http):
+    def __init__(self, url: str, key: Key) -> None:
+        super().__init__(url, Authorization=f"Basic {base64.b64encode(f'x:{key.token}'.encode()).decode()}")
+
+    def read(self, path: str) -> bytes:
+        return self.ask("GET", path)
+
+    def write(self, path: str) -> None:
+        self.ask("PUT", path, b"new")
+
+    def remove(self, path: str) -> None:
+        self.ask("DELETE", path)
+
+    def names(self, path: str) -> set[str]:
+        """Programs and browsers see the same."""
+        found = ElementTree.fromstring(self.ask("PROPFIND", path, Depth="1"))
+        listed = {(each.text or "").strip("/").rpartition("/")[2] for each in found.iter("{DAV:}href")}
+        listed.discard(path.strip("/").rpartition("/")[2])
+        page = self.ask("GET", path).decode()
+        assert all(f">{name}" in page for name in listed)
+        assert page.count("<li>") == len(listed)
+        return listed
+
+
+class S3:
+    def __init__(self, url: str, key: Key) -> None:
+        config = Config(retries={"max_attempts": 0}, s3={"addressing_style": "path"})
+        self._client: Any = boto3.client(
+            "s3", endpoint_url=url, region_name="us-east-1", aws_access_key_id=key.name,
+            aws_secret_access_key=key.secret, config=config,
+        )  # fmt: skip
+
+    def _ask(self, call: Callable[[], Any]) -> Any:
+        try:
+            return call()
+        except ClientError as error:
+            if error.response["ResponseMetadata"]["HTTPStatusCode"] in (401, 403):
+                raise Refused(str(error)) from None
+            raise
+
+    def _place(self, path: str) -> dict[str, str]:
+        _, bucket, key = path.split("/", 2)
+        return {"Bucket": bucket, "Key": key}
+
+    def read(self, path: str) -> bytes:
+        found: bytes = self._ask(lambda: self._client.get_object(**self._place(path))["Body"].read())
+        return found
+
+    def write(self, path: str) -> None:
+        self._ask(lambda: self._client.put_object(**self._place(path), Body=b"new"))
+
+    def remove(self, path: str) -> None:
+        self._ask(lambda: self._client.delete_object(**self._place(path)))
+
+    def names(self, path: str) -> set[str]:
+        if path == "/":
+            return {each["Name"] for each in self._ask(self._client.list_buckets)["Buckets"]}
+        bucket, _, folder = path[1:].partition("/")
+        prefix = f"{folder}/" if folder else ""
+        found = self._ask(lambda: self._client.list_objects_v2(Bucket=bucket, Prefix=prefix, Delimiter="/"))
+        keys = [each["Key"] for each in found.get("Contents", ())]
+        keys += [each["Prefix"] for each in found.get("CommonPrefixes", ())]
+        return {key.removeprefix(prefix).rstrip("/") for key in keys}
+
+
+class Command:
+    """In this process."""
+
+    def __init__(self, url: str, key: Key, capture: pytest.CaptureFixture[str]) -> None:
+        self._before, self._capture = ["--endpoint", url, "--token", key.token], capture
+
+    def _run(self, *words: str) -> str:
+        self._capture.readouterr()
+        code = run([*self._before, *words])
+        out, err = self._capture.readouterr()
+        if code == DENIED:
+            raise Refused(err)
+        assert code == 0, (words, out, err)
+        return out
+
+    def read(self, path: str) -> bytes:
+        return self._run("cat", path).encode()
+
+    def write(self, path: str) -> None:
+        self._run("put", __file__, path)
+
+    def remove(self, path: str) -> None:
+        self._run("rm", path)
+
+    def names(self, path: str) -> set[str]:
+        return {line.rstrip("/").rpartition("/")[2] for line in self._run("ls", path).splitlines()}
+
+
+class Mount:
+    """Programs see files. A client without any rights gets no mount."""
+
+    def __init__(self, url: str, key: Key, folder: Path) -> None:
+        token = folder / f"{key.name}.token"
+        token.write_text(key.token)
+        self._top = folder / key.name
+        self._top.mkdir()
+        command = [*raftfs_command(), "mount", "--foreground", url, str(self._top), "-o", f"token=@{token}"]
+        self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
+        while not os.path.ismount(self._top) and self.process.poll() is None:
+            time.sleep(0.02)
+        self._is_refused = self.process.poll() == DENIED
+        assert self._is_refused or self.process.poll() is None
+
+    def _ask(self, call: Callable[[Path], Any], path: str) -> Any:
+        if self._is_refused:
+            raise Refused
+        try:
+            return call(self._top / path[1:])
+        except PermissionError as error:
+            raise Refused from error
+        except OSError as error:
+            if error.errno != errno.EROFS:
+                raise
+            raise Refused from error
+
+    def read(self, path: str) -> bytes:
+        found: bytes = self._ask(Path.read_bytes, path)
+        return found
+
+    def write(self, path: str) -> None:
+        self._ask(lambda file: file.write_bytes(b"new"), path)
+
+    def remove(self, path: str) -> None:
+        self._ask(Path.unlink, path)
+
+    def names(self, path: str) -> set[str]:
+        return set(self._ask(os.listdir, path))
+
+    def end(self) -> None:
+        self.process.terminate()
+        self.process.wait()
+
+
+class Servers(NamedTuple):
+    node: str
+    frontend: str
+    s3: str
+    webdav: str
+    keys: dict[str, Key]
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
+    http_port, peer, front = free_ports(3)
+    member = MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http_port}")
+    config = NodeConfig(
+        id="n1", cluster_id="ways", data_dir=tmp_path_factory.mktemp("node") / "n1", members=[member], auth=AUTH,
+        times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
+        reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
+    )  # fmt: skip
+    with ExitStack() as stack:
+        thread = LoopThread()
+        stack.callback(thread.stop)
+
+        def serve(server: Any) -> str:
+            thread.run(server.__aenter__())
+            stack.callback(lambda: thread.run(server.__aexit__(None, None, None)))
+            return str(server.url)
+
+        node = serve(Node(config))
+        frontend = serve(Frontend(FrontendConfig(listen=f"127.0.0.1:{front}", nodes=[node])))
+        s3 = serve(S3Server(S3Config("127.0.0.1:0"), Keys(Options((node,), token=ROOT))))
+        webdav = serve(WebdavServer(WebdavConfig("127.0.0.1:0"), Callers(Options((node,)))))
+        fs = stack.enter_context(Client(node, token=ROOT))
+        while fs.cluster_status().format != FORMAT_VERSION:
+            pass
+        for file in FILES:
+            fs.write(file, file.encode(), parents=True)
+        keys = {}
+        for right, grants in RIGHTS.items():
+            name = right.replace(" ", "-")
+            expires_s = 0.001 if right == "expired" else None
+            keys[right] = Key(name, fs.token_create(name, grants, s3=True, expires_s=expires_s))
+        fs.token_revoke("revoked")
+        yield Servers(node, frontend, s3, webdav, keys)
+
+
+WAYS = ("node", "frontend", "dashboard", "s3", "webdav", "command")
+
+
+@pytest.fixture
+def enter(servers: Servers, capfd: pytest.CaptureFixture[str]) -> Callable[[str, str], Way]:
+    def enter(way: str, right: str) -> Way:
+        key = servers.keys[right]
+        match way:
+            case "node":
+                return Api(servers.node, key)
+            case "frontend":
+                return Api(servers.frontend, key)
+            case "dashboard":
+                return Dashboard(servers.frontend, key)
+            case "s3":
+                return S3(servers.s3, key)
+            case "webdav":
+                return Webdav(servers.webdav, key)
+            case _:
+                return Command(servers.frontend, key, capfd)
+
+    return enter
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_every_way_in_follows_the_rule(way: str, enter: Callable[[str, str], Way]) -> None:
+    _compare({right: enter(way, right) for right in RIGHTS})
+
+
+def test_a_mount_follows_the_rule(servers: Servers, tmp_path: Path) -> None:
+    """With fewer rights, as each takes a mount of its own."""
+    check_can_mount()
+    mounts = {
+        right: Mount(servers.node, servers.keys[right], tmp_path) for right in ("writer of a part", "reader", "revoked")
+    }
+    try:
+        _compare(mounts)
+    finally:
+        for mount in mounts.values():
+            mount.end()
+
+
+def _compare(callers: Mapping[str, Way]) -> None:
+    """What each right lets its caller do, with what it should."""
+    wrong = []
+    for right, caller in callers.items():
+        for path in ("/", "/a", "/a/b", "/a/c"):
+            found = _try(caller.names, path)
+            if found != shown(right, path):
+                wrong.append(f"{right}: in {path} it sees {found}, not {shown(right, path)}")
+        for path in FILES:
+            new = f"{paths.split(path)[0]}/new-{next(_numbers)}"
+            expected = [may(right, "reader", path), *[may(right, "writer", path)] * 2]
+            did = [_try(caller.read, path) == path.encode(), _did(caller.write, new)]
+            did.append(_did(caller.remove, new if did[1] else path))
+            if did != expected:
+                wrong.append(f"{right}: it could read, write and remove {path}: {did}, not {expected}")
+    assert not wrong, "\n".join(wrong)
+
+
+def _try(call: Callable[[str], Any], path: str) -> Any:
+    """None if it was refused."""
+    try:
+        return call(path)
+    except Refused:
+        return None
+
+
+def _did(call: Callable[[str], None], path: str) -> bool:
+    try:
+        call(path)
+    except Refused:
+        return False
+    return True
+
+
+def test_metrics_of_a_frontend_are_shown_as_those_of_a_node(servers: Servers) -> None:
+    for url in (servers.node, servers.frontend):
+        with pytest.raises(Refused):
+            Http(url).ask("GET", "/metrics")
+        for right in RIGHTS:
+            if right in ENDED:
+                with pytest.raises(Refused):
+                    Api(url, servers.keys[right]).ask("GET", "/metrics")
+            else:
+                assert b"raftfs_http" in Api(url, servers.keys[right]).ask("GET", "/metrics")

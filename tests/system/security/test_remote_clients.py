@@ -1,0 +1,98 @@
+"""Who comes from a network, and how much of it one address may ask for."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import aiohttp
+import pytest
+from msgspec.structs import replace
+
+from raftfs.config import FrontendConfig, FrontendTLS
+from raftfs.errors import TooManyRequests
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.http.rate_limits import AddressRateLimiter, RateLimiter
+from raftfs.net.tls import client_context
+from raftfs.net.tokens import make_token
+from raftfs.server.frontend import Frontend
+from raftfs.testing.ports import free_ports
+from tests.system.security.token_requests import AUTH, ROOT, ask
+from tests.system.tls.invalid_certificates import issued
+
+LIES = {"Raftfs_Forwarded": "1", "Raftfs_Client": "192.0.2.7"}
+
+
+async def test_who_reaches_a_frontend_over_a_network_is_asked(tmp_path: Path) -> None:
+    """Nodes on loopback may have no access control. A frontend must not open them to other machines."""
+    files = issued(tmp_path / "ca", "frontend")
+    (port,) = free_ports(1)
+    # 127.1 is loopback, but no address that the configuration knows as such: so it counts as one of a network.
+    values = {"listen": f"127.1:{port}", "tls": FrontendTLS(cert=files.cert, key=files.key)}
+    async with InProcessCluster(tmp_path, nodes=1) as cluster:
+        for insecure, status in ((False, 403), (True, 201)):
+            config = FrontendConfig(nodes=cluster.urls, insecure=insecure, **values)  # type: ignore[arg-type]
+            connector = aiohttp.TCPConnector(ssl=client_context(files.ca))
+            async with (
+                Frontend(config),
+                aiohttp.ClientSession(connector=connector) as session,
+                session.put(f"https://127.0.0.1:{port}/v1/files/a", data=b"x") as answer,
+            ):
+                assert answer.status == status
+                assert insecure or "configure [auth] on every node" in await answer.text()
+
+
+@pytest.mark.parametrize("door", ["node", "frontend"])
+async def test_an_address_gets_no_more_than_its_share(tmp_path: Path, door: str) -> None:
+    """Whoever it says it is, and whatever it shows: a token that is not known costs a node a round of questions."""
+    auth = replace(AUTH, requests_per_s=int(door == "node"))
+    async with InProcessCluster(tmp_path, nodes=1, auth=auth) as cluster:
+        config = FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=cluster.urls, requests_per_s=1)
+        async with Frontend(config) as frontend:
+            url = cluster.urls[0] if door == "node" else frontend.url
+            while (answer := await ask(url, "GET", "/v1/whoami", make_token(), **LIES)).status == 401:
+                pass  # until two of them come within a second
+            assert (answer.status, answer.code) == (429, "too_many_requests")
+            assert 0 < int(answer.headers["Raftfs-Retry-After-Ms"]) <= 1000
+            assert (await ask(url, "GET", "/livez")).status == 200
+
+
+async def test_metrics_of_a_frontend_are_there_while_no_node_answers(tmp_path: Path) -> None:
+    """For those whom a node let in before."""
+    async with InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster:
+        config = FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=cluster.urls)
+        async with Frontend(config) as frontend:
+            assert (await ask(frontend.url, "GET", "/metrics", ROOT)).status == 200
+            await cluster.nodes["n1"].stop()
+            assert (await ask(frontend.url, "GET", "/metrics", ROOT)).status == 200
+            assert (await ask(frontend.url, "GET", "/metrics", make_token())).status == 503
+
+
+def test_who_is_counted_is_bounded() -> None:
+    rates = RateLimiter(known_max=2)
+    for who in "abc":
+        rates.take(who, who, 1, 0.0)
+    for who in "bc":
+        with pytest.raises(TooManyRequests, match=f"{who} is limited to 1 request per second"):
+            rates.take(who, who, 1, 0.5)
+    rates.take("a", "a", 1, 0.5)  # it was forgotten
+    rates.take("a", "a", 1, 1.5)
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "same"),
+    [
+        ("192.0.2.1", "192.0.2.2", False),
+        ("2001:db8::1", "2001:db8::ffff:1", True),
+        ("2001:db8::1", "2001:db8:0:1::1", False),
+        ("::ffff:192.0.2.1", "::ffff:192.0.2.2", False),
+        ("fe80::1%eth0", "fe80::2%eth0", True),
+    ],
+)
+async def test_a_network_of_ipv6_is_one_caller(one: str, other: str, same: bool) -> None:
+    addresses = AddressRateLimiter(1)
+    addresses.count(one)
+    if same:
+        with pytest.raises(TooManyRequests):
+            addresses.count(other)
+    else:
+        addresses.count(other)

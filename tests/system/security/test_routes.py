@@ -1,0 +1,131 @@
+"""Every route and method, for every role in every scope, on a node and through a frontend.
+
+The requests are generated from ``ROUTES``, the only table by which both servers route. Each response must have the
+expected status, and neither its headers nor its body may contain a planted name that the caller may not see.
+"""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import pytest
+
+from raftfs.config import FrontendConfig
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.http.routes import ROUTES, Need, Route, find_route
+from raftfs.server.frontend import Frontend
+from raftfs.testing.ports import free_ports
+from tests.system.security.canary_cluster import PLANTED, ROLES, Caller, World, plant
+from tests.system.security.route_table import TABLE, Row, fill
+from tests.system.security.token_requests import AUTH, Answer
+
+SCOPES = ("/", "/team", "/team/part", "/tea")
+"""Above, at, below and beside the directory on which the rows work."""
+_numbers = itertools.count(1)
+
+
+def rows_of(routes: Mapping[str, Route]) -> Iterator[tuple[str, str, Row]]:
+    for name, route in routes.items():
+        for method in route.methods:
+            rows = TABLE.get((name, method)) or (TABLE.get((name, "GET")) if method == "HEAD" else None)
+            assert rows, f"{method} {route.path} has no row in route_table.py"
+            yield from ((name, method, row) for row in rows)
+
+
+class Checker:
+    """Sends rows to the server at ``url``. ``seen``: the planted names that callers have rightly been shown."""
+
+    def __init__(self, world: World, url: str) -> None:
+        self._world, self._url = world, url
+        self.seen: set[str] = set()
+
+    async def problems(self, method: str, row: Row, callers: Sequence[Caller]) -> list[str]:
+        """Send a row as each caller. The forbidden ones come first and share their preparation with the first allowed
+        one, so that its status also shows that they have changed nothing."""
+        found, values = list[str](), None
+        for caller in sorted(callers, key=row.allowed):
+            values = values or await self._prepare(row)
+            target, body = fill(row.target, values), fill(row.body, values)
+            answer = await self._world.send(
+                method, target, body, token=caller.token, headers=row.headers, url=self._url
+            )
+            wrong = self._judge(row, caller, answer, f"{target} {body!r} {row.headers}")
+            found += [f"{method} {row.target} as {caller}: {one}" for one in wrong]
+            values = None if row.allowed(caller) else values
+        return found
+
+    async def _prepare(self, row: Row) -> dict[str, Any]:
+        number = f"{next(_numbers):032d}"
+        values = {**self._world.values, "n": number, "r": number[::-1], "name": number[::-1][:12]}
+        for method, target, body in row.before:
+            await self._world.do(method, fill(target, values), fill(body, values))
+        return values
+
+    def _judge(self, row: Row, caller: Caller, answer: Answer, request: str) -> Iterator[str]:
+        expected = row.status if row.allowed(caller) else row.anonymous if caller.token is None else 403
+        if answer.status != expected:
+            yield f"status {answer.status} instead of {expected}: {answer.body[:200]!r}"
+        if answer.status == 401 and answer.headers.get("WWW-Authenticate") != 'Bearer realm="raftfs"':
+            yield "401 without a challenge"
+        for place, text in (("headers", str(answer.headers)), ("body", answer.body.decode("latin-1"))):
+            for name, may_see in PLANTED.items():
+                if name in text and name not in request:
+                    if may_see(caller):
+                        self.seen.add(name)
+                    else:
+                        yield f"{name} in the {place}"
+
+
+@pytest.fixture
+async def world(tmp_path: Path) -> AsyncIterator[World]:
+    async with InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster, aiohttp.ClientSession() as session:
+        world = World(session, cluster.urls[0])
+        await plant(world)
+        yield world
+
+
+@pytest.mark.parametrize("server", ["node", "frontend"])
+async def test_every_route_for_every_role_and_scope(world: World, server: str) -> None:
+    callers = [Caller(None), await world.create_token("monitoring")]
+    for number, (role, scope) in enumerate(itertools.product(ROLES, SCOPES)):
+        callers.append(await world.create_token(f"caller{number}", role, scope))
+    async with Frontend(FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=[world.url])) as frontend:
+        checker = Checker(world, frontend.url if server == "frontend" else world.url)
+        found = [one for _, method, row in rows_of(ROUTES) for one in await checker.problems(method, row, callers)]
+    assert not found, "\n".join(found)
+    assert checker.seen == set(PLANTED), "a name that nobody sees was not planted, and proves nothing"
+
+
+def test_every_row_belongs_to_its_route() -> None:
+    assert set(TABLE) <= {(name, method) for name, route in ROUTES.items() for method in route.methods}
+    for name, _, row in rows_of(ROUTES):
+        assert find_route(re.sub(r"<\w+>", 32 * "1", row.target).partition("?")[0])[0] == name, row.target
+
+
+@pytest.mark.parametrize(
+    "added",
+    [{"new": Route("/v1/new", {"GET": Need.NAME})}, {"whoami": Route("/v1/whoami", {"DELETE": Need.NAME})}],
+    ids=["route", "method"],
+)
+def test_the_table_fails_without_a_row(added: dict[str, Route]) -> None:
+    with pytest.raises(AssertionError, match="has no row"):
+        list(rows_of(ROUTES | added))
+
+
+async def test_the_table_fails_if_a_caller_gets_more_than_its_scope(world: World) -> None:
+    """A token that may read everything stands in for a server that forgets to check."""
+    too_strong = replace(await world.create_token("strong", "reader", "/"), scope="/tea")
+    checker = Checker(world, world.url)
+    found = "\n".join(await checker.problems("GET", TABLE["files", "GET"][0], [too_strong]))
+    for problem in ("status 200 instead of 403", "zqTeamContent in the body", "zqTeamMetadata in the headers"):
+        assert problem in found
+    assert await checker.problems("GET", TABLE["follow", "GET"][0], [too_strong]) == [
+        f"GET /v1/follow as reader:/tea: {name} in the body"
+        for name in ("zqReplicatedPath", "zqSourceCluster", "zqTargetBucket")
+    ]

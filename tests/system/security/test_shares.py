@@ -1,0 +1,190 @@
+"""Clients without a token read what is shared, and nothing else. When a share ends, the next request is refused on
+every node."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftfs import AsyncClient, errors
+from raftfs.client.api.shares import revoke_with_shares
+from raftfs.client.options import Options
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.net.tokens import make_share_secret, share_digest
+from raftfs.server.state import StateMachine
+from tests.support.three_services import until
+from tests.system.security.token_requests import AUTH, ROOT, ask, let_in
+
+
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
+    """Three nodes, the first of which leads."""
+    async with InProcessCluster(tmp_path, auth=AUTH) as cluster:
+        for path in ("/site/a/f", "/site/g", "/site2/f", "/theirs/f"):
+            assert (await ask(cluster.urls[1], "PUT", f"/v1/files{path}?parents", ROOT, path.encode())).status == 201
+        yield cluster
+
+
+def link(path: str, **more: Any) -> tuple[str, dict[str, Any]]:
+    """A new secret, and the request that shares a path with it."""
+    secret = make_share_secret()
+    digest = share_digest(secret)
+    assert digest is not None
+    return secret, {"path": path, "sha256": digest.hex(), **more}
+
+
+async def test_who_writes_at_a_path_shares_lists_and_revokes(cluster: InProcessCluster) -> None:
+    url = cluster.urls[2]
+    writer, reader = await let_in(url, "w", "writer:/site"), await let_in(url, "r", "reader:/site")
+    _, asked = link("/site/a")
+    assert (await ask(url, "POST", "/v1/shares", reader, asked)).code == "forbidden"
+    assert (await ask(url, "POST", "/v1/shares", writer, {**asked, "path": "/"})).code == "forbidden"
+    made = await ask(url, "POST", "/v1/shares", writer, asked)
+    assert made.status == 201
+    entry = made.json
+    assert entry.pop("expires_ms") - entry.pop("created_ms") == 7 * 24 * 3600 * 1000
+    assert entry == {
+        "name": asked["sha256"][:12], "path": "/site/a", "type": "link", "maker": "w", "password": False,
+    }  # fmt: skip
+    assert (await ask(url, "POST", "/v1/shares", writer, asked)).status == 200
+    _, other = link("/theirs/f", password="open")
+    assert (await ask(url, "POST", "/v1/shares", ROOT, other)).json["password"]
+    for token, paths in ((writer, ["/site/a"]), (reader, []), (ROOT, ["/site/a", "/theirs/f"])):
+        assert [one["path"] for one in (await ask(url, "GET", "/v1/shares", token)).json["shares"]] == paths
+    for token, name, status in (
+        (reader, entry["name"], 403), (writer, other["sha256"][:12], 403), (writer, "no", 403), (ROOT, "no", 404),
+        (writer, entry["name"], 204),
+    ):  # fmt: skip
+        assert (await ask(url, "DELETE", f"/v1/shares/{name}", token)).status == status
+
+
+WRONG: list[dict[str, Any]] = [
+    {"path": "/site"},
+    {"path": "/site", "sha256": "no"},
+    {"path": "/site", "sha256": 64 * "a", "public": True},
+    {"path": "/site", "public": True, "password": "x"},
+    {"path": "/site", "sha256": 64 * "a", "expires_s": 366 * 86_400},
+    {"path": "/site", "sha256": 64 * "a", "expires_s": 0},
+    {"path": "/site", "sha256": 64 * "a", "password": ""},
+    {"path": "/site/../x", "sha256": 64 * "a"},
+    {"path": "/site", "sha256": 64 * "a", "for": "7d"},
+]
+
+
+async def test_what_is_wrong_is_refused(cluster: InProcessCluster) -> None:
+    url = cluster.urls[0]
+    for asked in WRONG:
+        assert (await ask(url, "POST", "/v1/shares", ROOT, asked)).status == 400, asked
+    assert (await ask(url, "POST", "/v1/shares", ROOT, link("/no")[1])).status == 404
+    stale = {"path": "/site/g", "public": True, "revision": 1}
+    assert (await ask(url, "POST", "/v1/shares", ROOT, stale)).status == 412
+
+
+async def test_everybody_reads_what_is_public_as_it_is_now(cluster: InProcessCluster) -> None:
+    leader, follower, _ = cluster.urls
+    strange = await let_in(leader, "strange", "reader:/theirs")
+    old = (await ask(leader, "GET", "/v1/cluster", ROOT)).json["revision"]
+    assert (await ask(leader, "PUT", "/v1/files/site/g", ROOT, b"new")).status == 200
+    assert (await ask(follower, "GET", "/v1/files/site/g")).status == 401
+    cluster.log.slow.add("n2")
+    assert (await ask(leader, "POST", "/v1/shares", ROOT, {"path": "/site", "public": True})).status == 201
+    for token in (None, strange):
+        assert (await ask(follower, "GET", "/v1/files/site/g", token)).body == b"new"
+        assert (await ask(follower, "HEAD", "/v1/files/site/a/f", token)).headers["Content-Length"] == "9"
+        listed = (await ask(follower, "GET", "/v1/dirs/site?recursive", token)).json["entries"]
+        assert [one["path"] for one in listed] == ["/site/a", "/site/a/f", "/site/g"]
+        page = (await ask(follower, "GET", "/v1/dirs/site?recursive&limit=1", token)).json
+        target = f"/v1/dirs/site?recursive&limit=1&cursor={page['next']}"
+        assert (await ask(follower, "GET", target, token)).json["entries"][0]["path"] == "/site/a/f"
+    now = (await ask(follower, "GET", "/v1/files/site/g", ROOT)).headers["Raftfs-Revision"]
+    assert (await ask(follower, "GET", f"/v1/files/site/g?revision={now}")).body == b"new", "to go on with a download"
+    for target, status in (("files/site/g", 200), ("dirs/site", 200), ("files/theirs/f", 403), ("dirs/", 403)):
+        assert (await ask(follower, "GET", f"/v1/{target}?public", ROOT)).status == status
+    assert (await ask(follower, "GET", "/v1/archive/site")).body.startswith(b"PK")
+    refused = 401
+    for method, target in (
+        ("GET", "/v1/files/site2/f"), ("GET", "/v1/files/theirs/f"), ("GET", "/v1/files/site/../theirs/f"),
+        ("GET", "/v1/dirs/"), ("GET", "/v1/history/site/g"), ("GET", "/v1/export"),
+        ("GET", "/v1/export?path=/site"), ("GET", "/v1/cluster"),
+        ("GET", "/v1/archive/site2"), ("GET", "/v1/watch?prefix=/site"), ("PUT", "/v1/files/site/g"),
+        ("DELETE", "/v1/files/site/g"), ("GET", "/v1/quotas/site"), ("GET", "/v1/shares"),
+    ):  # fmt: skip
+        assert (await ask(follower, method, target)).status == refused, target
+    for past in (f"/v1/files/site/g?revision={old}", f"/v1/dirs/site?revision={old}", "/v1/dirs/site?time_ms=1",
+                 f"/v1/archive/site?revision={old}"):  # fmt: skip
+        assert (await ask(follower, "GET", past)).code == "forbidden"
+        assert (await ask(follower, "GET", past.replace("revision", "re%76ision"))).code == "forbidden"
+
+
+async def test_what_was_public_is_not_from_the_answer_on(cluster: InProcessCluster) -> None:
+    leader, follower, _ = cluster.urls
+    made = (await ask(leader, "POST", "/v1/shares", ROOT, {"path": "/site", "public": True})).json
+    assert (await ask(follower, "GET", "/v1/files/site/g")).status == 200
+    cluster.log.slow.add("n2")
+    assert (await ask(leader, "DELETE", f"/v1/shares/{made['name']}", ROOT)).status == 204
+    answer = await ask(follower, "GET", "/v1/files/site/g")
+    assert (answer.status, answer.code) == (401, "unauthorized")
+    assert (
+        await ask(leader, "POST", "/v1/shares", ROOT, {"path": "/", "public": True, "expires_s": 0.01})
+    ).status == 201
+    while (answer := await ask(follower, "GET", "/v1/dirs/")).status == 200:
+        pass
+    assert answer.status == 401
+
+
+async def test_a_public_directory_is_downloaded_without_a_token(cluster: InProcessCluster, tmp_path: Path) -> None:
+    await ask(cluster.urls[0], "POST", "/v1/shares", ROOT, {"path": "/site", "public": True})
+    async with AsyncClient(cluster.urls[1]) as fs:
+        assert (await fs.get_tree("/site", tmp_path / "copy")).files == 2
+        assert (tmp_path / "copy/a/f").read_text() == "/site/a/f"
+        assert (tmp_path / "copy/g").read_text() == "/site/g"
+        with pytest.raises(errors.Unauthorized):
+            await fs.get_tree("/theirs", tmp_path / "theirs")
+    assert not (tmp_path / "theirs").exists()
+
+
+async def test_the_library_makes_links_and_ends_them(cluster: InProcessCluster) -> None:
+    async with AsyncClient.from_options(Options((cluster.urls[1],), token=ROOT)) as fs:
+        first = await fs.share("/site/g")
+        assert first.startswith(f"{cluster.urls[1]}/s/")
+        second = await fs.share("/site/g", expires_s=60, password="open")
+        open_to_all = await fs.share("/site", public=True)
+        assert (await ask("", "GET", f"{open_to_all}/g")).body == b"/site/g"
+        assert {(one.path, one.type, one.password) for one in await fs.shares()} == {
+            ("/site", "public", False), ("/site/g", "link", False), ("/site/g", "link", True),
+        }  # fmt: skip
+        await fs.unshare(second)
+        await fs.unshare("/site")
+        (left,) = await fs.shares()
+        await fs.unshare(left.name)
+        for gone in (first, "/site", "/site/g", left.name):
+            with pytest.raises(errors.NotFound):
+                await fs.unshare(gone)
+
+
+@pytest.mark.parametrize("version", [4, FORMAT_VERSION])
+async def test_a_token_is_revoked_with_its_shares_also_during_an_upgrade(tmp_path: Path, version: int) -> None:
+    (tmp_path / "n1").mkdir()
+    StateMachine(tmp_path / "n1" / "state.db", version=version).close()
+    async with (
+        InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
+        AsyncClient.from_options(Options(tuple(cluster.urls), token=ROOT)) as fs,
+    ):
+        (url,) = cluster.urls
+        await ask(url, "POST", "/v1/shares", await let_in(url, "ci", "writer:/"), link("/")[1])
+        (earlier,) = await fs.shares()
+        await fs.token_revoke("ci")
+        # Format 4 tells tokens of one name apart by their creation times.
+        await until(lambda: time.time() * 1000 > earlier.created_ms + 100)
+        await ask(url, "POST", "/v1/shares", await let_in(url, "ci", "writer:/"), link("/")[1])
+        assert (len(await fs.shares()), len(await fs.shares(token="ci"))) == (2, 1)
+        if version == 4:
+            with pytest.raises(errors.UpgradeUnfinished):
+                await fs.token_revoke("ci", shares=True)
+        await revoke_with_shares(fs, "ci")
+        assert (await fs.token_list(), await fs.shares()) == ([], [earlier])

@@ -1,0 +1,44 @@
+"""One real cluster through its main job: the README's tour, then files that come, go and are watched while the leader
+is killed and everything is started again. What else needs real processes is in ``make test-cluster``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from raftfs import LocalCluster
+from tests.docs.conftest import Examples, examples
+from tests.support.repository import ROOT
+
+__all__ = ["examples"]  # a fixture
+
+README = ROOT / "README.md"
+CLUSTER = ".raftfs-dev"
+LARGE = b"".join(b"%08d" % number for number in range(700_000))  # two chunks
+
+
+def test_main_job(examples: Callable[..., Examples]) -> None:
+    reader = examples()
+    reader.run(README.read_text(encoding="utf-8"), "README.md")
+
+    cluster = LocalCluster.open(reader.folder / CLUSTER)
+    cluster.up()
+    with cluster.client() as fs:
+        since = fs.mkdir("/main").revision
+        fs.write("/main/large", LARGE)
+        cluster.kill(dead := cluster.leader())
+        fs.write("/main/small", b"written while a leader was dead")
+        fs.remove("/main/large")
+        cluster.start(dead)
+        heard = fs.watch("/main", since=since)
+        changes = [change for _ in range(3) for change in next(heard).changes]
+        assert [(change.change, change.path) for change in changes] == [
+            ("created", "/main/large"), ("created", "/main/small"), ("removed", "/main/large"),
+        ]  # fmt: skip
+
+    cluster.down()
+    cluster.up()
+    for url in (cluster.url, *cluster.node_urls.values()):
+        with cluster.client(url) as fs:
+            assert [entry.name for entry in fs.list("/main")] == ["small"]
+            assert fs.read("/main/small") == b"written while a leader was dead"
+            assert fs.read("/main/large", revision=since + 1) == LARGE

@@ -1,0 +1,163 @@
+"""What older releases stored is whole in this one, through a rolling upgrade of their real code."""
+
+from __future__ import annotations
+
+import io
+import secrets
+import subprocess
+import tarfile
+import time
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+
+import raftfs
+from raftfs import Slice
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
+from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE
+from raftfs.testing import LocalCluster
+from tests.support.clusters import CALM, level, wait_until
+from tests.support.http_requests import status_of
+from tests.support.next_release import Release
+from tests.support.repository import ROOT
+from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
+
+RELEASES = {
+    1: "a2d680543e5af8de965ee0ca49ddf0979a1dcec1",
+    2: "13cfb6822e866f16e4fdac79c44bc8018c1b3cbe",
+    3: "2a198ea695885f1d39478e0cccd27ca224adb22b",
+    4: "5e4957e3406281f49005d45f9c5a28b36c7179a9",
+}
+"""Data format to a commit that has it, and nothing newer; the first one is the first release."""
+SHORT = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s": 5}
+
+
+def code_of(format: int, folder: Path) -> Release:
+    """From the history of this repository."""
+    commit = RELEASES[format]
+    archive = subprocess.run(
+        ["git", "-C", str(ROOT), "archive", commit, "raftfs", "cli"], capture_output=True, check=False
+    )
+    if archive.returncode:
+        pytest.skip(f"not shown: the history of this copy does not reach back to {commit[:7]}")
+    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as tar:
+        tar.extractall(folder, filter="data")
+    (folder / "cli").rename(folder / "raftfs_cli")
+    return Release(folder)
+
+
+@pytest.mark.parametrize("format", RELEASES)
+def test_what_an_older_release_stored_opens_whole(format: int, tmp_path: Path) -> None:
+    old = code_of(format, tmp_path / "old")
+    cluster = LocalCluster(nodes=3, dir=tmp_path / "cluster", **CALM)
+    large, grown = secrets.token_bytes(9_000_000), b"line\n" * 10_000
+    try:
+        for name in (*cluster.nodes, "frontend"):
+            cluster.start(name, wait=False, program=old.program)
+        cluster.wait_ready()
+        with cluster.client() as fs:
+            fs.write("/small", b"old")
+            before = fs.write("/small", b"new", metadata={"by": "the first release"}).revision
+            fs.write("/d/large", large, parents=True)
+            for start in range(0, len(grown), 9_000):
+                fs.append("/grown", grown[start : start + 9_000])
+            fs.copy("/d", "/copied")
+            fs.remove("/d/large")
+            token = fs.token_create("reader", ["reader:/"])
+
+            def check() -> None:
+                assert (fs.read("/small"), fs.read("/copied/large"), fs.read("/grown")) == (b"new", large, grown)
+                assert fs.read("/small", revision=before - 1) == b"old"
+                assert fs.stat("/small").metadata == {"by": "the first release"}
+                assert [entry.path for entry in fs.list("/", recursive=True)] == [
+                    "/copied", "/copied/large", "/d", "/grown", "/small"
+                ]  # fmt: skip
+                assert [one.name for one in fs.token_list()] == ["reader"]
+
+            assert {status_of(url)["format"] for url in cluster.node_urls.values()} == {format}
+            check()
+            bookmark = fs.bookmark()
+            assert bookmark.timeline is None
+            for name in (*cluster.nodes, "frontend"):
+                cluster.stop(name)
+                cluster.start(name)
+                check()
+                if name == "n2" and format < FORGOTTEN_SINCE:
+                    with pytest.raises((UpgradeUnfinished, NoSuchRoute)):  # from a new leader, or an old one
+                        fs.forget("/small", before)
+            wait_until(
+                "the switch",
+                lambda: {status_of(url)["format"] for url in cluster.node_urls.values()} == {FORMAT_VERSION},
+            )
+            assert fs.bookmark(bookmark).timeline is not None
+            assert fs.forget("/small", before).versions == [before]
+            assert fs.read("/small") == b"old"
+            fs.write("/small", b"new", metadata={"by": "the first release"})
+            made = fs.stat("/small")
+            assert fs.set_metadata("/small", {"by": "this release"}).contents_revision == made.revision
+            fs.undelete("/d/large")
+            assert fs.read("/d/large") == large
+            check_token(cluster, token)
+            level(cluster)
+            assert fs.cluster_place(copies=2).copies == 0  # until now, an upgrade has changed nothing
+            fs.cluster_wait(timeout=60)
+            assert (fs.read("/d/large"), fs.read("/copied/large"), fs.read("/grown")) == (large, large, grown)
+            assert fs.cluster_status().slots_short == 0
+            for path, data in (("/d/large", large), ("/grown", grown)):  # patches over what the older release wrote
+                fs.compose(path, [Slice(path, 0, 5), b"new", Slice(path, 8)])
+                assert fs.read(path) == data[:5] + b"new" + data[8:]
+    finally:
+        cluster.down()
+
+
+def check_token(cluster: LocalCluster, token: str) -> None:
+    with raftfs.connect(cluster.url, token=token) as fs:
+        assert fs.read("/small") == b"new"
+
+
+def test_a_full_cluster_of_the_first_release_gets_room(tmp_path: Path) -> None:
+    """Its disks are full. After the upgrade, each large file needs two of them instead of all three."""
+    old, files = code_of(1, tmp_path / "old"), dict[str, bytes]()
+    with ExitStack() as stack:
+        for node in ("n1", "n2", "n3"):
+            folder = tmp_path / "cluster" / node / "data"
+            folder.mkdir(parents=True)
+            stack.enter_context(small_disk(folder, DISK_BYTES))
+        cluster = LocalCluster(nodes=3, dir=tmp_path / "cluster", **SHORT, **CALM)
+        stack.callback(cluster.down)
+        for name in (*cluster.nodes, "frontend"):
+            cluster.start(name, wait=False, program=old.program)
+        cluster.wait_ready()
+        fs = stack.enter_context(cluster.client())
+
+        def is_written() -> bool:
+            """Whether one more large file fits."""
+            path, data = f"/{len(files)}", secrets.token_bytes(4_000_000)
+            with suppress(StorageFull):
+                fs.write(path, data)
+                files[path] = data
+            return path in files
+
+        def fill() -> int:
+            while is_written():
+                assert len(files) < 100
+            return len(files)
+
+        fill()
+        for name in (*cluster.nodes, "frontend"):
+            cluster.stop(name)
+            cluster.start(name)
+        wait_until(
+            "the switch", lambda: {status_of(url)["format"] for url in cluster.node_urls.values()} == {FORMAT_VERSION}
+        )
+        before = fill()
+        fs.cluster_place(copies=2)
+
+        def has_grown() -> bool:
+            time.sleep(2)  # a write that is refused may leave a chunk for the grace period
+            return fill() >= 1.1 * before
+
+        wait_until("much more fits", has_grown, 180)
+        assert [path for path, data in files.items() if fs.read(path) != data] == []
