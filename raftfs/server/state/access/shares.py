@@ -1,8 +1,8 @@
-"""Shares: what can be read without a token, by everybody who has a link, or by everybody.
+"""Shares: paths that can be read without a token, either through a share link or publicly.
 
-Of the secret in a link, only the SHA-256 digest is stored, as of a token. A share is about a path, not about the file
-that was there when it was created. Only a share with a ``revision`` ends as soon as that file has other contents.
-A share expires no later than the token that created it. Expired shares are deleted when the next one is created.
+As with a token, only the SHA-256 digest of a link's secret is stored. A share refers to a path, not to the file that
+was there at its creation; only a share with a ``revision`` ends when the file's contents change. A share expires no
+later than the token that created it. Expired shares are deleted when the next share is created.
 """
 
 from __future__ import annotations
@@ -25,15 +25,14 @@ _COLUMNS: Final = "id, name, path, digest, password, maker, created_ms, expires_
 
 
 def find_share(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Share | None:
-    """Return the share whose link has this digest, or the one with this name; None if there is none. It may be over."""
+    """Return the share with this link digest or name, if any. It may no longer be active."""
     column, value = ("digest", digest) if digest is not None else ("name", name)
     row = db.execute(f"SELECT {_COLUMNS} FROM share WHERE {column} = ?", (value,)).fetchone()
     return None if row is None else Share(*row)
 
 
 def find_open_share(db: sqlite3.Connection, path: str, now_ms: int) -> Share | None:
-    """Return a share that lets everybody read the normal path without a link, because of the path itself or of a
-    directory above it; None if there is none."""
+    """Return an active public share (one without a link) of the normalized path or one of its ancestors, if any."""
     for above in (path, *paths.above(path)):
         row = db.execute(f"SELECT {_COLUMNS} FROM share WHERE digest IS NULL AND path = ?", (above,)).fetchone()
         if row is not None and holds(db, found := Share(*row), now_ms):
@@ -42,15 +41,13 @@ def find_open_share(db: sqlite3.Connection, path: str, now_ms: int) -> Share | N
 
 
 def list_shares(db: sqlite3.Connection, now_ms: int) -> list[Share]:
-    """Return all shares that hold, by path."""
     rows = db.execute(f"SELECT {_COLUMNS} FROM share ORDER BY path, id").fetchall()
     return [share for row in rows if holds(db, share := Share(*row), now_ms)]
 
 
 def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Share]:
-    """Return the shares that the token with this name created, including expired ones, but not those of earlier tokens
-    with the same name. If no token has the name now, return the shares of all that had it. ``version``: the active
-    format."""
+    """Return the shares, even expired ones, that the token with this name created, excluding earlier tokens of that
+    name. If there is no such token now, return the shares of all earlier ones. ``version``: the active format."""
     token = db.execute("SELECT id, created_ms FROM token WHERE name = ?", (name,)).fetchone()
     if token is None:
         condition, values = "maker = ? AND maker != ''", [name]
@@ -64,20 +61,20 @@ def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Sha
 
 
 def holds(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
-    """Return True if a share of the table has not ended."""
+    """Return True unless the share has expired, or is tied to contents that have been replaced."""
     if share.expires_at_ms is not None and share.expires_at_ms <= now_ms:
         return False
     return share.revision is None or _contents_revision(db, share.path) == share.revision
 
 
 def _contents_revision(db: sqlite3.Connection, path: str) -> int | None:
-    """Return the revision at which the file at a path got its contents; None if no file is there."""
+    """Return the revision at which the file at ``path`` got its contents; None if there is no file."""
     found = namespace.find(db, path)
     return None if found is None or found.is_directory else namespace.to_stat(path, found).contents_revision
 
 
 class Shares:
-    """Carries out the commands for shares, which do not change the tree's revision."""
+    """Applies the share commands, which do not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db, self._meta = db, meta
@@ -120,7 +117,7 @@ class Shares:
         return Result(Code.OK, self._meta.revision)
 
     def _expiry(self, command: ShareCreate) -> int | None:
-        """Return the time at which a new share expires, None for never."""
+        """Return when a new share expires; None for never."""
         ends = [] if command.expires_ms is None else [self._meta.clock_ms + command.expires_ms]
         if self._meta.version >= OWNERS_SINCE:
             query = "SELECT expires_at_ms FROM token WHERE id = ? AND expires_at_ms IS NOT NULL"
@@ -128,8 +125,7 @@ class Shares:
         return min(ends, default=None)
 
     def _find_alike(self, command: ShareCreate) -> list[Share]:
-        """Return the shares that cannot be in the table beside a new one: those with its name, its link or, without a
-        link, its path."""
+        """Return the shares with the new share's name or link or, if it is public, the public share of its path."""
         rows = self._db.execute(
             f"SELECT {_COLUMNS} FROM share WHERE name = :name OR digest = :digest"
             " OR (:digest IS NULL AND digest IS NULL AND path = :path) ORDER BY id",
@@ -138,7 +134,7 @@ class Shares:
         return [Share(*row) for row in rows]
 
     def _make_room(self, rules: Rules) -> None:
-        """If the table is full, delete shares that are over. Raises Refused if there are none."""
+        """If the table is full, delete inactive shares. Reject the command if there are none."""
         if self._db.execute("SELECT count(*) FROM share").fetchone()[0] < rules.shares_max:
             return
         over = "expires_at_ms <= ? OR (inode IS NOT NULL AND inode NOT IN (SELECT inode FROM version))"
@@ -167,8 +163,7 @@ def _check(command: ShareCreate, rules: Rules) -> None:
 
 
 def _has_same_fields(present: Share, command: ShareCreate) -> bool:
-    """Return True if a share already is what a command would create. The end of a link is not compared, as a repeated
-    command gives another one."""
+    """Return True if the command would create the same share. A link's expiry differs on each retry, and is ignored."""
     same = (present.name, present.path, present.digest, present.password, present.revision) == (
         command.name, command.path, command.digest, command.password, command.revision,
     )  # fmt: skip

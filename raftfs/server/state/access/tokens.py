@@ -1,7 +1,7 @@
-"""Tokens, of which only the SHA-256 digests are stored, and entries for client certificates, which are found by name.
+"""Tokens, stored as SHA-256 digests, and entries for client certificates, which are looked up by name.
 
-The grants of a token never change. So code that has them in a cache only needs to check that the token is still valid.
-Expired tokens are deleted when the next one is created.
+A token's grants never change, so code that caches them only needs to check that the token is still valid. Expired
+tokens are deleted when the next token is created.
 """
 
 from __future__ import annotations
@@ -28,15 +28,13 @@ _decode = msgspec.msgpack.Decoder(list[Grant]).decode
 
 
 def find_token(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Token | None:
-    """Return the token with this digest, or the one with this name; None if there is none."""
     column, value = ("digest", digest) if digest is not None else ("name", name)
     row = db.execute(f"SELECT {_COLUMNS} FROM token WHERE {column} = ?", (value,)).fetchone()
     return None if row is None else _token(row)
 
 
 def find_s3_secret(db: sqlite3.Connection, name: str) -> str | None:
-    """Return the secret with which S3 clients sign requests under the name of a token; None if it has none. Only for
-    format 2 or later."""
+    """Return the secret with which S3 clients sign requests as this token, if any. Requires format 2 or later."""
     row = db.execute(
         "SELECT secret FROM s3_key JOIN token ON token.id = s3_key.token WHERE token.name = ?", (name,)
     ).fetchone()
@@ -44,30 +42,28 @@ def find_s3_secret(db: sqlite3.Connection, name: str) -> str | None:
 
 
 def list_tokens(db: sqlite3.Connection) -> list[Token]:
-    """Return all tokens, by name."""
     return [_token(row) for row in db.execute(f"SELECT {_COLUMNS} FROM token ORDER BY name")]
 
 
 def is_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
-    """Return True if the token was not revoked, and has not expired."""
     row = db.execute("SELECT expires_at_ms FROM token WHERE id = ?", (token,)).fetchone()
     return row is not None and (row[0] is None or now_ms < row[0])
 
 
 def allows(grants: Sequence[Grant], role: str, path: str) -> bool:
-    """Return True if the grants include ``role`` at the normal path and everywhere below it."""
+    """Return True if the grants include ``role`` for the normalized path and everything below it."""
     needed = ROLES.index(role)
     return any(ROLES.index(one.role) >= needed and paths.is_inside(path, one.prefix) for one in grants)
 
 
 def grants_of(db: sqlite3.Connection, token: int) -> list[Grant]:
-    """Return the grants of the token with this id; none if it was revoked."""
+    """Return the grants of the token with this id; an empty list if it was revoked."""
     row = db.execute("SELECT grants FROM token WHERE id = ?", (token,)).fetchone()
     return [] if row is None else _decode(row[0])
 
 
 def is_permitted(db: sqlite3.Connection, token: int, role: str, path: str) -> bool:
-    """Return True if the token with this id has ``role`` at the path. 0 stands for callers that may do everything: root
+    """Return True if the token with this id has ``role`` at the path. The id 0 stands for unrestricted callers: root
     tokens, members, and clients of a cluster without access control."""
     return not token or allows(grants_of(db, token), role, path)
 
@@ -78,14 +74,14 @@ def _token(row: tuple[int, str, bytes, bytes | None, int, int | None, int]) -> T
 
 
 class Tokens:
-    """Carries out the commands for tokens, which do not change the tree's revision."""
+    """Applies the token commands, which do not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db = db
         self._meta = meta
 
     def check(self, token: int) -> None:
-        """Refuse a command whose client's token is not valid any more. 0: the client has none in the state."""
+        """Reject a command whose token is no longer valid. 0 means that the caller has no token in the state."""
         if token and not is_valid(self._db, token, self._meta.clock_ms):
             raise Refused(Code.NOT_ALLOWED, "the token or certificate was revoked, or has expired")
 
@@ -166,8 +162,7 @@ def _check(command: TokenCreate, rules: Rules) -> None:
 
 
 def _has_same_fields(present: Token, command: TokenCreate) -> bool:
-    """Return True if a token already has the fields that a command gives it. The time at which it expires is not
-    compared, as a repeated command gives another one."""
+    """Return True if the command would create the same token. The expiry time differs on each retry, and is ignored."""
     return (present.grants, present.digest, present.requests_per_s, present.expires_at_ms is None) == (
         command.grants, command.digest, command.requests_per_s, command.expires_ms is None,
     )  # fmt: skip

@@ -1,8 +1,8 @@
-"""The table that says which members hold which chunks, and the command that changes it.
+"""The placement table, which assigns chunks to members, and the command that changes it.
 
-The first byte of a chunk's digest is its *slot*. The table gives each of the 256 slots its holders. It says only which
-members should have a chunk: they fetch what they lack, and give up what is not due to them (``trimming``). Without a
-table, every member holds every chunk.
+The first byte of a chunk's digest is its *slot*. The table lists the replica owners of each of the 256 slots. It states
+only the goal: members fetch the chunks that they lack, and evict those not assigned to them (``eviction_rule``).
+Without a table, every member holds every chunk.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ PLACEMENT_SINCE: Final = COMMANDS_SINCE[Place]
 """The data format in which the table was added."""
 
 EVERYWHERE: Final = Placement()
-"""Stands for no table."""
+"""The placement in effect while there is no table."""
 
 
 def load_placement(db: sqlite3.Connection, known: Placement = EVERYWHERE) -> Placement:
-    """Return the present table. ``known``: an earlier answer, which is returned again if it still holds."""
+    """Return the current table. ``cached``: an earlier result, which is reused if it is still current."""
     row = db.execute("SELECT number FROM placement").fetchone()
     if row is None:
         return EVERYWHERE
@@ -34,7 +34,7 @@ def load_placement(db: sqlite3.Connection, known: Placement = EVERYWHERE) -> Pla
 
 
 class Places:
-    """Carries out ``Place``, which does not change the tree's revision, and checks how many members hold a chunk."""
+    """Applies placement changes, which leave the tree's revision alone, and checks the replica count of new chunks."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db, self._meta = db, meta
@@ -54,7 +54,7 @@ class Places:
         return Result(Code.OK, self._meta.revision)
 
     def check_copies(self, held_by: list[str]) -> None:
-        """Refuse that the log refers to a chunk of which too few copies are on members that stay."""
+        """Reject a reference to a chunk that has too few replicas on members that are not draining."""
         if self._meta.version < PLACEMENT_SINCE:
             return
         table = load_placement(self._db)
@@ -68,7 +68,7 @@ class Places:
 
 
 def _check(command: Place, rules: Rules) -> None:
-    """Refuse a table by which chunks could get lost: each slot needs ``copies`` different holders that stay."""
+    """Reject a table that could lose chunks: each slot needs ``copies`` distinct owners that are not draining."""
     check_range("copies", command.copies, rules.copies_min, rules.members_max)
     check_range("number of slots", len(command.slots), rules.slots, rules.slots)
     for member in {*command.leaving, *(member for holders in command.slots for member in holders)}:

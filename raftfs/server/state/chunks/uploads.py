@@ -1,9 +1,8 @@
-"""The commands for uploads, and the count of references to each chunk.
+"""The upload commands, and the reference count of each chunk.
 
-An upload has a row with its size so far, and its chunks belong to a content with the same id as the upload. When the
-upload is finished, its row is deleted and the content is given to a file's version: O(1), and no count changes. When it
-is aborted or expires, its references to chunks are deleted. A chunk without references is deleted from the table, and
-the chunk store may delete its bytes after a grace period.
+An upload has a row with its current size, and its chunks belong to a content with the upload's id. Finishing deletes
+the row and hands the content to a file version, in O(1) and without changing any count. Abort and expiry drop the chunk
+references. An unreferenced chunk loses its row, and the chunk store may delete its data after a grace period.
 """
 
 from __future__ import annotations
@@ -48,8 +47,8 @@ def find_upload(db: sqlite3.Connection, name: str) -> UploadState | None:
 
 
 def list_uploads(db: sqlite3.Connection, path: str, beginning: str, after: str, limit: int) -> list[UploadState]:
-    """Return up to ``limit`` uploads for ``path`` or below it whose names start with ``beginning``, sorted by name,
-    from after the name ``after``."""
+    """Return up to ``limit`` uploads at or below ``path`` whose names start with ``prefix`` and sort after ``after``,
+    ordered by name."""
     above = "" if path == paths.ROOT else path
     found = db.execute(
         f"{_COLUMNS} WHERE name > ? AND name >= ? AND name < ? AND (path = ? OR substr(path, 1, ?) = ?)"
@@ -66,7 +65,7 @@ def _state(row: tuple[int, str, int, int, str | None, bytes | None] | None) -> U
 def load_pieces(
     db: sqlite3.Connection, upload_id: int, offset: int, stop: int | None = None
 ) -> list[tuple[int, ChunkRef]]:
-    """Return the chunks of an upload that begin at ``offset`` or later, and before ``stop``, each with its offset."""
+    """Return (offset, chunk) for the chunks of an upload that start in [``offset``, ``stop``)."""
     rows = db.execute(
         "SELECT offset, digest, length FROM content_chunk WHERE content = ? AND offset >= ? AND offset < ?"
         " ORDER BY offset",
@@ -85,7 +84,7 @@ def require_upload(db: sqlite3.Connection, upload_id: int) -> UploadState:
 
 
 class Uploads:
-    """Carries out the commands for uploads, which do not change the tree's revision."""
+    """Applies the upload commands, which do not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta, places: Places) -> None:
         self._db = db
@@ -158,7 +157,7 @@ class Uploads:
         return self._set_size(upload, end)
 
     def _whole_chunks(self, part: ContentRange) -> list[tuple[int, ChunkRef]]:
-        """Return the chunks of a range. Refuses a range that does not consist of whole chunks."""
+        """Return the chunks of a range. Reject a range that does not consist of whole chunks."""
         check_range("start of the copied range", part.start, 0, self._meta.rules.file_bytes_max)
         check_range("content", part.content, 1, self._meta.last_content)
         found = whole_chunks(self._db, part.content, part.start, part.start + part.length)
@@ -184,7 +183,7 @@ class Uploads:
         return Result(Code.OK, self._meta.revision)
 
     def check_complete(self, upload_id: int, size: int) -> None:
-        """Refuse unless the upload has exactly ``size`` bytes."""
+        """Reject the command unless the upload has exactly ``size`` bytes."""
         upload = require_upload(self._db, upload_id)
         if upload.offset != size:
             raise Refused(
@@ -194,12 +193,11 @@ class Uploads:
             )
 
     def finish(self, upload_id: int) -> int:
-        """End an upload that was checked; return the id of its content, which the caller gives to a file."""
+        """Close a checked upload and return its content id, which the caller must attach to a file."""
         self._db.execute("DELETE FROM upload WHERE id = ?", (upload_id,))
         return upload_id
 
     def check_chunk(self, chunk: ChunkRef) -> None:
-        """Refuse a digest or length that a chunk cannot have."""
         rules = self._meta.rules
         if len(chunk.digest) != rules.digest_bytes:
             raise Refused(Code.INVALID, f"a chunk's digest has {rules.digest_bytes} bytes, not {len(chunk.digest)}")
@@ -209,7 +207,7 @@ class Uploads:
             raise Refused(Code.INVALID, f"chunk {chunk.digest.hex()} has {row[0]} bytes, not {chunk.length}")
 
     def _check_repeated(self, upload: UploadState, offset: int, chunk: ChunkRef) -> None:
-        """Refuse a chunk that does not begin at the upload's end, unless it is already there, at this offset."""
+        """Reject a chunk that does not start at the upload's end, unless the upload already has it at this offset."""
         row = None
         if 0 <= offset < upload.offset:
             row = self._db.execute(
@@ -222,12 +220,11 @@ class Uploads:
         raise Refused(Code.OFFSET_MISMATCH, f"upload {upload.id} is at offset {upload.offset}, not {offset}", upload)
 
     def _has_chunk_at(self, upload: UploadState, offset: int) -> bool:
-        """Return True if one of the upload's chunks begins at ``offset``."""
         found = self._db.execute("SELECT 1 FROM content_chunk WHERE content = ? AND offset = ?", (upload.id, offset))
         return found.fetchone() is not None
 
     def refer_to_chunk(self, chunk: ChunkRef) -> None:
-        """Count one more reference to a chunk, and add the chunk to the table if it is the first."""
+        """Increment a chunk's reference count, inserting its row on the first reference."""
         held = self._db.execute("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", (chunk.digest,))
         if held.rowcount == 0:
             self._meta.last_chunk += 1

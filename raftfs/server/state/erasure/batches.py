@@ -1,9 +1,8 @@
-"""The replicated part of erasure: after a version was forgotten, no row may keep its bytes or its metadata.
+"""The replicated part of erasure: once a version is forgotten, no row may keep its data or metadata.
 
-``Forget`` adds each version to the table ``erasure_queue``. When pruning has deleted the version's row, the leader
-looks for what other rows still have of it (see ``remnants``), removes that with the commands of this module, and
-*seals* the batch with ``Erase``. From the index of that entry on, only unused space and the log can have the bytes, and
-each member wipes them there.
+``Forget`` adds each version to the table ``erasure_queue``. After pruning has deleted the version's row, the leader
+searches other rows for its remnants (see ``remnants``), removes them with this module's commands, and *seals* the batch
+with ``Erase``. From that entry on, the data can remain only in unused space and in the log, where each member wipes it.
 """
 
 from __future__ import annotations
@@ -31,15 +30,15 @@ _IN_SNAPSHOT: Final = (
 
 
 class ErasureIndexes(NamedTuple):
-    """Log indexes: of the last ``Forget`` that queued a version, and of the last seal. 0 if there was none."""
+    """The log indexes of the last ``Forget`` that queued a version, and of the last seal; 0 if there was none."""
 
     requested: int = 0
     sealed: int = 0
 
 
 class ErasureProgress(NamedTuple):
-    """The queue as of the log index ``applied``. All versions that were forgotten up to the index ``covered`` were
-    sealed by the index ``sealed``, except for ``in_snapshots`` versions that snapshots of clients still show."""
+    """The state of the queue at log index ``applied``. All versions forgotten up to index ``covered`` were sealed by
+    index ``sealed``, except for ``in_snapshots`` versions that are still visible in client snapshots."""
 
     applied: int
     sealed: int
@@ -54,7 +53,7 @@ def load_indexes(db: sqlite3.Connection) -> ErasureIndexes:
 
 
 def load_progress(db: sqlite3.Connection) -> ErasureProgress:
-    """Read the whole queue, which has to exist."""
+    """Compute the progress by scanning the whole queue, whose table must exist."""
     applied, sealed = db.execute("SELECT applied_index, sealed FROM meta, erasure").fetchone()
     first, in_snapshots = db.execute(
         "SELECT min(CASE WHEN NOT is_shown THEN log_index END), count(CASE WHEN is_shown THEN 1 END)"
@@ -64,19 +63,19 @@ def load_progress(db: sqlite3.Connection) -> ErasureProgress:
 
 
 def enqueue(db: sqlite3.Connection, meta: Meta, version: Version, until: int) -> None:
-    """Queue a forgotten version, which a read can show up to the revision ``until``. Its content must still exist."""
+    """Queue a forgotten version that is readable up to revision ``until``. Its content must still exist."""
     if meta.version < ERASURE_SINCE or version.content is None:
         return
     patched = find_patched(db, version.content)
-    # A content that was folded is in no series any more. If it had patches, the last one got the id before its own.
+    # A compacted content no longer belongs to a series. If it had patches, the last one has the preceding id.
     last_patch = version.content - 1 if patched is None else patched.last
     has_metadata = bool(decode_metadata(version.metadata)[0])
     _add(db, meta, (version.inode, version.rev_from, until, version.content, last_patch, has_metadata))
 
 
 def enqueue_earlier(db: sqlite3.Connection, meta: Meta) -> None:
-    """At the switch to ERASURE_SINCE, queue the versions that were forgotten before. Those that are deleted already
-    have left no trace, so if any version was deleted, a row without a version has the members wipe once."""
+    """Queue the versions that were forgotten before the upgrade to ERASURE_SINCE. Versions that are already deleted
+    have left no trace, so if any version was ever deleted, a placeholder row makes the members wipe once."""
     rows = db.execute(
         "SELECT p.* FROM forgotten f JOIN version_past p ON p.inode = f.inode AND p.rev_from = f.revision"
         " ORDER BY p.inode, p.rev_from"
@@ -94,8 +93,8 @@ def _add(db: sqlite3.Connection, meta: Meta, row: tuple[int, ...]) -> None:
 
 
 def is_truncated(db: sqlite3.Connection, meta: Meta, content: int) -> bool:
-    """Return True if a content has lost its end. It must not grow again: a slow read of the forgotten version would get
-    the new bytes."""
+    """Return True if erasure has truncated the content. It must not grow again, or a slow read of the forgotten version
+    would return the new bytes."""
     if meta.version < ERASURE_SINCE:
         return False
     return db.execute("SELECT 1 FROM content_truncated WHERE content = ?", (content,)).fetchone() is not None
@@ -110,7 +109,7 @@ def without_metadata(result: Result) -> Result:
 
 
 class Erasure:
-    """Carries out ``TruncateContent``, ``ReplaceChunk`` and ``Erase``."""
+    """Applies ``TruncateContent``, ``ReplaceChunk`` and ``Erase``."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta, contents: Contents, uploads: Uploads) -> None:
         self._db, self._meta, self._contents, self._uploads = db, meta, contents, uploads

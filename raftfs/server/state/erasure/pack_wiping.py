@@ -1,8 +1,8 @@
-"""Overwrites the dead bytes of packs with zeros, in place: that needs no free space, and moves no live content.
+"""Overwrites the dead bytes of packs with zeros, in place, which needs no free space and moves no live content.
 
-All bytes to which no row refers are wiped, not only those of forgotten versions, as a content may have left copies
-behind when it was moved, repaired or turned into a chunk. A range that is dead stays dead: bytes are only added at the
-end of the newest pack, and that one is never truncated.
+All unreferenced bytes are wiped, not only those of forgotten versions, because a content may have left copies behind
+when it was moved, repaired or converted to a chunk. A dead range stays dead: bytes are only appended to the newest
+pack, which is never truncated.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ _PLACES: Final = (
 
 
 class _LiveRanges:
-    """The ranges of a pack to which rows refer. Adjacent ones are joined, so their number follows that of the gaps."""
+    """The referenced ranges of a pack. Adjacent ranges are merged, so memory use grows with the number of gaps."""
 
     def __init__(self, size: int, live: int) -> None:
         self.size, self.live = size, live
-        self._ranges = array("Q")  # start and stop in one number
+        self._ranges = array("Q")  # start and stop packed into one integer
 
     def add(self, start: int, stop: int) -> None:
         if self._ranges and self._ranges[-1] % 2**_OFFSET_BITS == start:
@@ -41,7 +41,7 @@ class _LiveRanges:
             self._ranges.append(start << _OFFSET_BITS | stop)
 
     def gaps(self) -> Iterator[tuple[int, int]]:
-        """Yield start and stop of the dead ranges, in pieces that fit into a step."""
+        """Yield (start, stop) of the dead ranges, split so that each fits into one step."""
         at = 0
         for both in (*sorted(self._ranges), self.size << _OFFSET_BITS):
             start, stop = divmod(both, 2**_OFFSET_BITS)
@@ -52,8 +52,8 @@ class _LiveRanges:
 
 
 class PackWiper:
-    """Wipes the packs of one database. Both generators do one bounded step for each item, and entries may be applied
-    between the steps. Packs that have not changed since they were wiped are skipped."""
+    """Wipes the packs of one database. Both generators yield after each bounded step, and log entries may be applied
+    between steps. Packs that have not changed since they were wiped are skipped."""
 
     def __init__(self, db: sqlite3.Connection, packs: Packs) -> None:
         self._db, self._packs = db, packs
@@ -61,7 +61,7 @@ class PackWiper:
         self._found: dict[int, _LiveRanges] = {}
 
     def scan(self) -> Iterator[None]:
-        """Find the dead ranges, up to where the table says that the packs are synced: it has a checksum of the rest."""
+        """Find the dead ranges in the fsynced part of each pack. The rest is skipped: the table holds its checksum."""
         rows = self._db.execute("SELECT number, synced, live FROM pack WHERE live != size").fetchall()
         self._found = {number: _LiveRanges(*rest) for number, *rest in rows if self._wiped.get(number) != tuple(rest)}
         self._wiped = {number: self._wiped[number] for number, _, _ in rows if number in self._wiped}
@@ -76,8 +76,8 @@ class PackWiper:
             yield
 
     def wipe(self) -> Iterator[None]:
-        """Overwrite what ``scan`` found. Since its end, the write-ahead log must have been emptied, so that neither a
-        reader nor the state after a power cut refers to those bytes. Raises OSError."""
+        """Overwrite the ranges that ``scan`` found. The write-ahead log must have been emptied since the scan, so that
+        neither a reader nor the state after a power loss can reference those bytes. Raises OSError."""
         while self._found:
             number, ranges = self._found.popitem()
             gaps = ranges.gaps()
@@ -111,7 +111,7 @@ def _wipe_some(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
 
 
 def _dirty_bytes(file: int, start: int, stop: int) -> int:
-    """Return the length of a range, or 0 if it has only zeros. One that cannot be read is overwritten, too."""
+    """Return the length of a range, or 0 if it is all zeros. An unreadable range counts as dirty."""
     length = max(stop - start, 0)
     with suppress(OSError):
         if os.pread(file, length, start).count(0) == length:

@@ -1,11 +1,11 @@
-"""Overwrites the unused space in the database's file, in place.
+"""Overwrites the unused space in the database file, in place.
 
-``secure_delete`` clears a row where it is deleted, but not the copies that SQLite leaves behind when it moves rows
-between pages, nor what older releases deleted without it. VACUUM would need free space for a whole copy. So this module
+``secure_delete`` clears a deleted row, but not the copies that SQLite leaves behind when it moves rows between pages,
+nor rows that older releases deleted without it. VACUUM would need free space for a full copy. This module therefore
 clears free pages and the unused parts of B-tree pages itself (https://www.sqlite.org/fileformat2.html).
 
-Each range is cleared sector by sector, and ends with four bytes that keep the CRC32C as it was. So the stored checksum
-of a page stays valid whichever of its sectors reach the disk, and a crash needs no recovery.
+Each range is cleared sector by sector, ending with four bytes that preserve the CRC32C. A page's stored checksum thus
+stays valid no matter which of its sectors reach the disk, and a crash needs no recovery.
 """
 
 from __future__ import annotations
@@ -38,18 +38,16 @@ _COMPARED_PAGES: Final = 65536
 
 
 class PageWiper:
-    """Wipes one database, whose file is open as ``fd``. It skips pages that have not changed since it wiped them."""
+    """Wipes the database that is open as ``fd``, skipping pages that have not changed since they were last wiped."""
 
     def __init__(self, database: Path, fd: int) -> None:
         self._database, self._fd = database, fd
-        self._wiped = array("I")  # for each page, its checksum when it was last wiped
+        self._wiped = array("I")  # per page, as of its last wipe
 
     def step(self, last: int | None) -> int:
-        """Wipe a limited number of pages, downwards from page ``last`` (None: from the end), as SQLite moves pages
-        towards the beginning. Return the page at which to continue, 0 at the end; what was written is durable.
-
-        The write-ahead log has to be empty, and the writer must drop its cached pages afterwards. Raises CorruptData,
-        OSError."""
+        """Durably wipe a bounded number of pages, downwards from page ``last`` (None: from the end), because SQLite
+        moves pages towards the start. Return the page at which to resume, or 0 when done. The write-ahead log must be
+        empty, and the writer must drop its page cache afterwards. Raises CorruptData or OSError."""
         file = _File(self._database, self._fd)
         last = file.pages if last is None else min(last, file.pages)
         first = max(1, last - _COMPARED_PAGES + 1)
@@ -68,18 +66,18 @@ class PageWiper:
 
 
 class _File:
-    """The database's file during one step, in which SQLite does not change it."""
+    """A view of the database file for one step, during which SQLite does not modify it."""
 
     def __init__(self, database: Path, fd: int) -> None:
         self._database, self._fd, self._sums = database, fd, PageSums(database)
         reserved, self.pages, self._first_trunk, largest_root = _FILE_HEADER.unpack_from(self._read(1))
         assert largest_root, "every state database has pointer maps, for incremental vacuum"
         self._usable = PAGE_BYTES - reserved
-        self._map = (0, b"")  # the pointer map that was read last
+        self._map = (0, b"")  # the one read last, with its page number
         self._trunks: dict[int, int] | None = None
 
     def wipe(self, page: int) -> bool:
-        """Clear the unused parts of a page. Return False if they were clear."""
+        """Clear the unused parts of a page. Return False if they were already clear."""
         kind = self._kind(page)
         if kind not in (_ROOT, _TREE, _FREE):
             return False
@@ -95,7 +93,7 @@ class _File:
         return True
 
     def _read(self, page: int) -> bytes:
-        """Return a page that matches its checksum: damage must not make used bytes look unused."""
+        """Read a page and verify its checksum: corruption must not make used bytes look unused."""
         offset = (page - 1) * PAGE_BYTES
         with fsync.reading(self._database, offset):
             data = os.pread(self._fd, PAGE_BYTES, offset)
@@ -141,7 +139,7 @@ def _clear(page: bytearray, start: int, stop: int) -> None:
     for sector in range(start - start % _SECTOR_BYTES, stop, _SECTOR_BYTES):
         first, end = max(start, sector), min(stop, sector + _SECTOR_BYTES) - _CRC_BYTES
         if first < end:
-            # A CRC's register is XORed with the next four bytes, so these can make up for what was cleared.
+            # The CRC register is XORed with the next four bytes, so they can compensate for the cleared bytes.
             zeros = bytes(end - first)
             difference = google_crc32c.value(bytes(page[first:end])) ^ google_crc32c.value(zeros)
             last = int.from_bytes(page[end : end + _CRC_BYTES], "little") ^ difference

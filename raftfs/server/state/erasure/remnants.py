@@ -1,8 +1,8 @@
-"""Finds what rows still have of forgotten versions whose own rows are deleted: bytes that no version shows, and copies
-of their metadata. The leader removes these remnants (see ``erasure``).
+"""Finds the remnants of forgotten versions whose own rows are deleted: bytes that no version exposes, and copies of
+their metadata. The leader removes the remnants (see ``batches``).
 
-The tables have no indexes for these searches, as every write would pay for them. So each search is one scan for a whole
-batch of versions, in a read transaction of its own.
+The tables have no indexes for these searches, because every write would pay for them. Instead, each search is one scan
+for a whole batch of versions, in its own read transaction.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Queued(NamedTuple):
 
 
 class PartialChunk(NamedTuple):
-    """A piece of a content that is only the first ``length`` bytes of its chunk."""
+    """A piece of a content that uses only the first ``length`` bytes of its chunk."""
 
     content: int
     offset: int
@@ -37,7 +37,7 @@ class PartialChunk(NamedTuple):
 
 
 def find_deleted(db: sqlite3.Connection) -> list[Queued]:
-    """Return the next batch: queued versions whose rows are deleted."""
+    """Return the next queued versions whose rows have been deleted."""
     rows = db.execute(
         "SELECT id, inode, revision, content, last_patch, has_metadata FROM erasure_queue q WHERE NOT EXISTS"
         " (SELECT 1 FROM version_past p WHERE p.inode = q.inode AND p.rev_from = q.revision) ORDER BY id LIMIT ?",
@@ -47,8 +47,8 @@ def find_deleted(db: sqlite3.Connection) -> list[Queued]:
 
 
 def find_patched_over(db: sqlite3.Connection, batch: Sequence[Queued]) -> list[int]:
-    """Return the contents of all series that have one of the versions as their base or among their patches. The newest
-    come first: folded in this order, none of them becomes the base of another."""
+    """Return the contents of every patch series that has one of the versions as its base or among its patches. They are
+    sorted newest first, so that compacting them in order never makes one the base of another."""
     rows = db.execute(
         "SELECT content FROM patched WHERE series IN ("
         "SELECT id FROM series WHERE base IN (SELECT value FROM json_each(?)) UNION"
@@ -59,10 +59,11 @@ def find_patched_over(db: sqlite3.Connection, batch: Sequence[Queued]) -> list[i
 
 
 def find_hidden_ends(db: sqlite3.Connection, batch: Sequence[Queued]) -> dict[int, int]:
-    """Return the contents of these versions that are longer than every version that shares them, each with the size of
-    the longest one. That size cannot rise later, as an append to such a version creates a new content.
+    """Return the contents of these versions that are longer than every version sharing them, each mapped to the size of
+    its longest version. That size cannot grow later, because an append to such a version creates a new content.
 
-    The base of a series is left out, as patched contents may show more of it."""
+    The base of a patch series is excluded, because patched contents may expose more of it.
+    """
     sizes = {}
     for one in batch:
         may_have_grown = db.execute(
@@ -91,8 +92,8 @@ def find_hidden_ends(db: sqlite3.Connection, batch: Sequence[Queued]) -> dict[in
 def find_partial_chunks(
     db: sqlite3.Connection, after: tuple[int, int]
 ) -> tuple[list[PartialChunk], tuple[int, int] | None]:
-    """Return the partial chunks among the next pieces after (content, offset), and where to continue; None at the end.
-    They come from truncations, and from appends to a version whose content had grown."""
+    """Scan the next pieces after (content, offset). Return the partial chunks among them, and the next cursor (None at
+    the end). Partial chunks result from truncations, and from appends to a version whose content had grown."""
     page = "FROM content_chunk WHERE (content, offset) > (?, ?) ORDER BY content, offset LIMIT ?"
     asked = (*after, limits.ERASURE_SCAN_ROWS)
     rows = db.execute(
@@ -105,8 +106,8 @@ def find_partial_chunks(
 
 
 def find_outcomes(db: sqlite3.Connection, versions: Set[tuple[int, int]], after: int) -> tuple[list[int], int | None]:
-    """Return those of the next stored results after the number ``after`` that have the metadata of one of the
-    ``versions`` (inode and revision) or of an upload that has ended, and where to continue; None at the end."""
+    """Scan the next stored results after the number ``after``. Return those that contain the metadata of one of
+    ``versions`` (inode, revision) or of an upload that has ended, and the next cursor (None at the end)."""
     rows = db.execute(
         "SELECT seq, result FROM outcome WHERE seq > ? ORDER BY seq LIMIT ?", (after, limits.ERASURE_SCAN_ROWS)
     ).fetchall()

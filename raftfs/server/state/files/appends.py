@@ -1,5 +1,4 @@
-"""The commands ``Append`` and ``CompactAppends``. ``pieces`` describes how the versions of a growing file share their
-bytes."""
+"""``Append`` and ``CompactAppends``. See ``pieces`` for how the versions of a growing file share their data."""
 
 from __future__ import annotations
 
@@ -21,7 +20,7 @@ from raftfs.server.state.storage.pieces import append_inline, content_size, read
 
 
 class Appends:
-    """Carries out the two commands. The cost of an append does not depend on the size of the file."""
+    """Applies appends and their compaction. The cost of an append does not depend on the size of the file."""
 
     def __init__(self, tree: Tree, uploads: Uploads) -> None:
         self._tree = tree
@@ -54,7 +53,6 @@ class Appends:
         return Result(Code.CREATED if old is None else Code.OK, revision, namespace.to_stat(command.path, new))
 
     def _check(self, command: Append) -> ResolvedPath:
-        """Refuse an append that may not be made; return where its file is or will be."""
         rules = self._meta.rules
         check_path(command.path, rules)
         self._tree.check_content(command)
@@ -83,14 +81,14 @@ class Appends:
         return resolved
 
     def _is_outgrown(self, old: Version) -> bool:
-        """Return True if the content has or had more bytes than this version shows, by appends to another version."""
+        """Return True if appends to another version have extended the content beyond this version, now or earlier."""
         assert old.content is not None
         return old.size > 0 and (
             content_size(self._db, old.content) > old.size or is_truncated(self._db, self._meta, old.content)
         )
 
     def _check_fork(self, old: Version) -> None:
-        """Refuse to make a content of its own for this version (see ``_fork``) if it has too many pieces."""
+        """Reject the command if the version has too many pieces to fork its content (see ``_fork``)."""
         most = self._meta.rules.copy_entries_max
         pieces = self._db.execute(
             "SELECT count(*) FROM (SELECT 1 FROM content_chunk WHERE content = ? AND offset < ? LIMIT ?)",
@@ -103,7 +101,7 @@ class Appends:
         )
 
     def _grow(self, old: Version, command: Append) -> int:
-        """Return a content that has the old bytes and the new ones after them."""
+        """Return a content that consists of the old bytes followed by the appended ones."""
         content = old.content
         assert content is not None
         if old.size == 0:
@@ -126,8 +124,8 @@ class Appends:
         append_inline(self._db, content, offset, data, self._meta.rules.appended_row_bytes_max)
 
     def _fork(self, old: Version) -> int:
-        """Make a new content with the bytes of a version whose content has grown beyond it. It shares the chunks; of
-        the last one it may use only the beginning."""
+        """Create a separate content for a version whose content has grown beyond it. The new content shares the chunks,
+        and may use only a prefix of the last one."""
         assert old.content is not None
         content = self._meta.next_content()
         if (patched := find_patched(self._db, old.content)) is not None:
@@ -149,7 +147,7 @@ class Appends:
         return content
 
     def compact(self, command: CompactAppends) -> Result:
-        """Replace inline bytes of a content by a chunk that holds the same bytes."""
+        """Replace inline bytes of a content with a chunk that holds the same bytes."""
         chunk, start, stop = command.chunk, command.offset, command.offset + command.chunk.length
         self._uploads.check_chunk(chunk)
         self._uploads.places.check_copies(command.held_by)
@@ -160,7 +158,7 @@ class Appends:
         data = pieces[0].data if pieces and pieces[0].offset == start else None
         if data is None or len(data) < chunk.length:
             raise Refused(Code.NOT_FOUND, f"content {command.content} has no inline bytes from {start} to {stop}")
-        # Damaged bytes cannot be compared. The leader has hashed its own copy, so the other members find them equal.
+        # Corrupt bytes cannot be compared. The leader has hashed its own replica, so the other members find a match.
         if not damages and blake3(data[: chunk.length]).digest() != chunk.digest:
             raise Refused(Code.INVALID, f"chunk {chunk.digest.hex()} does not match the bytes that it would replace")
         if start == 0:

@@ -1,7 +1,7 @@
-"""Which of a file's attributes follow its contents, and which stay with the file (docs/reference/attributes.md).
+"""Rules for which file attributes survive a change of contents or metadata (docs/reference/attributes.md).
 
-The attributes are stored as metadata (``raftfs.disk.file_attributes``). The rules are applied here, so they hold for
-every interface. They belong to the data format, and so do the functions that parse and convert the values.
+Attributes are stored as metadata (``raftfs.disk.file_attributes``). The rules are applied here so that they hold for
+every interface. They are part of the data format, as are the functions that parse and convert the values.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.namespace import Version
 
 TIMES_END_SINCE: Final = COMMANDS_SINCE[LockSet]
-"""The first data format in which an append or a change of metadata removes outdated times."""
+"""The first data format in which an append or a metadata change removes outdated timestamps."""
 OWNERSHIP_SINCE: Final = 5
-"""The first data format in which a file that is overwritten keeps its mode, owner and group."""
+"""The first data format in which an overwritten file keeps its mode, owner and group."""
 
 
 def after_metadata_change(metadata: Mapping[str, str], version: int) -> dict[str, str]:
-    """Return the metadata without the outdated ctime. ``version``: the active format."""
+    """Return a file's metadata after a metadata change. ``version``: the active format."""
     return {name: value for name, value in metadata.items() if name != CTIME or version < TIMES_END_SINCE}
 
 
 def after_append(metadata: Mapping[str, str], version: int) -> dict[str, str]:
-    """Return the metadata of a file after bytes were appended. ``version``: the active format."""
+    """Return the metadata without the attributes that an append invalidates. ``version``: the active format."""
     if version >= OWNERSHIP_SINCE:
         return attributes.for_new_contents(metadata)
     outdated = (CTIME, MTIME) if version >= TIMES_END_SINCE else ()
@@ -37,8 +37,8 @@ def after_append(metadata: Mapping[str, str], version: int) -> dict[str, str]:
 
 
 def after_write(given: dict[str, str], content_type: str | None, old: Version | None) -> dict[str, str]:
-    """Return the metadata of a file that is written with the metadata ``given``, over the file ``old`` if there is one.
-    Only valid values are inherited, so an application's own use of these names does not outlive a write."""
+    """Return the metadata ``given`` plus the attributes inherited from the overwritten file ``old``, if any. Only valid
+    values are inherited, so an application's own use of these keys does not survive a write."""
     wants_execution = given.get(MODE) == attributes.EXECUTABLE
     metadata = given | {MODE: attributes.mode_text(attributes.EXECUTABLE_MODE)} if wants_execution else given
     if old is None or old.metadata is None:
@@ -53,5 +53,5 @@ def after_write(given: dict[str, str], content_type: str | None, old: Version | 
             inherited |= attributes.executable_mode(before)
         elif MODE not in given:
             inherited[MODE] = before[MODE]
-    # New bytes must not run as an owner whom the writer has not named.
+    # New contents must not run with the privileges of an owner that the writer did not specify.
     return attributes.without_privileges(metadata | inherited) if inherited else metadata

@@ -1,7 +1,7 @@
-"""The commands ``PatchFile`` and ``FoldPatches``. ``patches`` describes the tables.
+"""The commands that patch a file and compact its patches. See ``patches`` for the tables.
 
-The bytes of a content never change, whatever is folded. So a fold needs no precondition but that its content exists,
-and files can be patched further while the leader prepares one.
+Compaction never changes the bytes of a content. Its only precondition is therefore that the content exists, and a file
+can be patched further while the leader prepares a compaction.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
 class Patching:
-    """Carries out the two commands. The cost of a patch does not depend on the size of the file."""
+    """Applies patches and their compaction. The cost of a patch does not depend on the size of the file."""
 
     def __init__(self, tree: Tree, uploads: Uploads) -> None:
         self._tree, self._db, self._meta, self._uploads = tree, tree.db, tree.meta, uploads
@@ -50,13 +50,13 @@ class Patching:
         return self._tree.commit(file, resolved, self._add_content(series, command.patches, file.size))
 
     def _begin_series(self, base: int) -> int:
-        series = self._meta.next_content()  # so ``content_freed`` can name it
+        series = self._meta.next_content()  # a content id, so that ``content_freed`` can list it
         self._tree.contents.share(base)
         self._db.execute("INSERT INTO series VALUES (?, ?, NULL, 0, 0, 0)", (series, base))
         return series
 
     def _add_content(self, series: int, patches: Sequence[Patch], size: int) -> int:
-        """Add patches to a series, and return a new content that shows it up to these."""
+        """Append patches to a series, and return a new content that includes the series up to these patches."""
         chunk_bytes, most = self._meta.rules.chunk_bytes, ROW_BYTES_MAX
         rows = [
             (patch.offset + at, patch.data[at : at + most])
@@ -92,7 +92,7 @@ class Patching:
         return Result(Code.OK, self._meta.revision)
 
     def _move_later(self, folded: Patched) -> None:
-        """Make the patches that came after a folded content a new series, over that one."""
+        """Move the patches that follow a compacted content into a new series based on that content."""
         old = {"old": folded.series, "last": folded.last}
         if not self._db.execute("SELECT 1 FROM patched WHERE series = :old AND last > :last", old).fetchone():
             return
@@ -109,7 +109,7 @@ class Patching:
 
 
 def _check_patches(patches: Sequence[Patch], old_size: int, size: int) -> None:
-    """Refuse patches that are out of order or outside the file, or that leave a hole behind its old end."""
+    """Reject patches that are out of order or out of bounds, or that leave a hole past the old end of the file."""
     if not patches:
         raise Refused(Code.INVALID, "a patched file must have at least one patch")
     end = 0

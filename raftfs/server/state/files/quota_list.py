@@ -1,7 +1,7 @@
-"""The list of all quotas, page by page.
+"""Paginated listing of quotas.
 
-There is no index from a directory to its path, so this walks through the tree in path order, a limited number of names
-for each page. A page may have few entries, or none, although there is a next one.
+There is no index from a directory to its path, so the tree is walked in path order, with a bounded number of entries
+per page. A page may therefore be short or empty even though more pages follow.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from raftfs.server.state.storage import namespace
 
 
 def list_quotas(db: sqlite3.Connection, tops: Sequence[str], after: str, limit: int) -> tuple[list[Quota], str | None]:
-    """Return up to ``limit`` quotas of the paths ``tops`` and below them, from after the path ``after`` ("": all), and
-    the value of ``after`` for the next page (None: there is none). None of ``tops`` is inside another."""
+    """Return up to ``limit`` quotas at and below ``roots`` that follow the path ``after`` ("": from the start), and the
+    next page's ``after`` (None at the end). No root may be inside another."""
     found = list[Quota]()
     if db.execute("SELECT 1 FROM quota LIMIT 1").fetchone() is None:
         return found, None
@@ -33,8 +33,7 @@ def list_quotas(db: sqlite3.Connection, tops: Sequence[str], after: str, limit: 
 
 
 def _walk(db: sqlite3.Connection, tops: Sequence[str], after: str) -> Iterator[tuple[str, bool]]:
-    """Yield all paths at and below ``tops`` after the path ``after``, which need not exist, and whether each may have a
-    quota."""
+    """Yield (path, may have a quota) for all paths at and below ``roots`` after ``after``, which need not exist."""
     last = after.split("/") if after else []
     for top in sorted(tops, key=lambda path: path.split("/")):
         is_begun = after != "" and paths.is_inside(after, top)
@@ -58,8 +57,7 @@ def _walk(db: sqlite3.Connection, tops: Sequence[str], after: str) -> Iterator[t
 
 
 def _resume(db: sqlite3.Connection, inode: int, above: str, begun: list[str]) -> list[tuple[str, Iterator[Any]]]:
-    """Return the stack of a walk that has reached the path ``begun`` below ``inode``: each directory on the way, with
-    the entries that are left of it."""
+    """Return the stack of a walk that reached ``visited`` below ``inode``: each ancestor with its remaining entries."""
     stack = []
     for name in begun:
         stack.append((above, _names(db, inode, name)))
@@ -71,7 +69,7 @@ def _resume(db: sqlite3.Connection, inode: int, above: str, begun: list[str]) ->
 
 
 def _names(db: sqlite3.Connection, directory: int, after: str) -> Iterator[Any]:
-    """Return (name, inode, whether it has a quota, whether it has entries) of all entries after the name ``after``."""
+    """Return (name, inode, has a quota, has entries) for each entry whose name sorts after ``after``."""
     return db.execute(
         "SELECT name, inode, EXISTS (SELECT 1 FROM quota WHERE inode = d.inode),"
         " EXISTS (SELECT 1 FROM dirent WHERE parent = d.inode)"

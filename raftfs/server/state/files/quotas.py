@@ -1,9 +1,8 @@
-"""Quotas, and the number of files and bytes below each directory.
+"""Quotas, and the usage in files and bytes below each directory.
 
-The table ``below`` has, for every directory, the files and bytes that are below it now, at any depth. So when a
-directory is moved, removed or brought back, only the sums of the directories above it change, and a new quota needs no
-count of the files. Each change of a file changes the sums of all directories above it. These changes are added up in
-memory and written once for each entry of the log, so a hundred writes into one directory change its row once.
+The table ``below`` holds every directory's recursive usage. Moving, removing or restoring a directory thus changes only
+its ancestors' totals, and setting a quota needs no scan. Each file change updates all ancestors. The updates are
+accumulated in memory and flushed once per log entry, so a hundred writes to one directory update its row once.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from raftfs.server.state.storage.schema import Meta
 
 
 class Amount(NamedTuple):
-    """A number of files, and the sum of their sizes in bytes. Negative ones stand for a decrease."""
+    """A number of files and their total size in bytes. Negative values mean a decrease."""
 
     files: int = 0
     size: int = 0
@@ -38,13 +37,13 @@ NOTHING = Amount()
 
 
 def load_below(db: sqlite3.Connection, inode: int) -> Amount:
-    """Return the files and bytes below a directory after the last committed entry."""
+    """Return a directory's recursive usage as of the last committed entry."""
     row = db.execute("SELECT files, bytes FROM below WHERE inode = ?", (inode,)).fetchone()
     return NOTHING if row is None else Amount(*row)
 
 
 def load_quota(db: sqlite3.Connection, path: str) -> Quota | None:
-    """Return the quota of the directory at ``path``, and what is below it; None if there is no directory."""
+    """Return the quota and usage of the directory at ``path``; None if there is no such directory."""
     found = namespace.find(db, path)
     if found is None or not found.is_directory:
         return None
@@ -54,23 +53,22 @@ def load_quota(db: sqlite3.Connection, path: str) -> Quota | None:
 
 
 class Quotas:
-    """Carries out ``SetQuota``, and counts and checks the changes of all other commands."""
+    """Applies ``SetQuota``, and tracks and checks the usage changes of all other commands."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db, self._meta = db, meta
-        self._changes: dict[int, Amount] = {}  # directory → change by this entry that is not written yet
+        self._changes: dict[int, Amount] = {}  # directory → unflushed change by the current entry
         self._limits: dict[int, tuple[int | None, int | None]] | None = None
-        """directory → its limits for files and bytes, for all quotas; None if they have to be read again"""
+        """directory → (file limit, byte limit) for all quotas; None if they must be reloaded"""
         self.are_waived = False
-        """True during a replicator's transaction: the source has judged its changes, and the target must have them"""
+        """True during a replicator's transaction: the source has accepted its changes, so the standby must too"""
 
     def discard_changes(self) -> None:
-        """Drop the changes that were not written, as the commands that made them are undone."""
+        """Drop the unflushed changes, because their commands are being rolled back."""
         self._changes.clear()
         self._limits = None
 
     def write(self) -> None:
-        """Write the changes counted so far."""
         self._db.executemany(
             "INSERT INTO below VALUES (?, ?, ?)"
             " ON CONFLICT DO UPDATE SET files = files + excluded.files, bytes = bytes + excluded.bytes",
@@ -79,7 +77,7 @@ class Quotas:
         self._changes.clear()
 
     def of(self, version: Version) -> Amount:
-        """Return how much a file, or a directory with all below it, counts."""
+        """Return the usage of a file, or the recursive usage of a directory."""
         if not version.is_directory:
             return Amount(1, version.size)
         return self._below(version.inode)
@@ -88,14 +86,14 @@ class Quotas:
         return load_below(self._db, inode).plus(self._changes.get(inode, NOTHING))
 
     def add(self, chain: Sequence[int], amount: Amount) -> None:
-        """Add ``amount`` to what is below each of these directories."""
+        """Add ``amount`` to the usage of each directory in ``chain``."""
         files, size = amount
         for inode in chain:
             before = self._changes.get(inode, NOTHING)
             self._changes[inode] = Amount(before[0] + files, before[1] + size)
 
     def drop(self, inode: int) -> None:
-        """Delete the rows of a directory that was pruned."""
+        """Delete the rows of a pruned directory."""
         self._changes.pop(inode, None)
         self._db.execute("DELETE FROM below WHERE inode = ?", (inode,))
         self._db.execute("DELETE FROM quota WHERE inode = ?", (inode,))
@@ -103,14 +101,13 @@ class Quotas:
 
     @property
     def exist(self) -> bool:
-        """Return True if any directory has a quota."""
         if self._limits is None:
             self._limits = {row[0]: row[1:] for row in self._db.execute("SELECT inode, files, bytes FROM quota")}
         return bool(self._limits)
 
     def check(self, path: str, chain: Sequence[int], amount: Amount, besides: Collection[int] = ()) -> None:
-        """Refuse if ``amount`` would exceed the quota of a directory above ``path``. ``chain``: the inodes from the
-        root down to the directory of ``path``. ``besides``: directories that have this amount below them already."""
+        """Reject the command if ``amount`` would exceed the quota of an ancestor of ``path``. ``chain``: the inodes
+        from the root to the parent of ``path``. ``exempt``: directories whose usage already includes the amount."""
         if not self.exist or self.are_waived:
             return
         assert self._limits is not None

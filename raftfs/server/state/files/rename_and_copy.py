@@ -1,10 +1,10 @@
 """The commands ``Rename`` and ``Copy``.
 
 A rename ends one name and adds another: O(1) for a directory of any size, and no version changes. A copy adds names and
-versions that share the content of their sources, so no bytes are copied. Each copied file gets a revision of its own:
-a revision belongs to one version of one file in the whole store, so that an ETag made of it is strong, even if copied
-files are exchanged. So copying a directory with n files moves the tree's revision by n. The name of the new directory
-begins at the last of these revisions, so that no reader sees half a copy.
+versions that share their sources' contents, so no data is copied. Each copied file gets its own revision: a revision
+identifies one version of one file in the whole store, which keeps ETags strong even if copied files are swapped.
+Copying a directory of n files thus advances the tree's revision by n. The new directory appears at the last of these
+revisions, so that no reader sees a partial copy.
 """
 
 from __future__ import annotations
@@ -19,8 +19,6 @@ from raftfs.server.state.storage.namespace import Version
 
 
 class Moves:
-    """Carries out the two commands."""
-
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self._db = tree.db
@@ -50,8 +48,7 @@ class Moves:
         return Result(code, self._meta.revision, namespace.to_stat(command.target, made))
 
     def add_copy(self, path: str, original: Version, target: ResolvedPath, at: int | None = None) -> Version:
-        """Copy a file or directory as it was ``at`` a revision (None: now) to ``path``. ``target``: the resolved path,
-        which has been checked."""
+        """Copy an entry as of revision ``at`` (None: now) to ``path``, already resolved and checked as ``target``."""
         if not original.is_directory:
             self._tree.check_room(path, target, Amount(1, original.size))
             return self._copy_file(original, target)
@@ -60,7 +57,6 @@ class Moves:
         return self._copy_directory(original, target, at, amount)
 
     def _check(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:
-        """Refuse a source or target that is not allowed. Return both paths resolved."""
         check_path(command.source, self._meta.rules)
         check_path(command.target, self._meta.rules)
         if command.source == paths.ROOT:
@@ -107,13 +103,13 @@ class Moves:
                     self._add_copy(to_inode, name, version, revision, next_file)
                     next_file += 1
         quotas = self._tree.quotas
-        for made, parent in reversed(made_in):  # what is in a directory comes before it
+        for made, parent in reversed(made_in):  # children before their parents
             quotas.add((parent,), quotas.of(made))
         quotas.add(chain, amount)
         return top
 
     def _add_copy(self, parent: int, name: str, original: Version, name_revision: int, revision: int) -> None:
-        """Copy a file into a new directory. ``name_revision``: that of the whole copy; ``revision``: the file's own."""
+        """Copy a file into a new directory. The name starts at ``name_revision``, the version at ``revision``."""
         made = self._copy(original, self._meta.next_inode(), revision)
         self._tree.contents.share(made.content)
         namespace.add_version(self._db, made)
@@ -121,7 +117,7 @@ class Moves:
         self._tree.quotas.add((parent,), Amount(1, made.size))
 
     def _copy(self, original: Version, inode: int, revision: int) -> Version:
-        """Return a new version with the content and metadata of another file, and the present time as its dates."""
+        """Return a new version with the content and metadata of ``original``, timestamped now."""
         now, (metadata, _) = self._meta.clock_ms, namespace.decode_metadata(original.metadata)
         return original._replace(
             inode=inode,
@@ -132,7 +128,7 @@ class Moves:
         )
 
     def _count(self, directory: int, at: int | None) -> Amount:
-        """Count the files and bytes below a directory. Refuses if there are more entries than a command may copy."""
+        """Return the usage below a directory. Reject the command if there are more entries than it may copy."""
         amount, waiting, most = NOTHING, [directory], self._meta.rules.copy_entries_max
         do = "copy" if at is None else "restore"
         refusal = f"cannot {do} more than {most} entries at once: {do} the subdirectories one by one"
@@ -145,7 +141,7 @@ class Moves:
         return amount
 
     def _entries(self, directory: int, at: int | None) -> list[tuple[str, Version]]:
-        """Return the entries of a directory at a revision (None: now); at most one more than a command may copy."""
+        """Return a directory's entries at revision ``at`` (None: now), at most one more than a command may copy."""
         most = self._meta.rules.copy_entries_max + 1
         if at is None:
             return namespace.children(self._db, directory, "", most)
@@ -153,8 +149,7 @@ class Moves:
 
 
 def check_target(source: str, moved: Version, target: str, present: Version | None, *, replace: bool) -> None:
-    """Refuse if there is something at ``target`` (``present``), unless it may be replaced, and both are files or both
-    directories."""
+    """Reject an existing target (``present``), unless ``replace`` is set and it is of the source's kind."""
     if present is None:
         return
     if not replace:

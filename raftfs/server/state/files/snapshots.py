@@ -1,4 +1,4 @@
-"""Snapshots: names for revisions of the whole tree. Pruning deletes no row that a snapshot shows."""
+"""Snapshots: named revisions of the whole tree. Pruning never deletes a row that is visible in a snapshot."""
 
 from __future__ import annotations
 
@@ -13,39 +13,37 @@ from raftfs.server.state.storage.revision_spans import visible_revision
 from raftfs.server.state.storage.schema import Meta
 
 SHOWN: Final = "/shown"
-"""The snapshot that readers see while later changes are hidden (see ``following``). No client can use this name."""
+"""The reserved name of the snapshot that readers see while later changes are hidden (see ``standby``)."""
 
 HELD: Final = "/download-"
-"""Prefix of the snapshots that protect the revisions of slow reads; the revision follows. The leader makes them. They
-are not listed, and do not count towards the limit of snapshots."""
+"""Followed by a revision, names a *read hold*: a snapshot that the leader creates to protect a slow read. Read holds
+are not listed, and do not count towards the snapshot limit."""
 HOLDS_SINCE: Final = 5
 
 
 def load_snapshots(db: sqlite3.Connection) -> list[Snapshot]:
-    """Return all snapshots of clients, by name."""
+    """Return all snapshots that clients have created, sorted by name."""
     return [Snapshot(*row) for row in db.execute("SELECT * FROM snapshot WHERE name NOT LIKE '/%' ORDER BY name")]
 
 
 def load_held(db: sqlite3.Connection) -> set[str]:
-    """Return the names of the snapshots for slow reads."""
+    """Return the names of the snapshots that protect slow reads."""
     return {name for (name,) in db.execute("SELECT name FROM snapshot WHERE name GLOB ?", (f"{HELD}*",))}
 
 
 def shown_revision(db: sqlite3.Connection) -> int | None:
-    """Return the revision that reads of the present show while later ones are hidden; None if none are."""
+    """Return the revision that readers see while later revisions are hidden; None if none are hidden."""
     row = db.execute("SELECT revision FROM snapshot WHERE name = ?", (SHOWN,)).fetchone()
     return None if row is None else int(row[0])
 
 
 def release(db: sqlite3.Connection, name: str, revision: int) -> None:
-    """Delete the snapshot with this name and revision."""
     db.execute("DELETE FROM snapshot WHERE name = ?", (name,))
-    # Rows that only this snapshot kept ended after its revision, so pruning has to judge all from there on again.
+    # Rows retained only for this snapshot ended after its revision, so pruning must rescan from there.
     db.execute("UPDATE pruning SET by_age = min(by_age, :at), by_number = min(by_number, :at)", {"at": revision})
 
 
 def find_snapshot(db: sqlite3.Connection, name: str) -> Snapshot:
-    """Return the snapshot ``name``. Raises SnapshotNotFound."""
     row = db.execute("SELECT * FROM snapshot WHERE name = ?", (name,)).fetchone()
     if row is None:
         raise SnapshotNotFound(f"there is no snapshot {name!r}: it was deleted, has expired, or never existed")
@@ -53,8 +51,7 @@ def find_snapshot(db: sqlite3.Connection, name: str) -> Snapshot:
 
 
 def check_kept(db: sqlite3.Connection, revision: int, *, whole: bool = False) -> None:
-    """Raises Pruned if ``revision`` cannot be read any more. With ``whole``, it also does so if the revision can be
-    read, but single files in it were pruned."""
+    """Raise Pruned if ``revision`` is no longer readable or, with ``whole``, if any file in it has been pruned."""
     oldest, oldest_whole = db.execute("SELECT oldest, whole FROM pruning").fetchone()
     if revision >= (oldest_whole if whole else oldest):
         return
@@ -63,7 +60,7 @@ def check_kept(db: sqlite3.Connection, revision: int, *, whole: bool = False) ->
 
 
 class Snapshots:
-    """Carries out the commands for snapshots, which do not change the tree's revision."""
+    """Applies the snapshot commands, which do not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db = db
@@ -114,7 +111,7 @@ class Snapshots:
         return Result(Code.OK, self._meta.revision, snapshot=present)
 
     def expire(self) -> int:
-        """Delete snapshots that have expired; return how many."""
+        """Delete expired snapshots, and return their number."""
         expired = self._db.execute(
             "SELECT * FROM snapshot WHERE expires_at_ms <= ? ORDER BY name", (self._meta.clock_ms,)
         ).fetchall()
@@ -123,7 +120,7 @@ class Snapshots:
         return len(expired)
 
     def _check_name(self, name: str) -> None:
-        """Reject a name that could not be that of a file, apart from the prefix HELD."""
+        """Reject a name that is not a valid file name, ignoring READ_HOLD_PREFIX."""
         if self._meta.version >= HOLDS_SINCE:
             name = name.removeprefix(HELD)
         check_path(f"/{name}", self._meta.rules)

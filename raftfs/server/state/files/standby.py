@@ -1,7 +1,7 @@
-"""A store that follows another one: its marker, the paths that only replicators may change, and reports of the lag.
+"""The state of a standby cluster: the standby marker, the paths that only replicators may change, and lag reports.
 
-While a replicator makes one change of the source in several transactions, they are *hidden*: a snapshot with a reserved
-name keeps the revision before them, and reads of the present show that one.
+While a replicator applies one change of the source in several transactions, these are *hidden*: a snapshot with a
+reserved name retains the revision before them, and readers see that revision as the current one.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ FOLLOWING_SINCE: Final = COMMANDS_SINCE[NoteLag]
 """The data format in which the tables were added."""
 
 FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
-"""Added to the rejection of ``Forget`` on a standby, as forgetting at the source is not replicated."""
+"""Appended to the rejection of ``Forget`` on a standby, because ``Forget`` at the source is not replicated."""
 
 _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
 def load_marker(db: sqlite3.Connection) -> StoredMarker | None:
-    """Return the marker; None if this store has never followed another one."""
+    """Return the standby marker; None if this store has never been a standby."""
     row = db.execute("SELECT version, data, shown FROM marker").fetchone()
     return None if row is None else StoredMarker(row[0], msgspec.msgpack.decode(row[1], type=Marker), row[2])
 
@@ -50,7 +50,7 @@ def list_failures(db: sqlite3.Connection, version: int) -> list[FailedPath] | No
 
 
 def list_lags(db: sqlite3.Connection) -> list[LagReport]:
-    """Return the reports, without that about a direction which the marker has ended."""
+    """Return the lag reports, except for a replication direction that the standby marker shows to have ended."""
     rows = db.execute("SELECT * FROM lag ORDER BY source, target")
     found = [
         LagReport(source, target, msgspec.convert((ms, revisions, size, *since_format_5), Lag, strict=False), time_ms)
@@ -63,18 +63,18 @@ def list_lags(db: sqlite3.Connection) -> list[LagReport]:
 
 
 def is_read_only(db: sqlite3.Connection, marker: Marker) -> bool:
-    """Return True if only replicators may change the paths of this marker."""
+    """Return True if only replicators may change the paths of this standby marker."""
     return not marker.is_promoted or shown_revision(db) is not None
 
 
 def is_replicated(db: sqlite3.Connection, path: str) -> bool:
-    """Return True if only replicators may change the path, or something below it. Requires FOLLOWING_SINCE."""
+    """Return True if only replicators may change the path or something below it. Requires STANDBY_SINCE."""
     stored = load_marker(db)
     return stored is not None and is_read_only(db, stored.marker) and why_read_only(stored.marker, path) is not None
 
 
 def why_read_only(marker: Marker, path: str, *, with_all_below: bool = True) -> str | None:
-    """Return the refusal for a change of a path on a store that is read-only; None if the path is not followed."""
+    """Return the rejection message for a change of ``path`` on a standby; None if the path is not replicated."""
     for top in marker.paths:
         if paths.is_inside(path, top) or (with_all_below and paths.is_inside(top, path)):
             return (
@@ -85,30 +85,30 @@ def why_read_only(marker: Marker, path: str, *, with_all_below: bool = True) -> 
 
 
 class Following:
-    """Changes the marker, refuses other changes of the followed paths, and carries out ``NoteLag``."""
+    """Updates the standby marker and the lag reports, and rejects client writes to replicated paths."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db, self._meta = db, meta
         self.reload()
 
     def reload(self) -> None:
-        """Read the marker again, as commands were undone."""
+        """Reload the standby marker after it was changed or rolled back."""
         self._stored = load_marker(self._db) if self._meta.version >= FOLLOWING_SINCE else None
         self.is_read_only = self._stored is not None and is_read_only(self._db, self._stored.marker)
         self._is_hidden = self.is_read_only and shown_revision(self._db) is not None
 
     def check(self, command: Command) -> None:
-        """Refuse a command that would change what only replicators may change. Only needed if ``is_read_only``."""
+        """Reject a command that would change a replicated path. Only needed if ``is_read_only``."""
         for path, with_all_below in _changed(command):
             self.check_change(path, with_all_below=with_all_below)
         if isinstance(command, commands.Forget):
-            # The exceptions cover only old versions: ``Forgetting`` calls ``check_change`` before it changes the tree.
+            # The exceptions cover only old versions: ``VersionForgetter`` calls ``check_change`` to change the tree.
             is_excepted = command.as_replicator or self._meta.version < OWNERS_SINCE
             if self._is_hidden or not is_excepted:
                 self.check_change(command.path, advice="" if is_excepted else FORGET_ADVICE)
 
     def check_change(self, path: str, *, with_all_below: bool = True, advice: str = "") -> None:
-        """Refuse a change of this path by another client than a replicator."""
+        """Reject a change of this path by a client that is not a replicator."""
         if self._stored is None or not self.is_read_only:
             return
         marker = self._stored.marker
@@ -118,7 +118,7 @@ class Following:
             raise Refused(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
 
     def check_marker(self, change: MarkerChange, operations: int) -> None:
-        """Refuse the marker of a transaction that has so many operations."""
+        """Validate the marker change of a transaction with the given number of operations."""
         marker, rules = change.marker, self._meta.rules
         if change.present != (version := 0 if self._stored is None else self._stored.version):
             raise Refused(
@@ -145,7 +145,7 @@ class Following:
                 check_range("date", date, 0, rules.clock_ms_max)
 
     def change(self, change: MarkerChange, before: int, done: Sequence[Done]) -> None:
-        """Store the marker and the dates of a transaction that was carried out. ``before``: the revision before it."""
+        """Store the standby marker and file times of an applied transaction. ``before``: the preceding revision."""
         self._db.executemany(
             "UPDATE version SET created_ms = ?, modified_ms = ? WHERE inode = ? AND rev_from = ? AND rev_from > ?",
             [
@@ -201,7 +201,7 @@ def _check_name(name: str, meta: Meta) -> None:
 
 
 def _changed(command: Command) -> Iterator[tuple[str, bool]]:
-    """Yield the paths that a command changes, each with whether that may change all below it."""
+    """Yield (path, whether its subtree may change too) for each path that a command changes."""
     match command:
         case commands.Transaction(marker=None):
             for operation in command.operations:
@@ -218,5 +218,5 @@ def _changed(command: Command) -> Iterator[tuple[str, bool]]:
             yield command.target, True
         case commands.Undelete():
             yield command.target or command.path, True
-        case commands.UploadBegin() if command.plan is not None:  # before its bytes are sent in vain
+        case commands.UploadBegin() if command.plan is not None:  # reject it before its data is sent
             yield command.path, True

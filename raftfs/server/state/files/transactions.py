@@ -1,7 +1,7 @@
-"""Transactions: several commands that are carried out together, or not at all if one of them is refused.
+"""Transactions: several commands applied atomically. If one is rejected, none takes effect.
 
-Each operation is carried out like a single command, and takes revisions of its own, as a revision belongs to one
-version of one file. No read shows the tree between two operations; see ``revisionspans``.
+Each operation is applied like a single command and takes its own revisions, because a revision identifies one version
+of one file. No read sees the tree between two operations; see ``revision_spans``.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from raftfs.server.state.storage.schema import Meta
 
 
 class Transactions:
-    """Carries out ``Transaction``. ``carry_out`` carries out an operation and returns its result, also a refusal."""
+    """Applies ``Transaction``. ``execute`` applies one operation and returns its result, even if it is rejected."""
 
     def __init__(
         self, tree: Tree, rows: NewRows, following: Following, carry_out: Callable[[Operation], Result]
@@ -42,8 +42,8 @@ class Transactions:
         return self._carry_out_all(command) if command.marker is None else self._follow(command, command.marker)
 
     def _follow(self, command: Transaction, change: MarkerChange) -> Result:
-        """Carry out a replicator's transaction. Its revisions come after that of the source: metadata can name
-        revisions, as those of a versioned bucket do, and new versions must be later than these after a promotion."""
+        """Apply a replicator's transaction. Its revisions must exceed the source's, because metadata can refer to
+        revisions (as in a versioned bucket), and versions written after a promotion must be newer than those."""
         self._following.check_marker(change, len(command.operations))
         before = self._meta.revision
         first = self._meta.revision = max(before, change.marker.revision or 0, change.marker.goal or 0)
@@ -60,7 +60,7 @@ class Transactions:
 
     def _carry_out_all(self, command: Transaction) -> Result:
         before, done = dataclasses.replace(self._meta), []
-        self._tree.quotas.write()  # changes that are counted after this are dropped if the transaction is undone
+        self._tree.quotas.write()  # a rollback discards only the changes counted after this
         self._db.execute("SAVEPOINT before_operations")
         packed = self._tree.contents.packs.savepoint()
         for number, operation in enumerate(command.operations):
@@ -77,7 +77,6 @@ class Transactions:
         return Result(Code.OK, self._meta.revision, done=done)
 
     def _check(self, condition: Condition) -> None:
-        """Refuse if a condition does not hold."""
         path = condition.path
         check_path(path, self._meta.rules)
         present = namespace.find(self._db, path)
@@ -91,7 +90,7 @@ class Transactions:
             raise Refused(Code.PRECONDITION_FAILED, f"{path} is a {kind}")
 
     def _undo(self, before: Meta) -> None:
-        """Undo all operations so far, in the database and in all caches."""
+        """Roll back all operations so far, in the database and in all caches."""
         self._rows.discard()
         self._db.execute("ROLLBACK TO before_operations")
         self._db.execute("RELEASE before_operations")

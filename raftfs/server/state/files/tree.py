@@ -1,7 +1,7 @@
-"""The commands that change the tree: checks that each may be carried out, and writes its rows.
+"""Validates and applies the basic commands that change the tree.
 
-Every method checks first and writes afterwards: once the first row is written, the command cannot be refused any more.
-It takes its new revision between the two, so a refused command does not change the revision either.
+Every method checks first and writes afterwards: once the first row is written, the command can no longer be rejected.
+The new revision is allocated between the two phases, so a rejected command does not change the revision either.
 """
 
 from __future__ import annotations
@@ -37,12 +37,9 @@ _DIRECTORIES_CACHED_MAX = 4096
 
 
 class ResolvedPath(NamedTuple):
-    """A path, as it is in the tree now.
-
-    ``chain``: the inodes from the root to the deepest directory above the path that exists. ``missing``: names of the
-    directories between that one and the path that do not exist. ``name``: the last name of the path. ``present``: the
-    file or directory at the path, None if there is none.
-    """
+    """The result of a path lookup in the current tree. ``chain``: the inodes from the root to the deepest existing
+    ancestor. ``missing``: the names of the ancestors that do not exist. ``name``: the last component. ``present``: the
+    file or directory at the path, if any."""
 
     chain: tuple[int, ...]
     missing: list[str]
@@ -56,8 +53,7 @@ class ResolvedPath(NamedTuple):
 
 
 class Tree:
-    """The present tree, which commands read and change. ``meta``: the state machine's counters, shared with all of its
-    parts."""
+    """The current tree, which commands read and change. ``meta``: the counters shared by the whole state machine."""
 
     def __init__(
         self, db: Database, meta: Meta, rows: NewRows, uploads: Uploads, contents: Contents, quotas: Quotas
@@ -68,12 +64,12 @@ class Tree:
         self.contents = contents
         self.quotas = quotas
         self._uploads = uploads
-        self.copied = 0  # how many files, directories and pieces of files the present command has copied
+        self.copied = 0  # files, directories and pieces that the current command has copied
         self.is_replicating = False  # during a replicator's transaction, whose files are exact copies
-        self._directories: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it; a cache
+        self._directories: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it
 
     def clear_cache(self) -> None:
-        """Empty the cache, as a directory was moved or removed, or commands are undone."""
+        """Invalidate the cache after a directory was moved or removed, or after a rollback."""
         self._directories.clear()
 
     def make_directory(self, command: MakeDirectory) -> Result:
@@ -99,13 +95,13 @@ class Tree:
         parent, name = paths.split(command.path)
         chain = self._directories.get(parent)
         if chain is None or command.sources or (chain[-1], name) in self._rows.names:
-            self._rows.insert()  # the command reads some of those that wait
+            self._rows.insert()  # the command may read rows that are still buffered
         elif self._rows.ahead.lookup(parent, chain[-1], name) is None and self._needs_no_check(command):
             return self._add_file(command, chain, name)
         return self.commit(command, self.check_commit(command), self.take_content(command))
 
     def check_commit(self, command: CommitFile) -> ResolvedPath:
-        """Refuse a new version that the tree does not allow; return where its file is or will be."""
+        """Validate a write against the current tree, and return its resolved path."""
         _refuse_root(command.path)
         resolved = self.resolve(command.path, command.parents)
         old = resolved.present
@@ -124,7 +120,7 @@ class Tree:
         return resolved
 
     def commit(self, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
-        """Make a new version that was checked, with this content."""
+        """Store a new version with this content; the command must have passed ``check_commit``."""
         old, revision = resolved.present, self.meta.next_revision()
         metadata = self.metadata_after(command.metadata, command.content_type, old)
         new = Version(
@@ -141,7 +137,7 @@ class Tree:
         return Result(resolved.done, revision, namespace.to_stat(command.path, new))
 
     def metadata_after(self, given: dict[str, str], content_type: str | None, old: Version | None) -> dict[str, str]:
-        """Return the metadata of a file that is written over ``old``. Refuses if what it inherits does not fit."""
+        """Return the metadata of a file written over ``old``. Reject it if the inherited keys exceed the limits."""
         if self.meta.version < OWNERSHIP_SINCE or self.is_replicating:
             return given
         metadata = after_write(given, content_type, old)
@@ -153,7 +149,7 @@ class Tree:
         return metadata
 
     def copied_over(self, original: Version, old: Version | None) -> Version:
-        """Return ``original`` with what its copy inherits from the file ``old``; the same object if that is nothing."""
+        """Return ``original`` with the metadata that a copy over ``old`` inherits; the same object if there is none."""
         if old is None or old.is_directory:
             return original
         given = namespace.decode_metadata(original.metadata)[0]
@@ -161,12 +157,11 @@ class Tree:
         return original if metadata == given else original._replace(metadata=namespace.encode_metadata(metadata))
 
     def _needs_no_check(self, command: CommitFile) -> bool:
-        """Return True if a new file with right content can be made in any case."""
+        """Return True if creating the file cannot fail, given valid content and an unused name."""
         return command.data is not None and command.if_match is None and not self.quotas.exist
 
     def _add_file(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
-        """Add a new file to an existing directory, as most commands do. The end of ``commit_file`` does the same, and
-        much more slowly."""
+        """Create a file in an existing directory: the fast path of ``commit_file`` for the most common case."""
         meta, now, size = self.meta, self.meta.clock_ms, command.size
         revision, inode, content_type = meta.next_revision(), meta.next_inode(), command.content_type
         kept = command.metadata and self.metadata_after(command.metadata, content_type, None)
@@ -179,7 +174,7 @@ class Tree:
         return Result(Code.CREATED, revision, stat)
 
     def _check_source(self, source: Source) -> None:
-        """Refuse if a file from which the new one was composed has changed."""
+        """Reject the command if a file from which the new file was composed has changed."""
         check_path(source.path, self.meta.rules)
         present = namespace.find(self.db, source.path)
         if present is None or present.rev_from != source.revision:
@@ -188,7 +183,6 @@ class Tree:
             )
 
     def check_content(self, command: CommitFile | Append) -> None:
-        """Refuse bytes, a size or a content type that a file cannot have."""
         rules = self.meta.rules
         check_range("size", command.size, 0, rules.file_bytes_max)
         check_content_type(command.content_type, rules)
@@ -200,14 +194,14 @@ class Tree:
                 raise Refused(Code.INVALID, f"inline content has {len(command.data)} bytes, not {command.size}")
 
     def take_content(self, command: CommitFile | Append) -> int:
-        """Return the id of a content with the command's bytes, which no version has yet. Ends the command's upload."""
+        """Return the id of a new content with the command's data, closing the command's upload if it has one."""
         if command.upload is not None:
             return self._uploads.finish(command.upload)
         assert command.data is not None
         return self.add_content(command.data)
 
     def add_content(self, data: bytes) -> int:
-        """Return the id of a new small content."""
+        """Store a small content and return its id."""
         content = self.meta.next_content()
         self._rows.add("content", (content, self.contents.packs.add(content, data)))
         return content
@@ -267,8 +261,7 @@ class Tree:
         return Result(Code.OK, new.rev_from, namespace.to_stat(command.path, new))
 
     def resolve(self, path: str, parents: bool) -> ResolvedPath:
-        """Find out where ``path`` (not the root) is or would be. Refuses a path below a file, and without ``parents`` a
-        path below a missing directory."""
+        """Look up a non-root path. Reject it if an ancestor is a file or, without ``parents``, is missing."""
         parent, name = paths.split(path)
         chain = self._directories.get(parent)
         missing: list[str] = []
@@ -301,20 +294,19 @@ class Tree:
         return tuple(chain), missing
 
     def check_room(self, path: str, resolved: ResolvedPath, amount: Amount, source: ResolvedPath | None = None) -> None:
-        """Refuse if a quota does not allow to put ``amount`` at a path, in place of what is there. ``source``: the path
-        from which it is moved, None if it is new."""
+        """Reject the command if replacing the entry at ``path`` with ``amount`` would exceed a quota. ``source``: the
+        path from which the data is moved, if any."""
         replaced = NOTHING if resolved.present is None else self.quotas.of(resolved.present)
         self.quotas.check(path, resolved.chain, amount.minus(replaced), () if source is None else source.chain)
 
     def make_parents(self, resolved: ResolvedPath, revision: int) -> tuple[int, ...]:
-        """Make the missing directories above a path; return the inodes from the root to its parent."""
+        """Create the missing ancestors of a path, and return the inodes from the root to its parent."""
         chain = resolved.chain
         for name in resolved.missing:
             chain = (*chain, self.add_directory(chain[-1], name, revision).inode)
         return chain
 
     def add_directory(self, parent: int, name: str, revision: int, metadata: bytes | None = None) -> Version:
-        """Add a new directory to the directory ``parent``."""
         now = self.meta.clock_ms
         made = Version(self.meta.next_inode(), revision, 0, now, now, None, None, metadata)
         namespace.add_version(self.db, made)
@@ -322,14 +314,14 @@ class Tree:
         return made
 
     def count_copied(self, number: int, refusal: str) -> None:
-        """Count ``number`` more copied entries. Refuses, with the text ``refusal``, if the command copies too many:
-        every node has to do that in a single transaction."""
+        """Count copied entries, and reject the command with the message ``rejection`` if there are too many: every node
+        must apply the command in a single transaction."""
         self.copied += number
         if self.copied > self.meta.rules.copy_entries_max:
             raise Refused(Code.INVALID, refusal)
 
     def put_version(self, resolved: ResolvedPath, new: Version, revision: int) -> None:
-        """Give the file at a path its new version, or add a new file."""
+        """Store a new version of the file at a path, creating the file if necessary."""
         if resolved.present is not None:
             self.quotas.add(resolved.chain, Amount(0, new.size - resolved.present.size))
             namespace.replace_version(self.db, new, self.meta.clock_ms)
@@ -341,13 +333,13 @@ class Tree:
         self._rows.names.add((chain[-1], resolved.name))
 
     def add_name(self, resolved: ResolvedPath, new: Version, revision: int) -> None:
-        """Add a name at a path for an inode that has none."""
+        """Link an inode that has no name at the given path."""
         chain = self.make_parents(resolved, revision)
         self.quotas.add(chain, self.quotas.of(new))
         namespace.add_name(self.db, chain[-1], resolved.name, new.inode, revision)
 
     def end_name(self, resolved: ResolvedPath, revision: int, *, moved: bool = False) -> None:
-        """End the name at a path: its file or directory is removed, or ``moved`` to another name."""
+        """Unlink the entry at a path, because it is removed or ``moved`` to another name."""
         assert resolved.present is not None
         self.quotas.add(resolved.chain, NOTHING.minus(self.quotas.of(resolved.present)))
         namespace.end_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
@@ -361,14 +353,13 @@ def _refuse_root(path: str) -> None:
 
 
 def require(path: str, present: Version | None) -> Version:
-    """Refuse if there is nothing at ``path``."""
     if present is None:
         raise Refused(Code.NOT_FOUND, f"{path} does not exist")
     return present
 
 
 def check_match(path: str, present: Version | None, revision: int) -> None:
-    """Refuse unless the file or directory at ``path`` has this ``revision``."""
+    """Reject the command unless the entry at ``path`` has this ``revision``."""
     if present is None:
         raise Refused(Code.PRECONDITION_FAILED, f"{path} does not exist, but revision {revision} was expected")
     if present.rev_from != revision:

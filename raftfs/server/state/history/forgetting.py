@@ -1,14 +1,12 @@
-"""The command ``Forget``: deletes single versions of a file from history, whatever the settings keep, and removals of
-the file.
+"""``Forget``: permanently deletes single versions or removals from a file's history, regardless of retention.
 
-The history of the path does not list them any more. Their rows are deleted as soon as no client can still be reading
-them and no snapshot shows them, and then their bytes are erased (see ``erasure``). A renamed file is still the same
-file, so the versions also disappear from the history of its old path; but a file that is now at another path does not
-change.
+The path's history stops listing them at once. Their rows are deleted as soon as no client can still be reading them and
+no snapshot contains them; then their data is erased (see ``erasure``). A renamed file is still the same file, so the
+versions also disappear from the history of its old path, but a file that is now at another path does not change.
 
-If the present version is forgotten, the newest version that is left becomes the present one again, with its revision,
-times and metadata, as if the forgotten one had never been written. It gets a new inode, so that the history in between
-stays as it was. If the last removal of a file is forgotten, the file comes back in the same way.
+If the current version is forgotten, the newest remaining version becomes current again, with its revision, timestamps
+and metadata, as if the forgotten one had never been written. It gets a new inode, so that the history in between is
+unchanged. Forgetting a file's last removal restores the file in the same way.
 """
 
 from __future__ import annotations
@@ -38,8 +36,8 @@ _WANTED = "inode = :inode AND rev_from IN (SELECT value FROM json_each(:wanted))
 
 
 class _Part(NamedTuple):
-    """A version that a path had during ``stay``, the time in which the path meant the version's inode. ``until``: the
-    revision at which the inode got another version; INTEGER_MAX if it never did."""
+    """A version that a path had during ``binding``, the period in which the path referred to the version's inode.
+    ``until``: the revision at which the inode got its next version; INTEGER_MAX if it never did."""
 
     stay: NameBinding
     version: Version
@@ -56,13 +54,11 @@ class _Part(NamedTuple):
 
     @property
     def end(self) -> int:
-        """The first revision after that at which the path did not have it any more."""
+        """The first revision at which the path no longer had this version."""
         return min(self.stay.until, self.until)
 
 
 class Forgetting:
-    """Carries out ``Forget``."""
-
     def __init__(self, tree: Tree, following: Following) -> None:
         self._tree, self._following = tree, following
         self._db, self._meta = tree.db, tree.meta
@@ -95,7 +91,7 @@ class Forgetting:
         for part in parts:
             if part.revision not in forgotten or part.since >= forgotten[part.revision].until:
                 done[part.revision] = Done(Code.OK, False, part.version.inode, part.version.size, part.revision)
-        # A file that was removed and brought back has the same version in several stays: the last of them counts.
+        # A file that was removed and restored has the same version in several bindings; the last one counts.
         last = {(part.version.inode, part.revision): part for part in reversed(parts)}
         for part in list(last.values()):
             last |= {(part.version.inode, each.revision): each for each in self._same_command_versions(part)}
@@ -103,15 +99,14 @@ class Forgetting:
         return msgspec.structs.replace(result, done=[done[revision] for revision in sorted(done)], detail=detail)
 
     def _resolve(self, path: str) -> ResolvedPath | None:
-        """Resolve the path; None if there is a file above it, so that it cannot exist now."""
+        """Resolve the path; return None if an ancestor is a file, so that the path cannot exist now."""
         try:
             return self._tree.resolve(path, parents=True)
         except Refused:
             return None
 
     def _stays(self, path: str, oldest: int) -> list[NameBinding]:
-        """Return the inodes that the path meant, the newest first, without those that it ceased to mean before the
-        revision ``oldest``."""
+        """Return the path's bindings to inodes, newest first, except those that ended before revision ``oldest``."""
         found: list[NameBinding] = []
         for looked_at, stay in enumerate(name_bindings(self._db, path)):
             if looked_at >= self._meta.rules.undelete_rows_max:
@@ -122,11 +117,8 @@ class Forgetting:
                 found.append(stay)
         return found
 
-    # The present version
-
     def _restore_previous(self, path: str, place: ResolvedPath | None, wanted: frozenset[int], past: Past) -> Result:
-        """If the newest version or removal in the path's history is to be forgotten (``wanted``), make the newest one
-        that is left the present state of the path."""
+        """If the path's newest version or removal is being forgotten, make the newest remaining one current."""
         told = (
             one for one in past.history_of(path) if isinstance(one, Removal) or (isinstance(one, Held) and one.is_file)
         )
@@ -149,7 +141,7 @@ class Forgetting:
         return Result(Code.OK, revision, namespace.to_stat(path, present))
 
     def _restore_version(self, path: str, place: ResolvedPath, old: Held) -> Result:
-        """Make an old version the present one, in a new inode."""
+        """Make an old version current, under a new inode."""
         self._tree.check_room(path, place, Amount(1, old.version.size))
         revision = self._meta.next_revision()
         if place.present is not None:
@@ -162,10 +154,8 @@ class Forgetting:
         add_forgotten(self._db, path, old.revision, old.until, back=revision, since=old.since)
         return Result(place.done, revision, namespace.to_stat(path, again))
 
-    # Old versions
-
     def _parts(self, stay: NameBinding, wanted: frozenset[int]) -> list[_Part]:
-        """Return those of the ``wanted`` versions that the path had during a stay."""
+        """Return the ``requested`` versions that the path had during a binding."""
         rows = self._db.execute(
             f"SELECT {VERSION_COLUMNS}, :never FROM version WHERE {_WANTED} AND rev_from < :until UNION ALL"
             f" SELECT {VERSION_COLUMNS}, rev_to FROM version_past"
@@ -176,13 +166,11 @@ class Forgetting:
         return [_Part(stay, Version(*columns), until) for *columns, until in rows.fetchall()]
 
     def _is_readable(self, part: _Part) -> bool:
-        """Return True if a read at some revision shows the version: a command with several revisions may have replaced
-        it at once."""
+        """Return True if any revision shows the version; the command that wrote it may also have replaced it."""
         return last_shown_before(self._db, part.end) >= part.since
 
     def _same_command_versions(self, part: _Part) -> list[_Part]:
-        """Return the earlier versions that the same command made of the file: they have the same bytes, or were never
-        readable."""
+        """Return the file's earlier versions from the same command: they have the same data, or were never readable."""
         rows = self._db.execute(
             f"SELECT {VERSION_COLUMNS}, rev_to FROM version_past WHERE inode = ? AND rev_from >= ? AND rev_from < ?",
             (part.version.inode, first_with(self._db, part.revision), part.revision),
@@ -190,9 +178,8 @@ class Forgetting:
         return [_Part(part.stay, Version(*columns), until) for *columns, until in rows.fetchall()]
 
     def _forget_versions(self, path: str, parts: Iterable[_Part]) -> str:
-        """Remove the versions from the path's history, and delete them or leave them to pruning; a version that its
-        file took along to another path stays there. Return a text that names a snapshot which still shows one of them,
-        or ""."""
+        """Remove the versions from the path's history, and delete them or leave them to pruning. A version that moved
+        with its file to another path stays there. Return a message about a snapshot that still contains one, or ""."""
         detail = ""
         by_number = self._db.execute("SELECT by_number FROM pruning").fetchone()[0]
         for part in parts:
@@ -205,7 +192,7 @@ class Forgetting:
                 self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, part.revision))
                 self._tree.contents.release(part.version.content)
                 self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (until,))
-            else:  # pruning has not judged it yet, or will do so again when the snapshot is deleted
+            else:  # pruning has not reached it yet, or will rescan it when the snapshot is deleted
                 enqueue(self._db, self._meta, part.version, until)
                 add_forgotten(self._db, path, part.revision, until, inode=inode)
             if keeper is not None and keeper.startswith(HELD):
@@ -219,7 +206,7 @@ class Forgetting:
         return detail
 
     def _snapshot_in(self, since: int, until: int) -> str | None:
-        """Return the name of a snapshot of a revision in [since, until), None if there is none."""
+        """Return the name of a snapshot of a revision in [since, until), if any."""
         row = self._db.execute(
             "SELECT name FROM snapshot WHERE revision >= ? AND revision < ? ORDER BY name GLOB ?, name LIMIT 1",
             (since, until, f"{HELD}*"),
@@ -227,8 +214,8 @@ class Forgetting:
         return None if row is None else row[0]
 
     def _end_removed_file(self, path: str, part: _Part) -> bool:
-        """Move the last version of a removed file to the past: after a removal, it stays among the live rows until it
-        is pruned. Return False if the file was not removed, but moved, and so may still be live."""
+        """Move a removed file's last version to the past tables; otherwise it would stay among the live rows until it
+        is pruned. Return False if the file was moved rather than removed, and so may still be live."""
         stay, directory, above, was_removed = part.stay, ROOT_INODE, list[int](), False
         for name in paths.components(path):
             if was_removed:
@@ -247,7 +234,7 @@ class Forgetting:
         if not was_removed:
             return False
         assert stay.ended_ms is not None, "it has ended"
-        if above:  # it was removed with a directory, which may be brought back, but then without it
+        if above:  # it was removed with a directory, and must not reappear if that directory is restored
             namespace.end_name(self._db, parent, name, stay.until, stay.ended_ms, moved=True)
             self._tree.quotas.add(above, NOTHING.minus(Amount(1, part.version.size)))
         else:

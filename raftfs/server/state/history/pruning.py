@@ -1,18 +1,17 @@
-"""The command ``Prune``: deletes history that the settings do not keep, a limited number of rows each time.
+"""``Prune``: deletes history beyond the retention settings, a bounded number of rows per command.
 
-Past rows (old versions and names) are judged twice, each time in the order of the revisions at which they ended:
+Past rows (old versions and names) are scanned twice, each time in the order of the revisions at which they ended:
 
-- *By age*: rows that ended longer ago than history is kept are deleted. Revisions before ``oldest`` cannot be read any
-  more.
-- *By number*: when a version has ended, the file may have one old version too many. The oldest one is then deleted,
-  even if its revisions can still be read otherwise. From the revision ``whole`` on, no row is missing.
+- *By age*: rows that ended before the retention period are deleted. Revisions before ``oldest`` become unreadable.
+- *By count*: when a version has ended, its file may have one old version too many. The oldest is then deleted, even if
+  the rest of its revisions is still readable. From the revision ``whole`` on, no row is missing.
 
-Versions with different bytes are counted separately from those that differ only in metadata, so that a file whose
-metadata change often keeps its old contents. Rows that a snapshot shows stay, and are judged again when the snapshot is
+Versions with different data are counted separately from those that differ only in metadata, so that frequent metadata
+changes do not push out old contents. Rows that are visible in a snapshot stay, and are rescanned when the snapshot is
 deleted. A forgotten version (see ``forgetting``) is always deleted.
 
-The removal of a directory only ends its name. The rows below it stay live until the name is pruned; then they end, too,
-at the revision at which the directory was removed, and are judged by that.
+Removing a directory only ends its name. The rows below it stay live until that name is pruned; then they end too, as of
+the revision of the removal, and are pruned accordingly.
 """
 
 from __future__ import annotations
@@ -56,11 +55,11 @@ _UNFORGOTTEN = " AND NOT EXISTS (SELECT 1 FROM forgotten WHERE inode = p.inode A
 
 
 _Past = tuple[int, int, int | None, int]
-"""A past version: ``rev_from``, ``rev_to``, ``content``, ``size``."""
+"""(``rev_from``, ``rev_to``, ``content``, ``size``)"""
 
 
 class _Ending(NamedTuple):
-    """A past row: a name if ``name`` is set, with ``parent``, and ``gone`` as in the schema; otherwise a version."""
+    """A row of ``dirent_past`` if ``name`` is set, otherwise of ``version_past``; see ``schema`` for the fields."""
 
     rev_from: int
     rev_to: int
@@ -73,7 +72,7 @@ class _Ending(NamedTuple):
 
 
 class _Cutoffs(NamedTuple):
-    """Times in ms: rows that ended by then are judged by age, or by number."""
+    """Rows that ended by these times are due for pruning by age and by count, respectively."""
 
     age: int
     number: int
@@ -81,13 +80,12 @@ class _Cutoffs(NamedTuple):
 
 def _cutoffs(db: sqlite3.Connection, now_ms: int, rules: Rules) -> _Cutoffs:
     kept_s = load_settings(db, rules)["history_age_s"]
-    # A client that reads at a revision can go on for a while, even if the file changes a hundred times a second.
+    # A read at a revision can continue for a while, even if the file changes a hundred times a second.
     read_s = min(kept_s, rules.history_read_s)
     return _Cutoffs(now_ms - kept_s * 1000, now_ms - read_s * 1000)
 
 
 def is_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
-    """Return True if a Prune at this time would do anything."""
     waiting = (
         "SELECT EXISTS (SELECT 1 FROM content_freed) OR EXISTS (SELECT 1 FROM directory_gone)"
         " OR EXISTS (SELECT 1 FROM snapshot WHERE expires_at_ms <= ?)"
@@ -105,8 +103,8 @@ def is_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
 
 
 def _endings(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_Ending]:
-    """Return past rows that ended after the revision ``after``, in the order in which they ended: about ``limit``, but
-    all of the last revision among them."""
+    """Return about ``limit`` past rows that ended after revision ``after``, in the order in which they ended. The rows
+    of one revision are never split."""
     rows = db.execute(_ENDINGS, {"after": after, "until": INTEGER_MAX, "limit": limit}).fetchall()
     if len(rows) == limit:
         last = rows[-1][1]
@@ -116,8 +114,6 @@ def _endings(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_Ending
 
 
 class Pruning:
-    """Carries out ``Prune``."""
-
     def __init__(
         self, db: sqlite3.Connection, meta: Meta, contents: Contents, snapshots: Snapshots, quotas: Quotas
     ) -> None:
@@ -140,7 +136,7 @@ class Pruning:
 
 
 class _Step:
-    """The work of one command. ``done`` counts the rows that it has processed."""
+    """The work of one ``Prune`` command."""
 
     def __init__(self, db: sqlite3.Connection, version: int, contents: Contents, quotas: Quotas, rules: Rules) -> None:
         self._db, self._version, self._rules = db, version, rules
@@ -154,7 +150,6 @@ class _Step:
 
     @property
     def _rows_left(self) -> int:
-        """The number of rows that this command may still process."""
         return max(0, self._rules.prune_rows_max - self.done)
 
     def store(self) -> None:
@@ -174,7 +169,7 @@ class _Step:
             self.done += delete_unreadable(self._db, self._rows_left)
 
     def free_contents(self) -> None:
-        """Delete chunks and appended bytes of contents that no version refers to."""
+        """Delete the chunk references and appended bytes of contents that no version references."""
         self.done += self._contents.free(self._rows_left)
 
     def empty_directories(self) -> None:
@@ -199,7 +194,7 @@ class _Step:
             self.done += len(children) + 1
 
     def judge_by_age(self, cutoff_ms: int) -> None:
-        """Delete rows that ended by ``cutoff_ms``, unless a snapshot shows them."""
+        """Delete rows that ended by ``cutoff_ms``, unless they are visible in a snapshot."""
         if not self._rows_left:
             return
         for ending in _endings(self._db, self._by_age, self._rows_left):
@@ -212,8 +207,7 @@ class _Step:
             self.done += 1
 
     def judge_by_number(self, cutoff_ms: int, versions: int) -> None:
-        """For each row that ended by ``cutoff_ms``, delete old versions of the same file or name beyond
-        ``versions``."""
+        """For each row that ended by ``cutoff_ms``, keep at most ``versions`` old versions of its file or name."""
         if not self._rows_left:
             return
         for ending in _endings(self._db, self._by_number, self._rows_left):
@@ -228,12 +222,12 @@ class _Step:
             self.done += 1
 
     def _is_in_snapshot(self, rev_from: int, rev_to: int) -> bool:
-        """Return True if there is a snapshot of a revision from ``rev_from`` up to, not including, ``rev_to``."""
+        """Return True if there is a snapshot of a revision in [``rev_from``, ``rev_to``)."""
         at = bisect_left(self._snapshot_revisions, rev_from)
         return at < len(self._snapshot_revisions) and self._snapshot_revisions[at] < rev_to
 
     def _prune_row(self, ending: _Ending) -> None:
-        """Delete a row that is too old, or keep it only for a snapshot."""
+        """Delete an expired row, unless a snapshot needs it."""
         kept = self._is_in_snapshot(ending.rev_from, ending.rev_to)
         if ending.name is None:
             if not kept:
@@ -248,8 +242,7 @@ class _Step:
             self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", row)
 
     def _end_inode(self, inode: int, rev_to: int, ended_ms: int) -> None:
-        """End the last version of a removed inode, which was still live: move it to the past if a snapshot shows it, or
-        delete it."""
+        """End the still-live last version of a removed inode: delete it, or move it to the past for a snapshot."""
         last = namespace.version(self._db, inode)
         self._db.execute("DELETE FROM version WHERE inode = ?", (inode,))
         if self._is_in_snapshot(last.rev_from, rev_to):
@@ -267,8 +260,8 @@ class _Step:
         self._contents.release(content)
 
     def _drop_forgotten(self, ending: _Ending) -> bool:
-        """Delete a version that was forgotten, unless a snapshot still shows it. Returns True if it was deleted; then
-        it does not count for the number."""
+        """Delete a forgotten version, unless a snapshot needs it, and return True if so. A deleted version does not
+        count towards the version limit."""
         if not self._has_forgotten or self._is_in_snapshot(ending.rev_from, ending.rev_to):
             return False
         if not delete_waiting(self._db, ending.inode, ending.rev_from):
@@ -278,7 +271,7 @@ class _Step:
         return True
 
     def _drop_oldest_version(self, newest: _Ending, versions: int) -> None:
-        """Delete past versions of an inode, up to ``newest``, beyond the number ``versions``."""
+        """Delete an inode's past versions, up to ``newest``, that exceed the limit ``versions``."""
         counted = _UNFORGOTTEN if self._has_forgotten else ""
         query = (
             f"SELECT rev_from, rev_to, content, size FROM version_past p WHERE inode = ? AND rev_from <= ?{counted}"
@@ -300,7 +293,7 @@ class _Step:
 
     def _drop_oldest_name(self, newest: _Ending, versions: int) -> None:
         """Delete the oldest file that had this name, up to ``newest``, if there are more than ``versions``. Directories
-        stay until they are too old."""
+        are pruned only by age."""
         counted = _WHOLE if self._version >= FORGOTTEN_SINCE else ""
         row = self._db.execute(
             "SELECT inode, rev_from, rev_to, ended_ms, gone FROM dirent_past d WHERE parent = ? AND name = ?"
@@ -322,9 +315,8 @@ class _Step:
         self._whole = max(self._whole, rev_to)
 
     def _mark_pruned(self, slot: _Ending, rev_from: int, rev_to: int, ended_ms: int) -> None:
-        """Replace a past name by one that means PRUNED_INODE, so that reads at its revisions raise Pruned. If the name
-        before it is such a one already, extend that instead, unless a snapshot lies between them, which must stay
-        readable."""
+        """Bind a past name to PRUNED_INODE, so that reads at its revisions raise Pruned. If the preceding row is
+        already such a tombstone, extend it instead, unless a snapshot between the two must stay readable."""
         place = (slot.parent, slot.name)
         self._db.execute("DELETE FROM dirent_past WHERE parent = ? AND name = ? AND rev_from = ?", (*place, rev_from))
         before = self._db.execute(
@@ -343,9 +335,9 @@ class _Step:
 
 
 def _too_many(rows: list[_Past], versions: int, following: tuple[int | None, int] | None) -> list[_Past]:
-    """Return the past versions of a file that are too many: beyond ``versions`` with the same bytes, and those whose
-    bytes come after ``versions`` other contents. ``rows``: all of them, the newest first. ``following``: content and
-    size of the version after them, whose bytes do not count as old."""
+    """Return the past versions of a file beyond the limits: ``versions`` per distinct content, and ``versions``
+    distinct contents. ``rows``: all past versions, newest first. ``following``: (content, size) of their successor,
+    whose data does not count as an old content."""
     found, beyond = Counter[tuple[int | None, int]](), []
     for row in rows:
         contents = row[2:]

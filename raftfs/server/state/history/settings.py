@@ -1,4 +1,4 @@
-"""Settings of the whole cluster. They are part of the replicated state, so that all nodes use the same values."""
+"""Cluster-wide settings. They are part of the replicated state, so that all nodes use the same values."""
 
 from __future__ import annotations
 
@@ -11,13 +11,12 @@ from raftfs.server.state.storage.schema import Meta
 
 
 def load_settings(db: sqlite3.Connection, rules: Rules) -> dict[str, int]:
-    """Return all settings with their present values."""
     stored = dict(db.execute("SELECT name, value FROM setting").fetchall())
     return {name: stored.get(name, setting.default) for name, setting in rules.settings.items()}
 
 
 class Settings:
-    """Carries out ``SetSettings``, which does not change the tree's revision."""
+    """Applies ``SetSettings``, which does not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db = db
@@ -35,6 +34,6 @@ class Settings:
                 self._db.execute("DELETE FROM setting WHERE name = ?", (name,))
             else:
                 self._db.execute("REPLACE INTO setting VALUES (?, ?)", (name, value))
-        # Fewer versions may be kept now, also of files that do not change again, so pruning has to judge all anew.
+        # The version limit may be lower now, also for files that never change again, so pruning must rescan all rows.
         self._db.execute("UPDATE pruning SET by_number = min(by_number, oldest)")
         return Result(Code.OK, self._meta.revision)

@@ -1,10 +1,9 @@
-"""The command ``Undelete``: brings back a removed file or directory, or an older version.
+"""``Undelete``: restores a removed file or directory, or an older version.
 
-The rows of a file or directory that was removed stay live until they are pruned, so it only gets a name again, whatever
-its size, and is the same as before. Everything else is copied from history, as ``Copy`` does: an older revision, a part
-of a directory that was removed as a whole, or a file that was moved away or has already been brought back. So is
-a file that the client may not change at its old path, as forgetting its versions at the new path would otherwise remove
-them from the history of the old one.
+The rows of a removed entry stay live until they are pruned, so restoring it only adds a name, whatever its size, and
+preserves its identity. Everything else is copied from history, as by ``Copy``: an older revision, part of a directory
+that was removed as a whole, or a file that was moved away or already restored. A file that the client may not change at
+its old path is copied too; otherwise, forgetting its versions at the new path would remove them from the old history.
 """
 
 from __future__ import annotations
@@ -28,8 +27,6 @@ from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
 class Restoring:
-    """Carries out ``Undelete``."""
-
     def __init__(self, tree: Tree, moves: Moves) -> None:
         self._tree, self._moves = tree, moves
         self._db, self._meta = tree.db, tree.meta
@@ -69,8 +66,8 @@ class Restoring:
         return is_permitted(self._db, self._meta.token, "writer", path) and not is_replicated(self._db, path)
 
     def _last_revision(self, path: str) -> int:
-        """Return the last revision at which the path had a file or directory that was removed or replaced since. Raises
-        Pruned, Refused."""
+        """Return the last revision at which the path had an entry that has since been removed or replaced. Raise Pruned
+        if that entry is no longer available, and reject the command if there was none."""
         oldest = self._db.execute("SELECT oldest FROM pruning").fetchone()[0]
         forgotten = load_forgotten(self._db, path) if has_forgotten(self._db) else {}
         is_exact = self._meta.version >= FORGOTTEN_SINCE
@@ -81,19 +78,18 @@ class Restoring:
                 )
             if stay is not None and stay.until != INTEGER_MAX:
                 if is_exact and last_shown_before(self._db, stay.until) < stay.since:
-                    continue  # the same command made and removed it, so no read ever showed it
+                    continue  # one command created and removed it, so it was never visible
                 last = namespace.version_at(self._db, stay.inode, stay.until - 1) if forgotten else None
                 if last is not None and last.rev_from in forgotten and stay.until <= forgotten[last.rev_from].until:
                     raise Pruned("its last version was permanently deleted; specify the revision to restore")
-                # A stay that only a snapshot keeps need not be the last one.
+                # A binding that is retained only for a snapshot is not necessarily the last one.
                 if stay.inode == PRUNED_INODE or stay.until <= oldest:
                     raise Pruned("its last version was pruned from the history; specify the revision to restore")
                 return stay.until - 1
         raise Refused(Code.NOT_FOUND, f"the history contains no deleted file or directory at {path}")
 
     def _place_of_removed(self, path: str, revision: int) -> tuple[int, str, int] | None:
-        """Return the past name (parent, name, rev_from) of a file or directory that was removed right after
-        ``revision``, and whose rows are still live. None if there is none."""
+        """Return (parent, name, rev_from) of an entry removed right after ``revision``, if its rows are still live."""
         parent, name = paths.split(path)
         directory = namespace.find(self._db, parent, revision)
         assert directory is not None, "something was found in it"
@@ -104,7 +100,7 @@ class Restoring:
         return row
 
     def _restore_name(self, found: Version, place: tuple[int, str, int], resolved: ResolvedPath) -> Version:
-        """Give a removed file or directory a name again."""
+        """Link a removed file or directory into the tree again."""
         revision = self._meta.next_revision()
         if resolved.present is not None:
             self._tree.end_name(resolved, revision)

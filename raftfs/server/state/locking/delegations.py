@@ -1,7 +1,7 @@
-"""Delegations: one lease decides all locks of a file by itself, so that these need no entry of the log.
+"""Delegations: one lease manages all locks of a file locally, so that they need no log entries.
 
-Meanwhile the state does not know these locks, so it lets no client lock the file (``locks``). The delegate names them
-when it gives the delegation back. If its lease ends before, they end with it, as all locks do.
+Meanwhile the state does not know these locks, so it lets no client lock the file (see ``locks``). The delegate reports
+its locks when it returns the delegation. If its lease ends first, they end with it, like all locks.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _ALIVE: Final = "SELECT path, token, number, holder FROM delegation JOIN lease U
 
 
 def find_delegation(db: sqlite3.Connection, keys: list[str], now_ms: int) -> Delegation | None:
-    """Return the first delegation under one of these keys (``lock_keys``); None if there is none at ``now_ms``."""
+    """Return the first delegation under one of these keys (see ``lock_keys``) that is active at ``now_ms``, if any."""
     for key in keys:
         if (row := db.execute(f"{_ALIVE} AND path = ?", (now_ms, key)).fetchone()) is not None:
             return _delegation(*row)
@@ -28,7 +28,7 @@ def find_delegation(db: sqlite3.Connection, keys: list[str], now_ms: int) -> Del
 
 
 def list_delegations(db: sqlite3.Connection, name: str, token: int, now_ms: int) -> list[Delegation]:
-    """Return the delegations of a lease, by key; none if it has ended by the time ``now_ms``."""
+    """Return the delegations of a lease, sorted by key; an empty list if the lease has ended by ``now_ms``."""
     rows = db.execute(f"{_ALIVE} AND name = ? AND token = ? ORDER BY path", (now_ms, name, token))
     return [_delegation(*row) for row in rows]
 

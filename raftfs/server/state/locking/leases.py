@@ -1,11 +1,9 @@
-"""Leases: locks with a time limit and a fencing token, each held by one client at a time.
+"""Leases: time-limited locks with a fencing token, each held by one client at a time.
 
-Each time a lease is acquired, its holder gets a fencing token, a number greater than all earlier ones (Kleppmann, "How
-to do distributed locking", 2016). A command that names a lease is carried out only if its token is that of the present
-holder and the lease has not expired, by the state's time. So a client that was suspended, and does not know that it has
-lost its lease, cannot change anything.
-
-A lease that has expired cannot be renewed, even if no other client has acquired it since.
+Each acquisition yields a fencing token greater than all earlier ones (Kleppmann, "How to do distributed locking",
+2016). A command that names a lease is applied only if it carries the current holder's token and the lease has not
+expired by the state's clock. A client that was suspended and has unknowingly lost its lease thus cannot change
+anything. An expired lease cannot be renewed, even if no other client has acquired it since.
 """
 
 from __future__ import annotations
@@ -22,25 +20,24 @@ from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import Meta
 
 ANOTHER_CLIENT: Final = "another client"
-"""Replaces the holder of a lease for callers that may not read the lease's name."""
+"""Shown instead of a lease's holder to callers that may not read the lease's name."""
 
 _COLUMNS: Final = "name, token, holder, acquired_ms, expires_at_ms"
 
 
 def find_lease(db: sqlite3.Connection, name: str, now_ms: int) -> Lease | None:
-    """Return the lease ``name``; None if it has no holder at the time ``now_ms``."""
+    """Return the lease ``name``; None if it is not held at ``now_ms``."""
     row = db.execute(f"SELECT {_COLUMNS} FROM lease WHERE name = ? AND expires_at_ms > ?", (name, now_ms)).fetchone()
     return None if row is None else Lease(*row)
 
 
 def list_leases(db: sqlite3.Connection, now_ms: int) -> list[Lease]:
-    """Return all leases that have a holder at the time ``now_ms``, by name."""
     rows = db.execute(f"SELECT {_COLUMNS} FROM lease WHERE expires_at_ms > ? ORDER BY name", (now_ms,))
     return [Lease(*row) for row in rows]
 
 
 class Leases:
-    """Carries out the commands for leases, which do not change the tree's revision."""
+    """Applies the lease commands, which do not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db = db
@@ -53,7 +50,7 @@ class Leases:
         )
 
     def check(self, claim: Claim) -> Lease:
-        """Refuse a command whose client does not hold the lease any more; return the lease."""
+        """Return the claimed lease, or reject the command if its client no longer holds the lease."""
         found = find_lease(self._db, claim.name, self._meta.clock_ms)
         if found is None or found.token != claim.token:
             now = (
@@ -68,7 +65,7 @@ class Leases:
         return found
 
     def holder_of(self, token: int) -> str:
-        """Return the holder of the lease with this fencing token, as an error message may show it to the caller."""
+        """Return the holder of the lease with this fencing token, redacted if the caller may not see it."""
         name, holder = self._db.execute("SELECT name, holder FROM lease WHERE token = ?", (token,)).fetchone()
         return str(holder) if is_permitted(self._db, self._meta.token, "reader", name) else ANOTHER_CLIENT
 

@@ -1,7 +1,7 @@
 """The keys under which locks and delegations are stored, in the column ``path`` of their tables.
 
-A lock on a path has that path as its key. Since format 5, a lock can be on a file instead. Its key is ``#INODE``, so it
-follows the file through renames and outlives its name. Both kinds exclude each other while the file is at the path.
+A lock on a path has that path as its key. Since format 5, a lock can be on a file instead, with the key ``#INODE``, so
+that it follows renames and outlives the name. The two kinds conflict with each other while the file is at the path.
 """
 
 from __future__ import annotations

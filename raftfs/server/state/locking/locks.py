@@ -1,8 +1,6 @@
-"""Locks on ranges of a file's bytes, as in POSIX: one writer or many readers. A lock belongs to a lease and ends with
-it, so that a program that has died leaves no lock behind.
-
-The locks are advisory: clients that do not ask for them can read and write the file. There need not even be a file.
-"""
+"""Advisory POSIX-style byte-range locks: one writer or many readers. A lock belongs to a lease and ends with it, so
+that a crashed program leaves no lock behind. Clients that do not request locks can still read and write the file, which
+need not even exist."""
 
 from __future__ import annotations
 
@@ -27,13 +25,13 @@ _ALIVE: Final = "FROM lock JOIN lease ON lease.token = lock.token AND expires_at
 
 
 def list_locks(db: sqlite3.Connection, keys: list[str], now_ms: int) -> list[Lock]:
-    """Return the locks under these keys (``lock_keys``) whose leases have not expired at ``now_ms``, by position."""
+    """Return the locks under these keys (see ``lock_keys``) whose leases are held at ``now_ms``, sorted by offset."""
     rows = (row for key in keys for row in db.execute(f"SELECT {_COLUMNS} {_ALIVE}", {"path": key, "now": now_ms}))
     return sorted((Lock(*row) for row in rows), key=lambda lock: (lock.start, lock.token, lock.owner))
 
 
 class Locks:
-    """Carries out ``LockSet``, ``Delegate`` and ``GiveBack``, which do not change the tree's revision."""
+    """Applies the commands for locks and delegations, which do not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta, leases: Leases) -> None:
         self._db, self._meta, self._leases = db, meta, leases
@@ -123,7 +121,7 @@ class Locks:
         return Refused(Code.LEASE_HELD, f"{holder} has locked bytes {lock.start} to {lock.stop} of {path}")
 
     def _drop_ended(self, table: str) -> None:
-        """Delete the rows whose leases have ended."""
+        """Delete the rows whose leases have expired or were released."""
         self._db.execute(
             f"DELETE FROM {table} WHERE token NOT IN (SELECT token FROM lease WHERE expires_at_ms > ?)",
             (self._meta.clock_ms,),

@@ -1,4 +1,4 @@
-"""Shares in the state: what they open, and when they end."""
+"""Shares in the state machine: which paths they expose, and when they end."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who is let in is part of the state, and what is done on behalf of somebody counts only as long as he is."""
+"""Tokens are part of the state, and a command is applied only while its token is valid."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_a_token_ends_by_the_clock_of_the_state(driver: Driver) -> None:
     assert token.expires_at_ms == 11_000
     assert driver.do(MakeDirectory("/a"), token=token.id, at_ms=10_999).code is Code.CREATED
     assert driver.do(MakeDirectory("/b"), token=token.id, at_ms=11_000).code is Code.NOT_ALLOWED
-    # Its name and its digest are free then, and it goes when another one is made.
+    # Its name and digest are then free, and it is deleted when another token is created.
     driver.do(TokenCreate("other", WRITER, DIGEST), at_ms=11_001)
     assert [one.name for one in driver.reader.tokens()] == ["other"]
 

@@ -1,4 +1,4 @@
-"""The table that says which members hold which chunks."""
+"""The placement table, which assigns chunks to members."""
 
 from __future__ import annotations
 
@@ -62,11 +62,11 @@ def test_a_table_by_which_chunks_could_get_lost_is_refused(driver: Driver, comma
 
 
 def test_the_log_refers_to_a_chunk_only_if_enough_members_that_stay_hold_it(driver: Driver) -> None:
-    assert _add_chunk(driver).code is Code.OK  # without a table, the leader alone judges
+    assert _add_chunk(driver).code is Code.OK  # without a table, only the leader checks
     assert driver.do(Place(0, 3, SLOTS, ["e"])).code is Code.OK
     for held_by in ([], ["a"], ["a", "a"], ["b", "e"]):
         assert _add_chunk(driver, *held_by).code is Code.PRECONDITION_FAILED
-    assert _add_chunk(driver, "a", "b").code is Code.OK  # a is no holder of this slot, and stands in for one
+    assert _add_chunk(driver, "a", "b").code is Code.OK  # a does not own this slot, but stands in for an owner
 
 
 def test_an_older_format_has_no_table(tmp_path: Path) -> None:

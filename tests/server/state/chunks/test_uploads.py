@@ -1,4 +1,4 @@
-"""Uploads, and which chunks are held."""
+"""Uploads and chunk reference counts."""
 
 from __future__ import annotations
 

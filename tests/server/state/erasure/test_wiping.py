@@ -1,4 +1,4 @@
-"""Wiping removes deleted bytes from the database, its write-ahead log and the packs, and harms nothing else."""
+"""Wiping removes deleted bytes from the database, its write-ahead log and the packs, and leaves live data intact."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def holders(folder: Path) -> set[str]:
 
 
 def fill(driver: Driver, sizes: list[int], count: int = 300) -> dict[str, bytes]:
-    """Write files of which every other one is a secret, and forget those. Return the others."""
+    """Write files, half of which contain the secret, and forget that half. Return the other files."""
     chance, kept, secrets = random.Random(1), {}, {}
     driver.do(SetSettings({"history_age_s": 0}))
     for number in range(count):
@@ -55,7 +55,7 @@ def assert_intact(path: Path, kept: dict[str, bytes]) -> None:
 
 @pytest.mark.parametrize("secure_delete", ["ON", "OFF"])
 def test_rows_free_pages_the_log_and_packs_are_wiped(tmp_path: Path, secure_delete: str) -> None:
-    """OFF: as older releases deleted, with some builds of SQLite."""
+    """OFF is how older releases deleted rows with some builds of SQLite."""
     with Driver(tmp_path / "state.db", with_usual_packs) as driver:
         with driver.machine.local_transaction() as (db, _):
             db.execute(f"PRAGMA secure_delete = {secure_delete}")

@@ -1,4 +1,4 @@
-"""Appending: what is refused, what versions share, and what becomes of small appends."""
+"""Appends: rejections, sharing of data between versions, and compaction of small appends."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def test_chunks_and_bytes_follow_each_other_in_one_file(driver: Driver) -> None:
 
 
 def test_a_line_costs_the_same_in_a_long_file(driver: Driver) -> None:
-    """What is written for an append, in rows, whatever the file holds already."""
+    """The cost is measured in rows written."""
     costs = []
     driver.do(Append("/f", 100_000, upload=upload(driver, *(chunk(number) for number in range(1_000)))))
     for path in ("/new", "/f"):
@@ -127,7 +127,7 @@ def test_a_copy_that_is_outgrown_goes_its_own_way(driver: Driver) -> None:
 
 @pytest.fixture
 def sealed(driver: Driver) -> Driver:
-    """Revision 1: 3 bytes, 2: 6 bytes, 3: 9 bytes; the first 6 are a chunk by now."""
+    """A file of 3, 6 and 9 bytes at revisions 1, 2 and 3, whose first 6 bytes are compacted into a chunk."""
     for data in (b"abc", b"def", b"ghi"):
         append(driver, "/f", data)
     found = driver.reader.inline_run(driver.stat("/f").inode, 6)

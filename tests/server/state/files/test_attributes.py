@@ -1,4 +1,4 @@
-"""Which attributes follow a file's contents and which stay with the file, as the state machine decides it."""
+"""Which file attributes the state machine preserves or drops when contents change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Making directories, committing files, removing, and metadata: what they do and every refusal."""
+"""Creating directories, committing files, removing entries and setting metadata: effects and rejections."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_empty_file_is_a_file(driver: Driver) -> None:
 
 
 def test_names_are_bytes_to_the_machine(driver: Driver) -> None:
-    """Case, accents and normal forms of Unicode make different names; the order is that of the UTF-8 bytes."""
+    """Names that differ in case, accents or Unicode normalization are distinct, and sort by their UTF-8 bytes."""
     names = ["A", "a", "\u00e9", "e\u0301", "\U0001f600", "\uffff", "~", " ", "%", "a\nb"]
     for name in names:
         assert driver.put(f"/{name}", name.encode()).code is Code.CREATED
@@ -283,7 +283,7 @@ def test_metadata_that_changes_nothing_leaves_the_revision(tree: Driver) -> None
 
 
 def test_times_end_with_the_next_change(tree: Driver) -> None:
-    """What clients keep of them says nothing of bytes that somebody else has appended, or of other metadata."""
+    """A client's stored timestamps do not describe a later append or metadata change by another client."""
     tree.do(SetMetadata("/file", {"ctime": "5", "mtime": "4", "a": "1"}))
     tree.do(SetMetadata("/file", {"a": "1"}))  # no change
     assert tree.stat("/file").metadata == {"ctime": "5", "mtime": "4", "a": "1"}

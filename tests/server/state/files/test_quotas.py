@@ -1,4 +1,4 @@
-"""Quotas: what is refused, and what it costs to count. That the counts are exact, ``test_model`` shows."""
+"""Quotas: rejections and the cost of accounting. ``test_model`` checks that the counts are exact."""
 
 from __future__ import annotations
 
@@ -94,7 +94,6 @@ def test_all_that_are_set_are_listed_where_they_are(driver: Driver) -> None:
 
 
 def test_a_transaction_that_is_refused_counts_nothing(driver: Driver) -> None:
-    """Also beside others in its entry."""
     driver.do(MakeDirectory("/d"))
     driver.do(SetQuota("/d", files=3))
     files = [CommitFile(f"/d/{number}", 1, data=b"x") for number in range(4)]

@@ -1,4 +1,4 @@
-"""Rename and copy: what they do and every refusal."""
+"""Rename and copy: effects and rejections."""
 
 from __future__ import annotations
 
@@ -164,7 +164,7 @@ def test_directory_is_copied(tree: Driver) -> None:
 
 
 def test_copied_files_have_revisions_of_their_own(tree: Driver) -> None:
-    """Otherwise two of them could change places under one ETag."""
+    """Otherwise two of them could be swapped without changing the ETag."""
     tree.do(Copy("/d", "/copy"))
     tree.do(Copy("/copy", "/e", replace=True))
     revisions = [stat.revision for stat in tree.all_entries("/") if not stat.is_directory]

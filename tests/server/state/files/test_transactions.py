@@ -1,4 +1,4 @@
-"""Transactions: all or nothing, and no revision that shows half of one."""
+"""Transactions are atomic, and no revision exposes part of one."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_one_refusal_undoes_all(driver: Driver, name: str) -> None:
     result = driver.refused(Transaction([], [*first, wrong, file("/never")]), code)
     assert result.detail.startswith("do[3]: ")
     assert not result.done
-    # What was cached on the way, and the counters, must be as before, too.
+    # Caches and counters must be rolled back too.
     assert driver.put("/d/y", b"y").code is Code.CREATED
     driver.refused(file("/new/b"), Code.NOT_FOUND)
     driver.reopen()

@@ -1,4 +1,4 @@
-"""Forgetting single versions and removals: what history tells, what comes back, and when the bytes go."""
+"""Forgetting versions and removals: the resulting history, what is restored, and when the data is deleted."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ READ_MS = limits.HISTORY_READ_S * 1000
 
 
 def told(driver: Driver, path: str) -> list[int]:
-    """Of a path, newest first: the revisions of versions, and those of removals with a minus."""
+    """Return the revisions of a path's versions and, negated, of its removals, newest first."""
     folder, _, name = path.rpartition("/")
     page = driver.reader.key_history(folder or "/", limit=1_000, prefix=name)
     found = [(one.since, one.stat.revision) for one in page.entries if one.stat.path == path]
@@ -47,7 +47,7 @@ def told(driver: Driver, path: str) -> list[int]:
 
 
 def versions(driver: Driver, path: str = "/f", count: int = 3) -> list[int]:
-    """Revisions of new versions, whose bytes are their numbers."""
+    """Write versions with the contents 1, 2, ..., and return their revisions."""
     return [driver.put(path, b"%d" % number, parents=True).revision for number in range(1, count + 1)]
 
 
@@ -91,7 +91,7 @@ def test_without_a_removal_what_was_removed_is_back(driver: Driver) -> None:
 
 
 def test_removals_in_the_middle_and_several_in_a_row(driver: Driver) -> None:
-    """A file that comes and goes with one command leaves a removal, as S3 has one for each DELETE."""
+    """A file that one command creates and removes still leaves a removal, as each S3 DELETE leaves a delete marker."""
     first = driver.put("/f", b"1").revision
     ends = [driver.do(Remove("/f")).revision]
     ends.append(driver.do(Transaction([], [CommitFile("/f", 0, data=b""), Remove("/f")])).revision)
@@ -151,7 +151,6 @@ def test_what_a_snapshot_shows_goes_with_it(driver: Driver) -> None:
 
 
 def test_older_versions_outlast_many_that_are_forgotten(driver: Driver) -> None:
-    """Settings keep 20 old versions, and none of these is one."""
     first, second = versions(driver, count=2)
     for _ in range(limits.HISTORY_VERSIONS_DEFAULT + 5):
         assert forget(driver, "/f", driver.put("/f", b"wrong").revision) is Code.REPLACED
@@ -196,7 +195,7 @@ def test_refusals(driver: Driver) -> None:
 
 
 def test_another_key_in_the_way_is_left_alone(driver: Driver) -> None:
-    """What was removed cannot come back where there is a directory now, or a file above it."""
+    """A removed file is not restored if its path is now a directory, or an ancestor is now a file."""
     for old, new in (("/a", "/a/b"), ("/c/d", "/c")):
         driver.put(old, b"1", parents=True)
         removed = driver.do(Remove(old)).revision

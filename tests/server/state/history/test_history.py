@@ -1,4 +1,4 @@
-"""History, undelete, snapshots and retention: each rule by itself."""
+"""History, undelete, snapshots and retention, one rule at a time."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ DAY_MS = 24 * 3600 * 1000
 
 
 def prune_all(driver: Driver, after_ms: int = 0) -> int:
-    """Let time pass, and take as many steps as there is work. Returns how many those were."""
+    """Advance the clock, prune until nothing is due, and return the number of steps."""
     driver.now_ms += after_ms
     steps = 0
     while driver.reader.prune_is_due(driver.now_ms + 1):
@@ -46,7 +46,7 @@ def prune_all(driver: Driver, after_ms: int = 0) -> int:
 
 
 def past(driver: Driver, path: str) -> list[tuple[int, int, int | None, bool]]:
-    """(size, since, until, removed) of each version."""
+    """Return (size, since, until, removed) of each version."""
     page = driver.reader.history(path, limit=100)
     assert page.next is None
     return [(entry.stat.size, entry.since, entry.until, entry.removed) for entry in page.entries]
@@ -217,7 +217,7 @@ def test_undelete_refuses(driver: Driver) -> None:
 def test_old_history_goes(driver: Driver) -> None:
     driver.put("/f", b"1")
     driver.put("/f", b"2")
-    assert prune_all(driver, 29 * DAY_MS) == 1  # looked through by number
+    assert prune_all(driver, 29 * DAY_MS) == 1  # the scan by count
     assert driver.read("/f", 1) == b"1"
     assert prune_all(driver, DAY_MS) == 1
     with pytest.raises(Pruned, match="revision 1 was pruned; the history is complete from revision 2 on"):
@@ -235,12 +235,12 @@ def test_only_so_many_versions_stay(driver: Driver) -> None:
         driver.put("/f", str(number).encode())
         driver.put("/g", b"")
         driver.do(Remove("/g"))
-    assert prune_all(driver) == 0  # somebody may be reading
+    assert prune_all(driver) == 0  # a client may still be reading
     prune_all(driver, limits.HISTORY_READ_S * 1000)
     assert [entry[1] for entry in past(driver, "/f")] == [28, 25, 22, 19]
     assert [entry[1] for entry in past(driver, "/g")] == [29, 26, 23]
     assert driver.reader.oldest_whole() == 21
-    for path in ("/f", "/g"):  # whether anything was there is not known any more
+    for path in ("/f", "/g"):  # it is no longer known whether the path existed
         with pytest.raises(Pruned):
             driver.reader.stat(path, 17)
     with pytest.raises(Pruned):
@@ -264,7 +264,7 @@ def test_undelete_does_not_pass_over_a_pruned_directory(driver: Driver) -> None:
     driver.do(Remove("/d", recursive=True))
     driver.put("/e/f", b"last", parents=True)
     driver.do(Rename("/e", "/d"))
-    driver.do(Rename("/d", "/e"))  # and with it goes /d/f
+    driver.do(Rename("/d", "/e"))  # this removes /d/f too
     driver.do(SetSettings({"history_versions": 1}))
     driver.put("/d", b"")
     driver.do(Remove("/d"))
@@ -286,7 +286,7 @@ def test_what_a_snapshot_shows_stays_until_it_goes(driver: Driver) -> None:
     assert driver.names("/", revision=1) == ["/d", "/d/f"]
     assert driver.read("/d/f", 1) == b"1"
     assert driver.do(Undelete("/d", revision=1)).code is Code.CREATED
-    driver.refused(Undelete("/d", target="/e"), Code.PRUNED)  # what was there last had more in it
+    driver.refused(Undelete("/d", target="/e"), Code.PRUNED)  # its last state had more entries than the snapshot
     assert driver.do(SnapshotDelete("before")).code is Code.OK
     prune_all(driver, 31 * DAY_MS)
     with pytest.raises(Pruned):

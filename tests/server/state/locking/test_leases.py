@@ -1,4 +1,4 @@
-"""Leases: whatever clocks do and however long a client sleeps, only the last holder of a lease can work under it."""
+"""Leases: despite clock steps and suspended clients, only the latest holder of a lease can write under it."""
 
 from __future__ import annotations
 
@@ -37,7 +37,6 @@ def take(driver: Driver, name: str = "/job", holder: str = "me") -> Lease:
 
 
 def under(driver: Driver, lease: Lease, command: Command | None = None, key: str | None = None) -> Result:
-    """Do something under a lease."""
     command = command or CommitFile("/f", 1, data=b"1")
     envelope = Envelope(command, driver.now_ms, key, b"f" if key else b"", lease=Claim(lease.name, lease.token))
     (result,) = driver.entry(encode(envelope))
@@ -46,7 +45,7 @@ def under(driver: Driver, lease: Lease, command: Command | None = None, key: str
 
 def test_one_at_a_time_has_it(driver: Driver) -> None:
     first = take(driver)
-    held = driver.refused(LeaseAcquire("/job", "me", TTL_MS), Code.LEASE_HELD)  # a name is no proof
+    held = driver.refused(LeaseAcquire("/job", "me", TTL_MS), Code.LEASE_HELD)  # the holder's name proves nothing
     assert "me holds the lease /job, which expires in 1.0 s" in held.detail
     other = take(driver, "/other")
     assert driver.reader.leases(driver.now_ms) == [first, other]
@@ -101,13 +100,14 @@ def test_what_cannot_be_a_lease(driver: Driver) -> None:
 
 @dataclass
 class Life:
-    """Clients that take a lease, sleep, and believe that they have it; leaders whose clocks jump both ways."""
+    """Random clients that acquire a lease, pause, and assume that they still hold it, while the clock steps both
+    ways."""
 
     driver: Driver
     chance: random.Random
     believed: dict[str, Lease] = field(default_factory=dict)
     tokens: list[int] = field(default_factory=list)
-    newest: dict[str, int] = field(default_factory=dict)  # the last token that was given for each name
+    newest: dict[str, int] = field(default_factory=dict)  # the last token issued for each name
     clock_ms: int = 0
     ends_ms: dict[str, int] = field(default_factory=dict)
     done: int = 0
@@ -174,7 +174,7 @@ def give_tokens_again(machine: StateMachine) -> None:
 
 
 def believe_the_clock_of_the_command(machine: StateMachine) -> None:
-    """Time goes back with the clock of another leader."""
+    """Let the state's time go backwards with a new leader's clock."""
     right = machine._check_token_and_key
 
     def admit(envelope: Envelope) -> Result | None:

@@ -1,4 +1,4 @@
-"""Locks on ranges of a file: one writer or many readers, for as long as their lease lasts."""
+"""Byte-range locks: one writer or many readers, for as long as their lease lasts."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def test_refusals(driver: Driver, wrong: dict[str, int | str]) -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_ranges_are_what_a_list_of_bytes_says(driver: Driver, seed: int) -> None:
-    """Beside a plain list: the owner and the kind of the lock on each of 20 bytes."""
+    """The model records the owner and kind of the locks on each of 20 bytes."""
     draw = random.Random(seed)
     owners = [(claim, owner) for claim in (lease(driver), lease(driver, "/other")) for owner in (1, 2)]
     model: dict[int, dict[tuple[str, int], str]] = {place: {} for place in range(20)}

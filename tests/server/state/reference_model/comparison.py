@@ -1,5 +1,5 @@
-"""The machine and a plain dict side by side, given the same random commands: results, every path and every revision
-must agree, and pruning must leave what it has to, and nothing else."""
+"""Model-based testing: the state machine and a dict-based model get the same random commands. Results, paths and
+revisions must all agree, and pruning must retain exactly what is required."""
 
 from __future__ import annotations
 
@@ -168,7 +168,7 @@ def in_small_steps(path: Path) -> StateMachine:
 
 
 class Comparison(RuleBasedStateMachine):
-    """Machine and model side by side."""
+    """Runs the state machine and the model side by side."""
 
     open_machine: ClassVar[Callable[[Path], StateMachine]] = in_small_steps
 
@@ -189,7 +189,7 @@ class Comparison(RuleBasedStateMachine):
             self.close()
 
     def end(self) -> None:
-        """Look at all of history, and then prune all of it."""
+        """Compare the whole history, and then prune all of it."""
         self.compare_history()
         self.prune(500_000, whole=True)
         self.compare_history()
@@ -210,7 +210,7 @@ class Comparison(RuleBasedStateMachine):
         for envelope, result in zip(batch, results, strict=True):
             self.model.next_upload = result.upload.id if result.upload else 0
             self.compare_result(result, self.model.apply(envelope, result))
-        self.see_what_is_left()  # an old version that was forgotten may go at once
+        self.see_what_is_left()  # a forgotten old version may be deleted at once
         for mirror in self.mirrors:
             mirror.follow(self.driver.reader)
             mirror.compare(self.model.tree)
@@ -220,7 +220,7 @@ class Comparison(RuleBasedStateMachine):
             "SELECT oldest, whole FROM pruning"
         ).fetchone()
 
-    # Rules that pick what is there, so that long sequences of commands succeed.
+    # Rules that pick existing entries, so that long sequences of commands succeed.
 
     def one(self, command: Command, key: str | None = None) -> None:
         self.entry([Envelope(command, self.model.now_ms + 1, key, b"f" if key else b"")])
@@ -269,7 +269,7 @@ class Comparison(RuleBasedStateMachine):
     @precondition(lambda self: self.files)
     @rule(number=picks, to=paths, data=st.binary(min_size=1, max_size=8))
     def outgrow(self, number: int, to: str, data: bytes) -> None:
-        """Two files begin with the same bytes and go on with others."""
+        """Copy a file, and then append to the original and the copy in turn."""
         path = self.pick(self.files, number)
         self.one(Copy(path, to, replace=True, parents=True))
         for each in (path, to, path):
@@ -278,7 +278,7 @@ class Comparison(RuleBasedStateMachine):
     @precondition(lambda self: self.files)
     @rule(number=picks, percents=st.sampled_from([50, 100]))
     def seal(self, number: int, percents: int) -> None:
-        """Make a chunk of bytes that are inline, as a leader does when there are many."""
+        """Convert inline bytes to a chunk, as a leader does when they accumulate."""
         stat = self.driver.stat(self.pick(self.files, number))
         found = self.driver.reader.inline_run(stat.inode, stat.size * percents // 100)
         if found is not None:
@@ -289,7 +289,7 @@ class Comparison(RuleBasedStateMachine):
     @precondition(lambda self: self.files and self.model.uploads)
     @rule(number=picks, to=picks, first=picks, also_own=st.booleans())
     def compose(self, number: int, to: int, first: int, also_own: bool) -> None:
-        """Put chunks of a file into an upload, and behind them perhaps those that it has already."""
+        """Copy a chunk of a file into an upload, optionally followed by one of the upload's own chunks."""
         found = self.driver.reader.open(self.pick(self.files, number))
         upload = sorted(self.model.uploads)[to % len(self.model.uploads)]
         ranges, copied = [], ()
@@ -324,7 +324,7 @@ class Comparison(RuleBasedStateMachine):
 
     @rule(number=picks, back=picks, count=st.integers(1, 4))
     def forget(self, number: int, back: int, count: int) -> None:
-        """Some of what history tells of a path, the newest most of the time."""
+        """Forget some entries of a path's history, usually the newest."""
         then = self.model.history[max(0, self.model.revision - back % 10)]
         path = in_order(then)[number % len(then)]
         told = self.model.told(path)[(number % 3 == 0) * (back % 3) :]
@@ -336,7 +336,7 @@ class Comparison(RuleBasedStateMachine):
 
     @rule(wait_ms=waits, whole=st.booleans())
     def prune(self, wait_ms: int, whole: bool) -> None:
-        """One step, or all that is due."""
+        """Run one prune step or, with ``whole``, all that are due."""
         self.model.now_ms += wait_ms
         while True:
             due = self.driver.reader.prune_is_due(self.model.now_ms)
@@ -434,7 +434,7 @@ class Comparison(RuleBasedStateMachine):
 
     @contextmanager
     def allowing_for_pruned(self, revision: int) -> Iterator[None]:
-        """What is read must be right, or refused as pruned if it may be."""
+        """Allow Pruned only for a revision that may have been pruned, and success only for one that may remain."""
         try:
             yield
         except Pruned:
@@ -443,13 +443,13 @@ class Comparison(RuleBasedStateMachine):
             assert revision >= self.model.oldest or self.model.is_kept(revision)
 
     def check_versions(self) -> None:
-        """Each version that a path is said to have had can be read."""
+        """Assert that every version in a path's history can be read."""
         for path in map(joined_path, in_order(self.model.tree)):
             for version in self.driver.reader.history(path, limit=1_000).entries:
                 assert self.driver.stat(path, version.at) == version.stat
 
     def compare_told(self) -> None:
-        """What history tells of all files: nothing that was forgotten, and everything else that was not pruned."""
+        """Assert that the history of all files lists nothing that was forgotten, and everything else not pruned."""
         page = self.driver.reader.key_history("/", limit=10_000)
         assert page.after is None
         versions = [
@@ -500,7 +500,7 @@ class Comparison(RuleBasedStateMachine):
         assert self.unsealed(self.driver.parts(path, revision)) == self.unsealed(node.content), (path, revision)
 
     def unsealed(self, content: Content) -> Content:
-        """What a reader sees: the bytes of chunks whose bytes are known, of the last one perhaps only the first."""
+        """Replace compacted chunks with their bytes, as a reader sees them. The last chunk may be used only in part."""
         known = {ref.digest: data for ref, data in self.sealed.items()}
         return joined(
             *(known[part.digest][: part.length] if not isinstance(part, bytes) and part.digest in known else part

@@ -1,4 +1,4 @@
-"""What the model of the namespace consists of."""
+"""The data types and helpers of the namespace model."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ Content = tuple[bytes | ChunkRef, ...]
 
 @dataclass(frozen=True)
 class Node:
-    """A file (``content``: bytes and chunks in order) or directory (None). An inode must agree with ``identity``.
-    ``contents_rev``: since when a file has its bytes, if not since ``revision``."""
+    """A file (``content``: bytes and chunks in order) or directory (None). Each inode must map to one ``identity``.
+    ``contents_rev``: the revision of the file's data, if it differs from ``revision``."""
 
     identity: int
     revision: int
@@ -38,7 +38,7 @@ class Node:
 
 
 def joined(*parts: bytes | ChunkRef) -> Content:
-    """Parts as a content: bytes that follow each other are one part, and empty ones none."""
+    """Return the parts as a content, merging adjacent bytes and dropping empty ones."""
     content: list[bytes | ChunkRef] = []
     for part in parts:
         if isinstance(part, bytes) and content and isinstance(content[-1], bytes):
@@ -67,8 +67,8 @@ class Upload:
 
 @dataclass(frozen=True)
 class Expected:
-    """What a result must say. ``upload``: id and offset; ``snapshot``: name, revision, and when it expires; ``done``:
-    the same of each operation of a transaction."""
+    """The expected result. ``upload``: id and offset. ``snapshot``: name, revision and expiry time. ``done``: the
+    expected result of each operation of a transaction."""
 
     code: Code
     revision: int
@@ -96,11 +96,11 @@ def in_order(tree: dict[Names, Node]) -> list[Names]:
 
 
 Quotas = dict[int, tuple[int | None, int | None]]
-"""A directory's identity → how many files and bytes it may have."""
+"""A directory's identity → its limits for files and bytes."""
 
 
 def below(tree: dict[Names, Node], names: Names) -> tuple[int, int]:
-    """A file, or the files below a directory: how many, and their bytes."""
+    """Return the number of files and bytes at and below a path."""
     found = [node for path, node in tree.items() if path[: len(names)] == names]
     return sum(not node.is_directory for node in found), sum(node.size for node in found)
 
@@ -108,7 +108,7 @@ def below(tree: dict[Names, Node], names: Names) -> tuple[int, int]:
 def check_room(
     tree: dict[Names, Node], quotas: Quotas, names: Names, more: tuple[int, int], source: Names = ()
 ) -> None:
-    """Whether so much, which comes from ``source``, can take the place of what is there."""
+    """Reject replacing the entry at ``names`` with the usage ``more``, moved from ``source``, if it exceeds a quota."""
     without = {tree[source[:depth]].identity for depth in range(len(source))}
     replaced = below(tree, names)
     for depth in range(len(names)):
@@ -123,7 +123,7 @@ def check_room(
 
 
 def files_in_copying_order(tree: dict[Names, Node], top: Names) -> list[Names]:
-    """The files of a directory by name, then its directories, the last one first."""
+    """Return a directory's files by name, followed by those of its subdirectories, last subdirectory first."""
     if not tree[top].is_directory:
         return [top]
     entries = in_order({path: node for path, node in tree.items() if path[:-1] == top and path != top})

@@ -1,4 +1,4 @@
-"""A copy of a part of the namespace, made of events alone: what an event leaves out, or tells twice, shows in it."""
+"""A mirror of a subtree that is built from events alone, so that it exposes any missing or duplicate event."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _TO_LOOK_AT = ("copied", "restored", "reset")
 
 
 class Mirror:
-    """Of ``prefix`` and all below it, for each path whether it is a directory, and its size."""
+    """Tracks (is a directory, size) for ``prefix`` and every path below it."""
 
     def __init__(self, prefix: str = "/") -> None:
         self.prefix, self.top = prefix, split(prefix)
@@ -19,13 +19,13 @@ class Mirror:
         self.revision = 0
 
     def follow(self, reader: Reader) -> None:
-        """Take what came since."""
+        """Apply the events that have occurred since the last call."""
         while events := reader.events(self.revision):
             for event in events:
                 assert event.since == self.revision < event.revision, "an event is missing, or comes twice"
                 try:
                     self._take(event, reader)
-                except Pruned:  # of what came with a directory: begin with what is there now
+                except Pruned:  # the directory's entries at that revision are pruned: rescan the current tree
                     self._look(self.top, reader)
                     self.revision = reader.applied().revision
                     return
@@ -43,7 +43,7 @@ class Mirror:
     def _take(self, event: Event, reader: Reader) -> None:
         changes = seen_from(event.changes, self.prefix)
         if len(changes) > 1 and any(change.kind in _TO_LOOK_AT and not change.source for change in changes):
-            # What is there at the event's revision shows what came after such a change, too.
+            # A rescan at the event's revision also reflects the event's later changes.
             self._look(self.top, reader, event.revision)
             return
         for change in changes:
@@ -64,7 +64,7 @@ class Mirror:
             self.tree[names] = shape
 
     def _drop(self, names: Names) -> dict[Names, Shape]:
-        """What was there, by the path below it."""
+        """Remove a subtree, and return its entries by relative path."""
         gone = {path: self.tree.pop(path) for path in list(self.tree) if path[: len(names)] == names}
         return {path[len(names) :]: shape for path, shape in gone.items()}
 
@@ -83,7 +83,7 @@ class Mirror:
             self._put(names + below, shape)
 
     def _look(self, names: Names, reader: Reader, revision: int | None = None) -> None:
-        """As a watcher does that cannot know what came with a directory."""
+        """List a subtree, as a watcher must when an event does not include a directory's entries."""
         self._drop(names)
         path = "/" + "/".join(names)
         stat = reader.stat(path, revision)

@@ -1,4 +1,4 @@
-"""What history has to tell of a path, by the model's copies of every revision."""
+"""The expected history of a path, derived from the model's copy of every revision."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
 
 class Told(NamedTuple):
-    """A version of a file, or (``node`` is None) that it was removed. ``revision``: by which it is known; ``since`` and
-    ``until`` (exclusive): when it could be seen."""
+    """A version of a file, or its removal if ``node`` is None. ``revision`` identifies it; it was visible from
+    ``since`` to ``until`` (exclusive)."""
 
     revision: int
     node: Node | None
@@ -24,7 +24,7 @@ class Told(NamedTuple):
 
 
 def tell(history: Sequence[dict[Names, Node]], visible: Collection[int], names: Names) -> list[Told]:
-    """The newest first. ``visible``: the revisions that reads can show."""
+    """Return a path's versions and removals, newest first. ``visible``: the revisions that reads can see."""
     found: list[Told] = []
     since, before = 0, history[0].get(names)
     for revision in range(1, len(history) + 1):
@@ -48,7 +48,7 @@ def _same(one: Node | None, other: Node | None) -> bool:
 
 
 def forget(model: Model, command: Forget) -> Expected:
-    """What ``Forget`` does. Of what may have been pruned, ``model.answer``, the machine's, says what is there."""
+    """Model ``Forget``. For items that may have been pruned, the machine's result (``model.actual``) decides."""
     names = split(command.path)
     if not names:
         raise Refuse(Code.IS_A_DIRECTORY)
@@ -68,7 +68,7 @@ def forget(model: Model, command: Forget) -> Expected:
 
 
 def _ended_with(model: Model, names: Names, last: Node) -> bool:
-    """Whether a file was this at a path when it was removed."""
+    """Return True if the file had this version and this path when it was removed."""
     for tree in reversed(model.history):
         for path, node in tree.items():
             if node.identity == last.identity:
@@ -100,13 +100,13 @@ def _is_about_now(
 
 
 def _restored(model: Model) -> int | None:
-    """The revision of what the machine has brought back."""
+    """Return the revision of the version that the machine has restored, if any."""
     answer = model.answer
     return answer.stat.revision if answer.stat is not None and answer.code in (Code.CREATED, Code.REPLACED) else None
 
 
 def _step_back(model: Model, path: str, present: Node | None, left: Sequence[Told]) -> Expected:
-    """The newest one that is left takes the place of what is there."""
+    """Replace the current entry with the newest remaining item of its history."""
     names, restored, following = split(path), _restored(model), None
     for one in left:
         if model.found is Code.QUOTA_EXCEEDED and one.node is not None:
@@ -117,7 +117,7 @@ def _step_back(model: Model, path: str, present: Node | None, left: Sequence[Tol
             break
     if following is not None and following.node is not None:
         check_room(model.tree, model.quotas, names, (1, following.node.size))
-        model.forgotten[names, following.revision] = model.revision  # it is told once, as what is there now
+        model.forgotten[names, following.revision] = model.revision  # it is listed only once, as the current version
         model.back[names, following.revision] = model.revision + 1, model.places(names, following)
         model.drop(names)
         model.add_parents(names, model.revision + 1)

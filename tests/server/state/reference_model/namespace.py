@@ -1,9 +1,9 @@
-"""The namespace as a plain dict from path to entry, with a copy of the dict for every revision.
+"""A reference model of the namespace: a dict from path to entry, with a copy for every revision.
 
-It is written to be obviously right and slow: a rename rewrites every key, history is a list of dicts. It shares no
-code with the state machine but the commands and codes.
+It is meant to be obviously correct, not fast: a rename rewrites every key, and history is a list of dicts. It shares
+only the commands and result codes with the state machine.
 
-Nothing is ever pruned here. ``oldest`` and ``whole`` are what the machine says is left; ``retention`` checks them.
+The model never prunes. ``oldest`` and ``whole`` are read from the machine, and ``retention`` checks them.
 """
 
 from __future__ import annotations
@@ -64,22 +64,22 @@ class Model:
     snapshots: dict[str, tuple[int, int | None]] = field(default_factory=dict)
     settings: dict[str, int] = field(default_factory=dict)
     quotas: Quotas = field(default_factory=dict)
-    times: list[int] = field(default_factory=list)  # when each revision came
-    jumps: list[range] = field(default_factory=list)  # revisions that came at once: reads at all of them see the last
+    times: list[int] = field(default_factory=list)  # the time of each revision
+    jumps: list[range] = field(default_factory=list)  # revisions of one command: a read at any of them sees the last
     oldest: int = 0
     whole: int = 0
     now_ms: int = 0
     identities: int = 0
-    next_upload: int = 0  # ids of uploads are the machine's business; they have to be new, and are told beforehand
+    next_upload: int = 0  # the machine chooses upload ids; they must be new, and are set here in advance
     last_upload: int = 0
     forgotten: dict[tuple[Names, int], int] = field(default_factory=dict)
-    """path and revision of a version or removal → the last revision up to which it is not told"""
+    """(path, revision) of a version or removal → the last revision up to which history omits it"""
     back: dict[tuple[Names, int], tuple[int, set[int]]] = field(default_factory=dict)
-    """path and revision of a version → since when it is there again, as those after it were forgotten; and since when
-    it had been"""
+    """(path, revision) of a version → the revision at which forgetting its successors made it current again, and the
+    revisions at which it had become current before"""
     ended: set[int] = field(default_factory=set)  # identities of removed files whose last version was forgotten
-    answer: Result = field(default_factory=lambda: Result(Code.OK, 0))  # the machine's, for what may have been pruned
-    copied: tuple[ChunkRef, ...] = ()  # what the next UploadCopy names by ids that are the machine's business, too
+    answer: Result = field(default_factory=lambda: Result(Code.OK, 0))  # the machine's result; see ``apply``
+    copied: tuple[ChunkRef, ...] = ()  # the chunks of the next UploadCopy, whose content ids only the machine knows
 
     def __post_init__(self) -> None:
         self.history.append(dict(self.tree))
@@ -90,7 +90,7 @@ class Model:
         return len(self.history) - 1
 
     def shown(self, revision: int) -> int:
-        """The revision that reads at this one see."""
+        """Return the revision that a read at ``revision`` sees."""
         found = [jump[-1] for jump in self.jumps if revision in jump and revision >= self.oldest]
         return found[0] if found else revision
 
@@ -99,7 +99,7 @@ class Model:
         return self.answer.code
 
     def apply(self, envelope: Envelope, answer: Result) -> Expected:
-        """``answer``: the machine's, for what may have been pruned or not."""
+        """Return the expected result. The machine's ``actual`` result decides where data may have been pruned."""
         self.answer = answer
         self.now_ms = max(self.now_ms, envelope.time_ms)
         key = envelope.key
@@ -146,16 +146,16 @@ class Model:
         return handlers[type(command)](command)
 
     def is_kept(self, revision: int) -> bool:
-        """Whether a whole revision has to be there."""
+        """Return True if the revision must still be completely readable."""
         return revision >= self.whole or any(revision == kept for kept, _ in self.snapshots.values())
 
     @property
     def visible(self) -> set[int]:
-        """The revisions that are there when a command is done."""
+        """The revisions at which a command ended."""
         return {0, *(jump[-1] for jump in self.jumps if jump)}
 
     def was_seen(self, names: Names, node: Node, last: int) -> bool:
-        """Whether a path had this inode at a visible revision, of those that end with this one."""
+        """Return True if the path had this inode at a visible revision of the binding that ends with ``last``."""
         while (there := self.history[last].get(names)) is not None and there.identity == node.identity:
             if last in self.visible:
                 return True
@@ -163,7 +163,7 @@ class Model:
         return False
 
     def told(self, names: Names) -> list[Told]:
-        """What history tells of a path, if nothing was pruned."""
+        """Return the history of a path, assuming that nothing was pruned."""
         return [
             one
             for one in history_model.tell(self.history, self.visible, names)
@@ -171,7 +171,7 @@ class Model:
         ]
 
     def places(self, names: Names, told: Told) -> set[int]:
-        """Since when a path is said to have it. One that is back is where it was before, as long as that is known."""
+        """Return the ``since`` values that history may report. A reinstated version keeps its old one while known."""
         back, before = self.back.get((names, told.revision), (0, set()))
         return {told.since, *before} if back == told.since else {told.since}
 
@@ -180,14 +180,14 @@ class Model:
             return told.revision <= self.whole
         return not any(map(self.is_kept, self.visible.intersection(range(told.since, told.until))))
 
-    # The parts that commands share.
+    # Helpers shared by the commands.
 
     def new_identity(self) -> int:
         self.identities += 1
         return self.identities
 
     def commit(self, count: int = 1) -> int:
-        """End a change: nothing of it is seen at the revisions between, if it takes several."""
+        """Finish a change that takes ``count`` revisions; it becomes visible only at the last."""
         self.history += [self.history[-1]] * (count - 1)
         self.history.append(dict(self.tree))
         self.times += [self.now_ms] * count
@@ -508,12 +508,12 @@ class Model:
         return Expected(code, self.commit(), path_of_target, self.tree[target])
 
     def last_there(self, names: Names) -> int:
-        """The last revision at which something was at a path that was something else at the next one."""
+        """Return the last revision at which the path had an entry that was removed or replaced at the next revision."""
         for revision in range(self.revision - 1, -1, -1):
             node, after = self.history[revision].get(names), self.history[revision + 1].get(names)
             if node is not None and (after is None or after.identity != node.identity):
                 if not self.was_seen(names, node, revision):
-                    continue  # it came and went with one command
+                    continue  # one command created and removed it
                 if revision < self.oldest or (revision < self.whole and self.found in (Code.PRUNED, Code.NOT_FOUND)):
                     raise Refuse(self.found if self.found is Code.NOT_FOUND else Code.PRUNED)
                 if revision <= self.forgotten.get((names, node.revision), -1):
@@ -522,8 +522,8 @@ class Model:
         raise Refuse(Code.NOT_FOUND)
 
     def was_removed(self, names: Names, revision: int) -> bool:
-        """Whether what was at a path ended right after a revision, by itself and for good: it is the same when it comes
-        back, and a copy otherwise."""
+        """Return True if the entry was itself removed right after ``revision``, and never reappeared. Undelete then
+        restores the same entry; otherwise it creates a copy."""
         tree, later = self.history[revision], self.history[revision + 1 :]
         if not later or tree[names].identity in self.ended:
             return False

@@ -1,7 +1,5 @@
-"""Long random lives of a machine beside its model: files come, change, move, go and come back, while history is pruned.
-
-This goes deeper into a life than hypothesis does, which finds the simple cases, and those that no test was written for.
-"""
+"""Long random runs of the state machine and its model: files are created, changed, moved, removed and restored while
+history is pruned. They reach deeper states than hypothesis, which finds the simple and the unanticipated cases."""
 
 from __future__ import annotations
 
@@ -39,13 +37,13 @@ def a_path(chance: random.Random) -> str:
 
 
 def there(life: Comparison, chance: random.Random, revision: int | None = None) -> str:
-    """A path at which something is, or was."""
+    """Return a path that exists now, or existed at ``revision``."""
     tree = life.model.tree if revision is None else life.model.history[revision]
     return "/" + "/".join(chance.choice(sorted(tree)))
 
 
 def changes(life: Comparison, chance: random.Random) -> list[tuple[int, Callable[[], Operation]]]:
-    """What a transaction can consist of, with weights."""
+    """Return (weight, factory) for the operations that a transaction can contain."""
     then = chance.randint(0, life.model.revision)
     data = chance.randbytes(chance.randint(0, 3))
     return [
@@ -62,7 +60,7 @@ def changes(life: Comparison, chance: random.Random) -> list[tuple[int, Callable
 
 
 def something(life: Comparison, chance: random.Random) -> Command:
-    """A command that is likely to do something."""
+    """Return a command that is likely to have an effect."""
     then = chance.randint(0, life.model.revision)
     makers: list[tuple[int, Callable[[], Command]]] = [
         *changes(life, chance),
@@ -84,7 +82,7 @@ def drawn(makers: Sequence[tuple[int, Callable[[], T]]], chance: random.Random) 
 
 
 def live(kind: type[Comparison], seed: int) -> None:
-    """A long life, with a look at all of it now and then, and at its end."""
+    """Run a long random history, and compare all of it periodically and at the end."""
     life = kind()
     try:
         _live(life, random.Random(seed))

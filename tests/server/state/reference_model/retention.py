@@ -1,4 +1,4 @@
-"""What pruning has left: looked up in the tables themselves, by rules that are written here once more."""
+"""Checks the result of pruning directly in the tables, against an independent statement of the rules."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from raftfs.limits import HISTORY_AGE_S_DEFAULT, HISTORY_READ_S, HISTORY_VERSION
 from raftfs.server.state import Reader
 from tests.server.state.reference_model.namespace import Model
 
-# Each query finds what must not be.
+# Each query finds violations of an invariant.
 _REFERENCES = {
     "the count of versions that share a content is wrong": """
         SELECT id, count(*) FROM (SELECT content AS id FROM version UNION ALL SELECT content FROM version_past
@@ -58,7 +58,7 @@ _JUDGED = """n.inode = p.inode AND n.ended_ms <= :read_ms
     AND NOT EXISTS (SELECT 1 FROM forgotten WHERE inode = n.inode AND revision = n.rev_from)"""
 _SAME = "n.content IS p.content AND n.size = p.size"
 _SHOWN = "EXISTS (SELECT 1 FROM snapshot WHERE revision >= p.rev_from AND revision < p.rev_to)"
-# Of others, the last version was forgotten.
+# Excludes files whose last version was forgotten.
 _IS_WHOLE = "({0}.gone OR {0}.inode = 0 OR {0}.inode IN (SELECT inode FROM version))"
 _OVERDUE = {
     "work that was left": "SELECT content FROM content_freed UNION ALL SELECT inode FROM directory_gone",
@@ -67,7 +67,7 @@ _OVERDUE = {
     "other metadata of the same bytes too many": f"""
         SELECT * FROM version_past p WHERE NOT {_SHOWN} AND :versions < (
             SELECT count(*) FROM version_past n WHERE {_JUDGED} AND {_SAME} AND n.rev_from >= p.rev_from)""",
-    # The bytes that came after them may be among these, and do not count.
+    # The successor's content may be among these, and does not count.
     "a version too many": f"""
         SELECT * FROM version_past p WHERE NOT {_SHOWN} AND :versions + 1 < (
             SELECT count(DISTINCT n.content || ' ' || n.size) FROM version_past n WHERE {_JUDGED}
@@ -92,7 +92,7 @@ def _refuse(reader: Reader, rules: dict[str, str], **values: int) -> None:
 
 
 def check_references(reader: Reader) -> None:
-    """Everything is held exactly as long as something refers to it."""
+    """Assert that everything is stored exactly as long as it is referenced."""
     _refuse(reader, _REFERENCES)
 
 
@@ -102,14 +102,14 @@ def _cutoffs(model: Model) -> tuple[int, int]:
 
 
 def check_left(reader: Reader, model: Model) -> None:
-    """When nothing is due, nothing is there that could go."""
+    """Assert that no prunable row remains. Call this when no pruning is due."""
     age_ms, read_ms = _cutoffs(model)
     versions = model.settings.get("history_versions", HISTORY_VERSIONS_DEFAULT)
     _refuse(reader, _OVERDUE, age_ms=age_ms, read_ms=read_ms, versions=versions)
 
 
 def check_nothing_else_is_left(reader: Reader, model: Model) -> None:
-    """Without history, there is one row for each file and directory, and one for each content."""
+    """Assert that, without history, there is one row for each file, directory and content."""
     tables = ("dirent_past", "version_past", "version", "dirent", "content_share", "content_freed", "directory_gone",
               "forgotten")  # fmt: skip
     rows = {table: reader._db.execute(f"SELECT count(*) FROM {table}").fetchone()[0] for table in tables}
@@ -121,20 +121,19 @@ def check_nothing_else_is_left(reader: Reader, model: Model) -> None:
 
 @dataclass
 class Kept:
-    """The least that was ever promised: what is within it must still be there."""
+    """The weakest retention settings that any Prune has used. Everything within them must still exist."""
 
     age_ms: int = 0
     read_ms: int = 0
     versions: int = HISTORY_VERSIONS_DEFAULT
 
     def note(self, model: Model) -> None:
-        """A Prune came."""
         age_ms, read_ms = _cutoffs(model)
         self.age_ms, self.read_ms = max(self.age_ms, age_ms), max(self.read_ms, read_ms)
         self.versions = min(self.versions, model.settings.get("history_versions", HISTORY_VERSIONS_DEFAULT))
 
     def check(self, reader: Reader, model: Model) -> None:
-        """Revisions are refused only when their time has come, and the newest versions of present files are there."""
+        """Assert that no revision was pruned early, and that the newest versions of current files still exist."""
         assert model.oldest == 0 or model.times[model.oldest] <= self.age_ms
         assert model.whole == 0 or model.times[model.whole] <= self.read_ms
         replaced: dict[int, list[int]] = {}
@@ -147,7 +146,7 @@ class Kept:
         forgotten = {revision for _, revision in model.forgotten}
         for node in model.tree.values():
             newest = replaced.get(node.identity, [])[::-1][: self.versions]
-            # What came and went with one command goes with what that has left.
+            # A version that one command created and replaced is pruned with that command's final version.
             for revision in model.visible.difference(forgotten).intersection(newest):
                 row = reader._db.execute("SELECT 1 FROM version_past WHERE rev_from = ?", (revision,)).fetchone()
                 assert row is not None, f"version {revision} of {node} is among the newest {self.versions}, and gone"
