@@ -1,7 +1,6 @@
-"""The code that only servers run: a node and all its parts, and the frontend.
+"""The server side: a node with all its components, and the frontend. Clients never import this package.
 
-``node`` puts a node together from its configuration (``settings``). ``api`` answers HTTP with the use cases of
-``service``; these stand on ``consensus`` (the log), ``state`` (the tree) and ``chunks`` (the bytes of large files).
-``frontend`` forwards requests to the leader. ``offline`` works on the data directory of a stopped node. Clients never
-import this package.
+Start reading at ``node``, which assembles a node from its configuration. ``api`` serves HTTP by calling ``service``,
+which builds on ``consensus`` (the log), ``state`` (the tree) and ``chunks`` (the data of large files). ``frontend``
+forwards requests to the leader. ``offline`` works on the data directory of a stopped node.
 """

@@ -1,4 +1,4 @@
-"""The ownership of a data directory: one process at a time, and one member for ever."""
+"""Ownership of a data directory: it is used by one process at a time, and belongs to one member permanently."""
 
 from __future__ import annotations
 
@@ -24,15 +24,14 @@ _IDENTITY: Final = "node.json"
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """The content of ``node.json``: the member to which the data belong. ``uuid`` identifies the data directory; it is
-    made at the first start, and only a recovery changes it."""
+    """The content of ``node.json``: the member that owns the data. ``uuid`` identifies the data directory; it is
+    generated at the first start, and only a recovery changes it."""
 
     uuid: str
     id: str
     cluster_id: str
 
     def require(self, config: NodeSettings) -> None:
-        """Raise ConfigError if the configuration is that of another member."""
         if (self.id, self.cluster_id) != (config.id, config.cluster_id):
             raise ConfigError(
                 f"data_dir {config.data_dir.absolute()} belongs to member {self.id!r} of cluster {self.cluster_id!r}, "
@@ -41,8 +40,7 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 class _Stored(Identity, frozen=True):
-    """The identity as it is stored. ``crc``: CRC32C of the other fields, as a UUID in which a digit has changed would
-    still look like a UUID."""
+    """The on-disk form. ``crc``: CRC32C of the other fields, because a corrupt UUID can still look valid."""
 
     crc: int
 
@@ -53,11 +51,10 @@ class _Stored(Identity, frozen=True):
 
 
 def lock(data_dir: Path) -> int:
-    """Lock a data directory for this process, until the returned descriptor is closed. Raises ConfigError if another
-    process has it."""
+    """Lock a data directory until the returned descriptor is closed. Raises ConfigError if it is in use."""
     try:
         if not (data_dir / _IDENTITY).exists():
-            fsync.make_directory(data_dir)  # what is in it is durable only if its own name is
+            fsync.make_directory(data_dir)  # its contents are durable only if its own entry is
         fd = os.open(data_dir / "lock", os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
         raise ConfigError(f"cannot use data_dir {data_dir}: {error.strerror}") from error
@@ -70,7 +67,7 @@ def lock(data_dir: Path) -> int:
 
 
 def made_ms(data_dir: Path) -> int:
-    """Return when the data directory was made, by the machine's clock of that time; 0 if unknown."""
+    """Return the creation time of the data directory, by the machine's clock at that time; 0 if unknown."""
     try:
         return (data_dir / _IDENTITY).stat().st_mtime_ns // 1_000_000
     except OSError:
@@ -97,13 +94,13 @@ def read_identity(data_dir: Path) -> Identity | None:
 
 
 def write_identity(data_dir: Path, identity: Identity) -> None:
-    """Store the identity; durable on return."""
+    """Store the identity durably."""
     fsync.write_durably(data_dir / _IDENTITY, msgspec.json.encode(_Stored.of(identity)))
 
 
 def check_identity(config: NodeSettings, make: Callable[[], uuid.UUID] = uuid.uuid4) -> str:
-    """Return the UUID of the node's data directory. A new directory gets an identity, with a UUID from ``make``. Raises
-    ConfigError if the directory belongs to another member, CorruptData if the record of its votes is lost."""
+    """Return the UUID of the node's data directory, creating an identity first if the directory is new. Raises
+    ConfigError if the directory belongs to another member, or CorruptData if its record of votes is lost."""
     identity, term = read_identity(config.data_dir), config.data_dir / "journal" / "term"
     if identity is not None:
         TermFile(term, may_begin=False).close()  # a member with an identity may have voted, so the file must exist

@@ -1,4 +1,4 @@
-"""The configuration of servers: msgspec reads it at their start, and pydantic says what is wrong with it."""
+"""Server configuration: msgspec parses it at startup, and pydantic explains validation errors."""
 
 from __future__ import annotations
 

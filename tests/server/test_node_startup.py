@@ -1,4 +1,4 @@
-"""A node that reads its data for long: the loop lives meanwhile, or systemd would take the node for hung."""
+"""The event loop stays responsive while a node loads its data; otherwise systemd would consider the node hung."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.three_services import until
 
 @pytest.fixture
 async def slow(tmp_path: Path) -> tuple[NodeConfig, bytes]:
-    """A node with data, of which one file is a pipe: a process that reads it waits for these bytes."""
+    """A node whose ``node.json`` is a FIFO, so that its start blocks until the returned bytes are written."""
     member = MemberConfig(id="n1", peer=free_address(), url=f"http://{free_address()}")
     config = NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path, members=[member])
     async with Node(config):
@@ -53,5 +53,5 @@ async def test_a_start_that_is_cancelled_leaves_nothing_open(slow: tuple[NodeCon
         await starting
     identity.unlink()
     identity.write_bytes(content)
-    async with Node(config) as again:  # the directory is nobody's
+    async with Node(config) as again:  # the directory is unlocked
         assert not again.loading

@@ -1,4 +1,4 @@
-"""The objects of a running server describe themselves in a debugger."""
+"""The objects of a running server have useful reprs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.ports import free_address
 
 
 def describe_all(before: list[object]) -> dict[str, str]:
-    """The texts of all objects made since then whose classes, in raftfs, have a ``__repr__`` of their own; by class."""
+    """Return class name → repr for the raftfs objects that are not in ``before`` and define ``__repr__``."""
     known = set(map(id, before))
     made = [each for each in gc.get_objects() if id(each) not in known]
     ours = [each for each in made if str(type(each).__module__).startswith("raftfs.")]
@@ -20,7 +20,7 @@ def describe_all(before: list[object]) -> dict[str, str]:
 
 
 async def test_each_object_describes_itself(tmp_path: Path) -> None:
-    before = gc.get_objects()  # also of earlier tests
+    before = gc.get_objects()  # includes objects of earlier tests
     member = {"id": "n1", "peer": free_address(), "url": f"http://{free_address()}"}
     node = Node(NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path, members=[member]))
     frontend = Frontend(FrontendConfig(listen=free_address(), nodes=[member["url"]]))

@@ -1,4 +1,4 @@
-"""A learner whose machine started before its disk was mounted, so that its data directory is an empty one."""
+"""A learner that starts before its disk is mounted, and therefore sees an empty data directory."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.three_services import until
 
 
 def _bound(leader: Node) -> str:
-    """The data directory to which the learner's name is bound."""
+    """Return the UUID of the data directory to which the learner's id is bound."""
     member = leader.service.context.consensus.configuration.get("n2")
     assert member is not None
     return member.uuid
@@ -32,7 +32,7 @@ async def test_an_empty_directory_takes_its_name_only_if_nothing_counts_on_its_c
         MemberConfig(id=name, peer=free_address(), url=f"http://{free_address()}") for name in ("n1", "n2")
     )
     config = NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path / "n1", members=[first])
-    # It looks for its chunks once, when it has no log yet, and so it gets no vote.
+    # The learner checks its chunks only once, before it has a log, so it is never promoted to voter.
     joining = NodeConfig(
         id="n2", cluster_id="c", data_dir=tmp_path / "n2", members=[first, second], backfill_period_s=3600
     )
@@ -48,7 +48,7 @@ async def test_an_empty_directory_takes_its_name_only_if_nothing_counts_on_its_c
         async with Node(joining):
             if holds_slots:
                 await until(lambda: _bound(leader) != bound or "a different data directory" in _refusal(leader))
-                for number in range(20):  # each lets the leader look at who has come
+                for number in range(20):  # each one makes the leader recheck the connected members
                     await propose(MakeDirectory(f"/{number}"))
                 assert _bound(leader) == bound
             else:

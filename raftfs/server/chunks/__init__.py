@@ -1,9 +1,8 @@
-"""The chunk store: up to 4 MiB of a file's data each, immutable, named by their BLAKE3 digest.
+"""The chunk store: immutable pieces of file data, up to 4 MiB each, named by their BLAKE3 digest.
 
-``put`` takes bytes and their digest, and returns when both the bytes and their name are durable; ``get`` returns
-verified bytes. A damaged file is moved aside and counts as missing, so that a peer's copy replaces it. Chunks that were
-unreferenced for a grace period are deleted. The store must never return bytes that do not match their digest, delete a
-chunk in use, or derive a file name from anything but a digest.
+A corrupt chunk is quarantined and counts as missing, so that a peer's replica replaces it. Unreferenced chunks are
+deleted after a grace period. The store must never return bytes that do not match their digest, delete a chunk in use,
+or derive a file name from anything but a digest. Start reading at ``store``.
 """
 
 from raftfs.server.chunks.store import (

@@ -1,6 +1,6 @@
-"""Work on the data directory of a stopped node: look through it, repair it, or make a cluster of one of it.
+"""Offline tools for a stopped node's data directory: check it, repair it, or recover a one-node cluster from it.
 
-In comes a data directory, out go reports and a directory from which the node can start. ``check`` changes nothing and
-takes no lock, so it is the only module that also looks at the directory of a running node. Chunks, log entries and
-databases that are damaged or replaced are moved aside, and never deleted.
+``check`` changes nothing and takes no lock, so it is the only module that may also inspect a running node's directory.
+Corrupt or replaced chunks, log entries and databases are moved aside, never deleted. Start reading at ``fsck`` for
+repair, and at ``recovery`` for a lost quorum.
 """

@@ -1,7 +1,7 @@
-"""Checks of the data directory and the certificates that a node's configuration names. They change nothing.
+"""Read-only checks of the data directory and the certificates named in a node's configuration.
 
-They may run beside a running node, so they neither take its lock nor open its database: even a process that only reads
-a SQLite database can leave files behind, which belong to its own user.
+The node may be running, so these checks neither take its lock nor open its database: even a read-only SQLite connection
+can leave files behind that belong to the wrong user.
 """
 
 from __future__ import annotations
@@ -21,21 +21,18 @@ from raftfs.settings import NodeSettings
 
 _SQLITE_MAGIC: Final = b"SQLite format 3\0"
 _USER_VERSION: Final = slice(60, 64)
-"""Bytes of the database's first page that hold SQLite's ``user_version``, in which the state keeps its format version
-(SQLite's file format document, 1.3.16)."""
+"""The location of SQLite's ``user_version`` in the first page, which holds the data format (SQLite file format,
+1.3.16)."""
 
 
 def check_files(config: NodeSettings) -> list[str]:
-    """Check the data directory and the certificates; returns notes for the operator.
-
-    Raises ConfigError (a file that cannot be used, another member's data), CorruptData (damage that shows at once; fsck
-    looks deeper) or DataTooNew.
-    """
+    """Check the data directory and the certificates, and return notes for the operator. Raises ConfigError (an unusable
+    file, another member's data), CorruptData (only obvious corruption; see fsck) or DataTooNew."""
     return [*_check_certificates(config), *_check_data_dir(config)]
 
 
 def _check_certificates(config: NodeSettings) -> list[str]:
-    """Check that the certificates can be loaded, and that they name this node."""
+    """Check that the certificates can be loaded and are issued for this node."""
     notes = []
     if config.peer_tls is not None:
         peer_credentials(config.peer_tls)
@@ -88,15 +85,15 @@ def _check_data(config: NodeSettings, folder: Path) -> list[str]:
 
 
 def _check_format(path: Path) -> None:
-    """Raise DataTooNew if this release does not understand the database's format. The first page holds the format of
-    the last checkpoint, and the active one may be newer, so a format that looks known may still be too new."""
+    """Raise DataTooNew if this release does not support the database's format. The first page has the format as of the
+    last checkpoint, so a database that passes may still be too new."""
     try:
         with path.open("rb") as file:
             head = file.read(100)
     except FileNotFoundError:
         return
     if not head:
-        return  # a first start that was interrupted: the tables are still in the write-ahead log
+        return  # the first start was interrupted: the tables are still in the write-ahead log
     if not head.startswith(_SQLITE_MAGIC):
         raise CorruptData(f"{path} is corrupt at offset 0: it is not a SQLite database")
     refuse_newer(path, int.from_bytes(head[_USER_VERSION], "big"))

@@ -1,7 +1,7 @@
-"""Makes a survivor of a lost quorum ready to join the recovered cluster as a new member, with the chunks that it has.
+"""Prepares a survivor of a lost quorum to join the recovered cluster as a new member, keeping its chunks.
 
-Its log and its state are of another history, and are moved aside. Chunks are named by their digests, so nothing of that
-history can come with them. They may be the only copies of what the recovered cluster refers to.
+Its log and state belong to a diverged history, and are moved aside. Chunks are content-addressed, so they carry nothing
+of that history, and they may be the only replicas of data that the recovered cluster references.
 """
 
 from __future__ import annotations
@@ -25,19 +25,17 @@ _ASIDE: Final = "former-"
 
 
 class Joiner:
-    """The locked data directory of a stopped node."""
-
     def __init__(self, data_dir: Path, identity: Identity) -> None:
         self._data_dir, self.identity = data_dir, identity
 
     def let_go(self) -> Path:
-        """Move all but the chunks to a new directory beside them, durably, and return that."""
+        """Durably move everything but the chunks to a new subdirectory, and return its path."""
         aside = self._data_dir / time.strftime(f"{_ASIDE}%Y%m%dT%H%M%SZ", time.gmtime())
         fsync.make_directory(aside)
         for path in self._data_dir.iterdir():
             if path.name not in _STAYS and not path.name.startswith(_ASIDE):
                 os.replace(path, aside / path.name)
-        # Last, so that a node which is started in between refuses the directory, and the command can be repeated.
+        # Move node.json last, so that a node started midway rejects the directory, and the command can be repeated.
         fsync.sync_directory(aside)
         fsync.sync_directory(self._data_dir)
         os.replace(self._data_dir / "node.json", aside / "node.json")
@@ -48,8 +46,8 @@ class Joiner:
 
 @contextmanager
 def joiner(data_dir: Path) -> Iterator[Joiner]:
-    """Lock the data directory of a stopped node and yield it. Raises NotFound (no node was ever started on it, or it is
-    ready), ConfigError (the node runs), and Conflict if the node is a cluster by itself."""
+    """Lock a stopped node's data directory and yield it. Raises NotFound (never used, or already prepared), ConfigError
+    (the node is running), or Conflict (the node is a single-member cluster)."""
     if not data_dir.is_dir():
         raise NotFound(f"there is no data directory {data_dir}")
     fd = lock(data_dir)
@@ -67,13 +65,13 @@ def joiner(data_dir: Path) -> Iterator[Joiner]:
 
 
 def _is_alone(data_dir: Path, identity: Identity) -> bool:
-    """Return True if the node is the only member that votes, as far as can be seen."""
+    """Return True if the node is the only voting member, as far as its own data shows."""
     if not (data_dir / "state.db").exists() or not (data_dir / "journal" / "term").exists():
         return False
     try:
         with closing(Journal(data_dir / "journal", commit_floor=None)) as journal:
             _, configuration = newest_configuration(data_dir, journal)
-    except RaftfsError:  # damaged, or nothing was ever written
+    except RaftfsError:  # corrupt, or nothing was ever written
         last = recovered(data_dir)
         return last is not None and last.uuid == identity.uuid
     return configuration.voters == {identity.id}

@@ -1,10 +1,8 @@
-"""Recovery of a cluster that has lost its quorum for good: one survivor becomes a cluster of one. Works on the data
-directory of a stopped node.
+"""Recovery from a permanently lost quorum: one stopped survivor becomes a single-member cluster.
 
 The survivor keeps its whole log. It gets a new term with its own vote, an entry that makes it the only member, and a
-new UUID, so that no node of the old cluster can take part; docs/design/membership.md has the whole argument. The
-decision is first stored durably (``recovery.json``), and every step may be repeated: if the process is interrupted, the
-node's next start completes the recovery.
+new UUID, so that no node of the old cluster can take part (see docs/design/membership.md). The decision is made durable
+first (``recovery.json``) and all steps are idempotent, so the node's next start completes an interrupted recovery.
 """
 
 from __future__ import annotations
@@ -40,11 +38,9 @@ _RECORD: Final = "recovered.json"
 
 
 class Recovery(msgspec.Struct, frozen=True):
-    """A recovery that was decided (``recovery.json``) or completed (``recovered.json``).
-
-    It appends an entry with ``index`` and ``term`` to a log whose last entry is of ``last_term``. The entry says that
-    the only member is ``id``, at ``peer`` and ``url``, with the data directory ``uuid``.
-    """
+    """A pending (``recovery.json``) or completed (``recovered.json``) recovery. It appends an entry with ``index`` and
+    ``term`` to a log that ends in ``last_term``. The entry makes ``id`` the only member, at ``peer`` and ``url``, with
+    the data directory ``uuid``."""
 
     time_ms: int  # when it was decided, since the epoch
     id: str
@@ -52,11 +48,11 @@ class Recovery(msgspec.Struct, frozen=True):
     peer: str
     url: str
     uuid: str
-    old_uuid: str  # of the same data directory before
+    old_uuid: str  # the data directory's UUID before the recovery
     index: int
     term: int
     last_term: int
-    former: list[SurveyMember]  # the members until then
+    former: list[SurveyMember]  # the members before the recovery
 
     @property
     def entry(self) -> bytes:
@@ -64,7 +60,7 @@ class Recovery(msgspec.Struct, frozen=True):
 
 
 class _Stored(msgspec.Struct, frozen=True):
-    """A recovery as it is stored. ``crc``: CRC32C of its JSON."""
+    """The on-disk form. ``crc``: CRC32C of the recovery's JSON."""
 
     recovery: Recovery
     crc: int
@@ -75,26 +71,24 @@ class _Stored(msgspec.Struct, frozen=True):
 
 
 def encode_recovery(recovery: Recovery) -> bytes:
-    """Return the content of the file that stores a recovery."""
     return msgspec.json.format(msgspec.json.encode(_Stored.of(recovery)))
 
 
 class Survivor:
-    """The locked data directory of a stopped node."""
+    """The locked data directory of a stopped node from which a cluster may be recovered."""
 
     def __init__(self, data_dir: Path, identity: Identity, config: NodeSettings | None) -> None:
         self._data_dir, self.identity, self._config = data_dir, identity, config
-        self.begun = _read(data_dir / _MARK)  # an interrupted recovery: then ``resume`` is all that can be done
+        self.begun = _read(data_dir / _MARK)  # an interrupted recovery; if set, only ``resume`` may be called
         self.last = recovered(data_dir)
 
     def survey(self, *, read_chunks: bool = False, others: Sequence[Survey] = ()) -> Survey:
-        """Examine the node. Chunks that one of the ``others`` holds, which are surveys of more survivors, are not
-        lost."""
+        """Examine the node. Chunks that other survivors hold, according to ``others``, do not count as lost."""
         return take_survey(self._data_dir, self.identity, read_chunks=read_chunks, others=others)
 
     def recover(self, survey: Survey) -> Recovery:
-        """Make this node a cluster of one, durably; ``survey`` describes its present state. Raises Conflict if it is
-        one already, ConfigError if neither the log nor a configuration says where the node listens."""
+        """Durably make this node a single-member cluster; ``survey`` describes its current state. Raises Conflict if it
+        already is one, or ConfigError if neither the log nor a configuration has the node's addresses."""
         if survey.is_alone:
             raise Conflict(f"{survey.id} is already the only voting member of its cluster: start it")
         mine = survey.mine if self._config is None else self._config.me
@@ -119,7 +113,6 @@ class Survivor:
         return self.resume()
 
     def resume(self) -> Recovery:
-        """Carry out the recovery that was decided."""
         done = finish(self._data_dir)
         assert done is not None
         return done
@@ -127,11 +120,11 @@ class Survivor:
 
 @contextmanager
 def survivor(data_dir: Path, config: NodeSettings | None = None) -> Iterator[Survivor]:
-    """Lock the data directory of a stopped node and yield it. Only what a start of the node would change is changed: a
-    fetched state snapshot is installed, and an unfinished last write is cut off.
+    """Lock a stopped node's data directory and yield it. Makes only the changes that starting the node would make: a
+    fetched state snapshot is installed, and a torn last write is truncated.
 
-    Raises NotFound (no node was ever started on it), ConfigError (the node runs, or the data belong to another one),
-    Conflict (the node lacks data that it has to get from other members), CorruptData.
+    Raises NotFound (never used), ConfigError (the node is running, or the data belongs to another node), Conflict (the
+    node must first fetch lost data from other members), or CorruptData.
     """
     if not data_dir.is_dir() or not (data_dir / "journal").is_dir():
         raise NotFound(f"no node has ever been started on {data_dir}")
@@ -167,7 +160,7 @@ def _open(data_dir: Path, config: NodeSettings | None) -> Survivor:
 
 
 def _is_damaged(data_dir: Path) -> bool:
-    """Return True if the node rejoins after damage. An older copy that rejoins is consistent, like a node that lags."""
+    """Return True if the node is rejoining after corruption. A rolled-back node is consistent, like a lagging one."""
     try:
         mark = RejoinFile(data_dir)
     except CorruptData:
@@ -176,9 +169,8 @@ def _is_damaged(data_dir: Path) -> bool:
 
 
 def finish(data_dir: Path) -> Recovery | None:
-    """Complete a recovery that was decided; returns it, or None if there is none. For the start of a node, before
-    anything in the directory is opened. Raises CorruptData if the log is not the one for which the recovery was
-    decided."""
+    """Complete and return the pending recovery, if any. Call this at startup, before anything in the directory is
+    opened. Raises CorruptData if the recovery was decided for a different log."""
     recovery = _read(data_dir / _MARK)
     if recovery is None:
         return None
@@ -193,7 +185,7 @@ def finish(data_dir: Path) -> Recovery | None:
 
 
 def recovered(data_dir: Path) -> Recovery | None:
-    """Return the last recovery that was completed in a data directory; None if there was none. Raises CorruptData."""
+    """Return the last completed recovery of a data directory, if any. Raises CorruptData."""
     return _read(data_dir / _RECORD)
 
 
@@ -205,7 +197,7 @@ def _append(journal: Journal, recovery: Recovery, mark: Path) -> None:
             f"{mark} expects the Raft log to end at index {recovery.index - 1} of term {recovery.last_term}, but it "
             f"ends at index {journal.last_index} of term {journal.last_term}"
         )
-    # The entry counts as one of this term's leader. Only this node can be that, as it has voted for itself.
+    # The entry counts as written by this term's leader, which can only be this node, as it has voted for itself.
     journal.setCurrentTerm(recovery.term, recovery.id)
     journal.add(recovery.entry, recovery.index, recovery.term)
     journal.flush()

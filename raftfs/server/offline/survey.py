@@ -1,8 +1,7 @@
-"""A survey of a stopped node, on which an operator decides about a recovery: what the node has, which of its entries
-may not be committed, and which data it lacks.
+"""Surveys a stopped node before a recovery: what data it has and lacks, and which entries may be uncommitted.
 
-Everything is read from one data directory; what other members had cannot be seen there. To know what the files will be,
-the entries that are not applied yet are applied to a copy of the state.
+Only one data directory is read, so the other members' data is unknown. To predict the resulting files, the unapplied
+entries are applied to a copy of the state.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from raftfs.server.consensus import Configuration, Entry, Journal, decode_config
 from raftfs.server.data_directory import Identity
 from raftfs.server.state import ChunkUse, Code, Reader, Result, StateMachine, commands, copy_database, decode_envelope
 
-_BEGINNING: Final = 6  # bytes of a digest: enough to tell millions of chunks apart
+_BEGINNING: Final = 6  # of a digest: enough to distinguish millions of chunks
 
 
 class SurveyMember(msgspec.Struct, frozen=True):
@@ -43,13 +42,13 @@ class OpenChange(msgspec.Struct, frozen=True):
     term: int
     kind: str  # the type of the command
     paths: list[str]
-    text: str  # what it does, for people
-    time_ms: int | None  # by the clock of the leader that proposed it; None for a change of the members
+    text: str  # a human-readable description
+    time_ms: int | None  # by the clock of the leader that proposed it; None for a membership change
     result: str  # its outcome, such as "ok" or "not found"
 
 
 class Lost(msgspec.Struct, frozen=True):
-    """A file, an old version of one, or an unfinished upload of which this node lacks bytes."""
+    """A file, old version or unfinished upload whose data is partly or wholly missing on this node."""
 
     path: str
     size: int
@@ -67,7 +66,7 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
     data_dir: str
     role: Literal["voter", "learner", "removed"]
     members: list[SurveyMember]
-    members_index: int  # index of the log entry that has these members
+    members_index: int  # index of the log entry that defines these members
     term: int
     first_index: int
     last_index: int
@@ -80,18 +79,18 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
     last_entry_ms: int | None  # time of the newest command in state and log; None if there is none
     open_entries: int  # entries after the applied ones, which may not be committed
     open_changes: list[OpenChange]
-    chunks_read: bool  # whether the bytes of all chunks were compared with their digests
+    chunks_read: bool  # whether all chunks were verified against their digests
     missing_chunks: int
     missing_bytes: int
-    lost_files: list[Lost]  # this and the following: what is incomplete after all entries of the log
+    lost_files: list[Lost]  # these three lists: incomplete once all entries of the log are applied
     lost_versions: list[Lost]
     lost_uploads: list[Lost]
     held_chunks: bytes = b""
-    """The beginnings of the digests of all chunks here, if members hold different ones."""
+    """The concatenated digest prefixes of all local chunks; empty unless there is a placement table."""
 
     @property
     def rank(self) -> tuple[int, int]:
-        """The last term and index: voters compare logs in this order."""
+        """The last term and index, the key by which voters compare logs."""
         return self.last_term, self.last_index
 
     def has_applied(self, other: Survey) -> bool:
@@ -119,12 +118,11 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
 def take_survey(
     data_dir: Path, identity: Identity, *, read_chunks: bool, others: Sequence[Survey] = ()
 ) -> Survey:  # fmt: skip
-    """Examine the data directory of a stopped node, which the caller has locked. ``read_chunks``: compare the bytes of
-    every chunk with its digest, not only its length. ``others``: surveys of more survivors; the chunks that these hold
-    are not missing. Changes only what a start of the node would change, too.
+    """Examine a stopped node's data directory, which the caller has locked. ``read_chunks``: verify the digest of every
+    chunk, not only its length. ``others``: surveys of other survivors, whose chunks do not count as missing. Makes only
+    the changes that starting the node would make.
 
-    Raises CorruptData, DataTooNew, DataTooOld, ConfigError (nothing was ever written), StorageFull (no room for the
-    copy of the state).
+    Raises CorruptData, DataTooNew, DataTooOld, ConfigError (nothing was ever written) or StorageFull (state copy).
     """
     with closing(StateMachine(data_dir / "state.db")) as state:  # checks the whole database
         applied, applied_term, revision = state.applied_index, state.applied_term, state.revision
@@ -170,7 +168,7 @@ def take_survey(
 
 
 def newest_configuration(data_dir: Path, journal: Journal) -> tuple[int, Configuration]:
-    """Return the newest configuration of the members in state and log, and its index."""
+    """Return the index and value of the newest membership configuration in the state and the log."""
     with closing(Reader(data_dir / "state.db")) as reader:
         applied = reader.configuration()
     found = max((c for c in (applied, journal.configuration) if c is not None), default=None, key=lambda c: c[0])
@@ -184,8 +182,7 @@ def newest_configuration(data_dir: Path, journal: Journal) -> tuple[int, Configu
 
 @contextmanager
 def _state_after(data_dir: Path, journal: Journal, indices: Sequence[int]) -> Iterator[tuple[Reader, list[OpenChange]]]:
-    """Yield the state with these entries applied, and what each of them changes. The node's own state stays as it
-    is."""
+    """Yield a reader of the state with these entries applied, and their changes. The node's state is not modified."""
     if not indices:
         with closing(Reader(data_dir / "state.db")) as reader:
             yield reader, []
@@ -244,7 +241,7 @@ _DESCRIPTIONS: Final[dict[type, str]] = {
 
 
 def _describe(command: commands.Command, result: Result) -> tuple[list[str], str]:
-    """Return the paths of a command, and a description of it for people."""
+    """Return the paths of a command and a human-readable description."""
     if isinstance(command, commands.UploadChunk) and result.upload is not None and result.code is Code.OK:
         path = result.upload.path
         return [path], f"{command.chunk.length} bytes at offset {command.offset} of the upload to {path}"
@@ -253,8 +250,8 @@ def _describe(command: commands.Command, result: Result) -> tuple[list[str], str
 
 
 def missing_chunks(reader: Reader, store: Path, read: bool, member: str | None = None) -> dict[bytes, int]:
-    """Return digest and length of each referenced chunk that is missing or damaged. ``read``: compare also the bytes
-    with the digest. ``member``: only chunks that this member should hold."""
+    """Return digest → length of each referenced chunk that is missing or corrupt. ``read``: also verify the digests.
+    ``member``: consider only the chunks that are placed on this member."""
     missing: dict[bytes, int] = {}
     table = reader.placement()
     after = b""
@@ -266,7 +263,6 @@ def missing_chunks(reader: Reader, store: Path, read: bool, member: str | None =
 
 
 def _beginnings(store: Path) -> bytes:
-    """Return the beginnings of the digests of all chunks in a store, joined."""
     folders = sorted(store.glob("[0-9a-f][0-9a-f]"))
     return b"".join(bytes.fromhex(name[: 2 * _BEGINNING]) for folder in folders for name in sorted(os.listdir(folder)))
 
@@ -276,7 +272,7 @@ def _split(beginnings: bytes) -> set[bytes]:
 
 
 def _with_damaged_contents(reader: Reader) -> list[ChunkUse]:
-    """Return the files and old versions whose bytes in packs are damaged or missing."""
+    """Return the files and old versions whose data in packs is corrupt or missing."""
     lengths = dict[int, int]()
     after: int | None = 0
     while after is not None:
@@ -291,16 +287,15 @@ def _lost(holders: list[ChunkUse], kind: str) -> list[Lost]:
 
 
 def choose(surveys: Sequence[Survey]) -> Survey:
-    """Return the node to recover, out of several survivors of one cluster. Of the nodes that have every entry that any
-    of them has applied, it is the one with the highest (last term, last index); of equals, the one that lacks the
-    fewest bytes.
+    """Choose which of several survivors to recover. Among the nodes that have every entry that any survivor has
+    applied, take the highest (last term, last index); break ties by the fewest missing bytes.
 
-    An applied entry is certainly committed, and the same on all nodes, so the node that has applied the most has all of
-    them. The order of (last term, last index) would not suffice: an entry of an old term that a later leader committed
-    may be missing in a log that ends with a term between the two (Raft, section 5.4.2).
+    An applied entry is committed and identical on all nodes, so the node that has applied the most has all of them.
+    Comparing (last term, last index) alone is not enough: an entry of an old term that a later leader committed may be
+    missing from a log that ends with a term between the two (Raft, section 5.4.2).
 
-    Raises ConfigError if the nodes are not of one cluster, or one is there twice; Conflict if enough of them are left
-    to go on without a recovery.
+    Raises ConfigError if the nodes belong to different clusters or one appears twice, or Conflict if they form a
+    majority and need no recovery.
     """
     first = surveys[0]
     for other in surveys[1:]:

@@ -1,4 +1,4 @@
-"""Copies that a store gives up, and those that it puts back."""
+"""Eviction of replicas from the chunk store, their expiry, and their restoration."""
 
 from __future__ import annotations
 
@@ -142,7 +142,7 @@ UNIT_BYTES = 2**21
 
 
 class SmallVolume(Volume):
-    """A disk with ``free`` of 1000 units."""
+    """A disk of 1000 units, of which ``free`` are available."""
 
     free = 1000
 

@@ -27,7 +27,7 @@ GRACE_S = 100.0
 
 
 class Clock:
-    """A clock that the test turns."""
+    """A clock that the test advances manually."""
 
     def __init__(self) -> None:
         self.now_s = 1_000_000.0
@@ -61,7 +61,7 @@ def nothing(digest: bytes) -> bool:
 def collect(
     store: ChunkStore, *referenced: bytes, grace_s: float = GRACE_S, ask: Callable[[bytes], bool] | None = None
 ) -> CollectReport:
-    """A collection now, by a state that refers to these."""
+    """Run a collection now, with a state that references only ``referenced``."""
     return store.collect(lambda _: set(referenced), ask or referenced.__contains__, store.clock() - grace_s)
 
 
@@ -94,7 +94,7 @@ def test_wrong_digest_is_refused_and_leaves_nothing(store: ChunkStore, tmp_path:
 
 
 def system_calls(work: Callable[[], object]) -> list[str]:
-    """Those of its calls that decide about durability, in order; only watched, not replaced."""
+    """Return the durability-related system calls of ``work`` in order. They are observed, not mocked."""
     calls: list[str] = []
     watched = {os.pwrite: "write", os.fdatasync: "fdatasync", os.replace: "rename", os.fsync: "fsync"}
 
@@ -141,11 +141,11 @@ def test_many_at_once_are_durable_before_their_names(store: ChunkStore) -> None:
 
 
 class Crash(BaseException):
-    """The process ends here."""
+    """Simulates the death of the process."""
 
 
 class CrashingKernel(fsync.Kernel):
-    """Lets the process end at its sync number ``left``."""
+    """Crashes the process after ``left`` successful fsyncs."""
 
     def __init__(self, left: int) -> None:
         self.left = left
@@ -177,7 +177,7 @@ def test_a_crash_leaves_whole_ones_of_many(store: ChunkStore, tmp_path: Path, sy
 
 
 class LastFile(fsync.Kernel):
-    """The process may open no further file once it has synced one."""
+    """Prevents the process from opening any more files after its first fdatasync."""
 
     def sync_data(self, fd: int, path: Path) -> None:
         super().sync_data(fd, path)
@@ -286,7 +286,7 @@ def test_collect_takes_what_nobody_needed_for_long(store: ChunkStore, clock: Clo
 
 
 def test_the_grace_of_a_chunk_begins_when_it_is_seen_to_be_unreferenced(store: ChunkStore, clock: Clock) -> None:
-    """A member that lags may still need what the others have just learned to be deleted, however old it is."""
+    """A lagging member may still need a chunk that was just dereferenced on the others, however old the chunk is."""
     store.put(DIGEST, DATA)
     for _ in range(3):
         clock.now_s += GRACE_S
@@ -330,7 +330,7 @@ def test_pins_are_counted(store: ChunkStore, clock: Clock) -> None:
 
 
 def test_a_put_during_the_collection_of_the_same_chunk_survives(store: ChunkStore, clock: Clock) -> None:
-    """The collector has found the chunk due and asks whether it is referenced; a put of it comes in just then."""
+    """The put arrives just as the collector rechecks whether the chunk is referenced."""
     store.put(DIGEST, DATA)
     collect(store)
     clock.now_s += GRACE_S

@@ -1,4 +1,4 @@
-"""Data directories of stopped nodes, written by the same parts as a node's."""
+"""Builds data directories of stopped nodes, with the same components that a node uses."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ TERM = 4
 
 
 class Log:
-    """The log of a node in the making, and its state."""
+    """Writes the log and the state of a node's data directory."""
 
     def __init__(self, data_dir: Path) -> None:
         data_dir.mkdir(parents=True)
@@ -50,7 +50,7 @@ class Log:
         return self._journal.last_index
 
     def add(self, *commands: Command, configuration: Configuration | None = None, applied: bool = True) -> int:
-        """An entry of these commands, of a configuration, or of nothing; its index."""
+        """Append an entry with these commands, a configuration, or a no-op; return its index."""
         self.now_ms += 1
         index, encoded = self.last_index + 1, [self._encode(command) for command in commands]
         members = None if configuration is None else encode_configuration(configuration)
@@ -70,7 +70,7 @@ class Log:
 
 
 def begin(data_dir: Path, number: int = 3, members: Configuration = MEMBERS) -> Log:
-    """Node n3 of n1, n2 and n3, with a small and a large file, and an unfinished upload."""
+    """Build a node (by default n3 of n1, n2 and n3) with a small file, a large file and an unfinished upload."""
     log = Log(data_dir)
     write_identity(data_dir, Identity(f"uuid-{number}", f"n{number}", "c"))
     log.add()
@@ -88,13 +88,13 @@ def begin(data_dir: Path, number: int = 3, members: Configuration = MEMBERS) -> 
 
 
 def whole(data_dir: Path) -> Path:
-    """A survivor whose log is applied to its end."""
+    """Build a survivor whose log is applied to its end."""
     with closing(begin(data_dir)):
         return data_dir
 
 
 def in_doubt(data_dir: Path) -> Path:
-    """A survivor whose log goes on beyond what it knows to be committed."""
+    """Build a survivor whose log has entries beyond those that it knows to be committed."""
     with closing(begin(data_dir)) as log:
         log.add(CommitFile("/small", 3, data=b"new"), CommitFile("/tail", 4, data=b"tail"), applied=False)
         log.add(applied=False)

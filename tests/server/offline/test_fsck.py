@@ -1,5 +1,4 @@
-"""Looking through a damaged data directory names what is damaged; repairing it leaves one that rejoins, whatever step a
-crash interrupts."""
+"""fsck reports what is corrupt, and its repair leaves a directory that can rejoin, even if a crash interrupts it."""
 
 from __future__ import annotations
 
@@ -80,7 +79,7 @@ def flip(path: Path, *offsets: int) -> None:
 
 
 def contents(data_dir: Path) -> dict[str, bytes]:
-    """Everything but SQLite's own index of its log, which every process makes that opens a database."""
+    """Return all files except SQLite's -shm and -wal files, which any process creates by opening the database."""
     files = (path for path in data_dir.rglob("*") if path.is_file() and not path.name.endswith(("-shm", "-wal")))
     return {str(path.relative_to(data_dir)): path.read_bytes() for path in files}
 
@@ -123,7 +122,7 @@ def lose_journal(data_dir: Path) -> str:
 
 
 def lose_log_and_state(data_dir: Path) -> str:
-    """Somebody "resets" a node, and leaves its name and its votes."""
+    """Simulate an operator who "resets" a node, but leaves its identity and its votes."""
     for path in (*segments(data_dir), *data_dir.glob("state.db*")):
         path.unlink()
     return r"the Raft log is empty \(from index 1 on\), although this member has run before"
@@ -162,7 +161,7 @@ def check_repaired(data_dir: Path, stage: str, *, log_kept: bool, state_kept: bo
     if log_kept:
         assert (journal.first_index, journal.last_index) == (1, LAST)
     elif state_kept:
-        # Anew, or what was left of it when a repair was interrupted: it fits the state.
+        # A new log, or the remainder after an interrupted repair: both match the state.
         assert (journal.first_index, journal.last_index, journal.last_term) in ((APPLIED, APPLIED, 3), (5, LAST, 3))
     else:
         assert journal.last_index == 0
@@ -193,7 +192,7 @@ def test_damage_is_named_and_looking_changes_nothing(node: Path, damage: Damage,
 def test_a_node_does_not_start_on_damage(node: Path, damage: Damage, stage: str) -> None:
     words = damage(node)
     if damage is lose_state:
-        return  # the log is whole, and makes it anew
+        return  # the log is intact and rebuilds the state
     with pytest.raises(CorruptData, match=words):  # noqa: PT012  # the steps of Node's start that read data
         check_identity(config_of(node))
         state = StateMachine(node / "state.db")
@@ -273,11 +272,11 @@ def test_everything_lost_at_once(node: Path) -> None:
 
 
 class Stops(BaseException):
-    """The process is killed."""
+    """Simulates the death of the process."""
 
 
 class StopsAt(fsync.Kernel):
-    """Ends the process at a sync: the numbered one from now on."""
+    """Kills the process after ``number`` successful fsyncs."""
 
     def __init__(self, number: int) -> None:
         self.left = number
@@ -319,7 +318,7 @@ def test_a_repair_that_is_interrupted_anywhere_is_finished_by_the_next(
             with fsync.simulated(StopsAt(number)):
                 repair(examine(again), None)
         except Stops:
-            # Marked, or else nothing was touched: a node that starts now refuses, or takes no part.
+            # Either marked as rejoining or untouched: a node started now fails to start, or does not participate.
             assert RejoinFile(again).stage == stage or contents(again).keys() - contents(node).keys() <= {
                 "rejoin.json.new"
             }
@@ -385,12 +384,12 @@ def test_the_only_member_of_a_cluster_has_nobody_to_ask(node: Path) -> None:
 def test_a_damaged_chunk_is_found_and_moved_aside(node: Path) -> None:
     path = node / "chunks" / hash_chunk(b"a chunk").hex()[:2] / hash_chunk(b"a chunk").hex()
     flip(path, 3)
-    assert not examine(node).findings  # its bytes are not read unless asked
+    assert not examine(node).findings  # chunk data is read only on request
     report = examine(node, chunks=True)
     assert [(finding.part, finding.path) for finding in report.findings] == [("chunk", path)]
     repair(report, None)
     assert not path.exists()
-    assert RejoinFile(node).stage is None  # backfill brings it back; no promise of the log is touched
+    assert RejoinFile(node).stage is None  # backfill restores it; no guarantee of the log is affected
 
 
 def test_chunks_that_are_gone_are_told(node: Path) -> None:

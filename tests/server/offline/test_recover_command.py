@@ -1,4 +1,4 @@
-"""``raftfs recover`` on data directories: what it prints, what it asks, and with which code it ends."""
+"""``raftfs recover``: its output, prompts and exit codes."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ Command = Callable[..., Done]
 
 @pytest.fixture
 def recover(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Command:
-    """Run ``raftfs recover`` in this process; ``typed`` is what a person types."""
+    """Run ``raftfs recover`` in this process, with ``typed`` as its standard input."""
 
     def call(*words: str | Path, typed: str = "") -> Done:
         (tmp_path / "typed").write_text(typed)
@@ -188,7 +188,7 @@ def test_a_cluster_of_one_does_not_give_its_data_up(recover: Command, tmp_path: 
 
 
 def test_what_another_survivor_holds_is_not_lost(recover: Command, tmp_path: Path) -> None:
-    """With a table of holders, each survivor has a part of the chunks."""
+    """With a placement table, each survivor has only some of the chunks."""
     five = Configuration(tuple(MemberRecord(f"n{n}", f"h:{n}", f"http://h:{n}", f"uuid-{n}") for n in range(1, 6)))
     for number, missing in ((3, [0, 1]), (4, [1, 2])):
         with closing(begin(tmp_path / f"n{number}", number, members=five)) as log:

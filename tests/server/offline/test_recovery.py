@@ -1,4 +1,4 @@
-"""A recovery, whatever step a crash or a power cut interrupts: the next start or try finishes it with all it had."""
+"""Recovery loses no data, at whichever step a crash or power loss interrupts it: the next start or try completes it."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from tests.server.offline.stopped_nodes import MEMBERS, TERM, begin, in_doubt, w
 
 LAST = 13
 NEW_TERM = TERM + limits.RECOVERY_TERMS
-DECIDED = 2  # syncs, after which recovery.json is durable
+DECIDED = 2  # fsyncs after which recovery.json is durable
 
 
 class Died(BaseException):
-    """The process ended here."""
+    """Simulates the death of the process."""
 
 
 class Machine(fsync.Kernel):
-    """A kernel whose process dies in the sync with the number ``dies_at`` (0: the first), and that remembers what of a
-    directory is durable: contents by inode, names by directory."""
+    """A kernel that kills the process at fsync number ``dies_at`` (from 0), and tracks what is durable: contents by
+    inode, and names by directory."""
 
     def __init__(self, root: Path, dies_at: int | None) -> None:
         self.root, self.dies_at, self.syncs = root, dies_at, 0
@@ -60,7 +60,7 @@ class Machine(fsync.Kernel):
         self._names[folder] = {path.name: path.stat().st_ino for path in folder.iterdir() if path.is_file()}
 
     def lose_power(self) -> None:
-        """Leave what was durable, and nothing else."""
+        """Discard everything that is not durable."""
         for folder in self._folders:
             for path in folder.iterdir():
                 if path.is_file():
@@ -70,7 +70,7 @@ class Machine(fsync.Kernel):
 
 
 def recover(data_dir: Path, kernel: fsync.Kernel | None = None) -> Recovery:
-    """What the command does; ``kernel`` is there for what comes after the look."""
+    """Recover as the command does. ``kernel`` is used for the steps after the survey."""
     with survivor(data_dir) as found:
         survey = None if found.begun else found.survey()
         with fsync.simulated(kernel or fsync.Kernel()):
@@ -78,7 +78,7 @@ def recover(data_dir: Path, kernel: fsync.Kernel | None = None) -> Recovery:
 
 
 def interrupt(data_dir: Path, step: int) -> Machine:
-    """A recovery, or one that is resumed, that dies in its sync with this number."""
+    """Start or resume a recovery, and kill it at fsync number ``step``."""
     kernel = Machine(data_dir, step)
     with pytest.raises(Died):
         recover(data_dir, kernel)
@@ -86,7 +86,7 @@ def interrupt(data_dir: Path, step: int) -> Machine:
 
 
 def check_recovered(data_dir: Path) -> None:
-    """One member, a term of its own, nothing of the log gone, and no trace of a recovery that is under way."""
+    """Assert a single member, a new term, a complete log, and no trace of a pending recovery."""
     identity = read_identity(data_dir)
     assert identity is not None
     assert identity.uuid != "uuid-3"
@@ -127,7 +127,6 @@ AGAIN: dict[str, Callable[[Path], object]] = {"command": recover, "start": finis
 
 
 def syncs_of_a_recovery(folder: Path) -> int:
-    """How many steps there are to interrupt."""
     data_dir = in_doubt(folder / "n3")
     kernel = Machine(data_dir, None)
     recover(data_dir, kernel)
@@ -137,7 +136,7 @@ def syncs_of_a_recovery(folder: Path) -> int:
 @pytest.mark.parametrize("again", AGAIN)
 @pytest.mark.parametrize("power", [False, True], ids=["killed", "power"])
 def test_every_step_may_be_interrupted(tmp_path: Path, power: bool, again: str) -> None:
-    """By the death of the process, or by a power cut that takes all that was not synced."""
+    """The process is killed, or a power loss discards everything that was not fsynced."""
     original = in_doubt(tmp_path / "original")
     steps = syncs_of_a_recovery(tmp_path / "count")
     assert steps >= 8
@@ -189,9 +188,6 @@ def test_a_damaged_mark_or_record_is_named(tmp_path: Path, name: str) -> None:
             pass
 
 
-# --- what is refused -------------------------------------------------------------------------------------------------
-
-
 def test_a_node_that_runs_is_left_alone(tmp_path: Path) -> None:
     data_dir = whole(tmp_path / "n3")
     fd = lock(data_dir)
@@ -237,7 +233,7 @@ def test_a_missing_part_is_named(tmp_path: Path, name: str) -> None:
 def test_damage_is_named_with_its_offset(tmp_path: Path, name: str) -> None:
     data_dir = whole(tmp_path / "n3")
     with closing(Journal(data_dir / "journal", segment_bytes=1, commit_floor=None)) as journal:
-        journal.add(b"\x10more", journal.last_index + 1, TERM)  # in a segment of its own: what is before it was durable
+        journal.add(b"\x10more", journal.last_index + 1, TERM)  # a new segment: the earlier ones count as durable
         journal.flush()
     path = data_dir / name
     raw = bytearray(path.read_bytes())

@@ -1,4 +1,4 @@
-"""What a dry run says of a survivor is the truth, and all of it."""
+"""The survey that a dry run prints is accurate and complete."""
 
 from __future__ import annotations
 
@@ -192,8 +192,8 @@ def test_the_survivor_with_the_most_is_chosen(tmp_path: Path) -> None:
 
 
 def test_what_one_survivor_knows_to_be_committed_outweighs_a_later_term(tmp_path: Path) -> None:
-    """Raft, section 5.4.2: a leader of term 6 committed an entry of term 4 with the members that are lost, and n1 heard
-    of it. n3 has an entry of term 5 in that place, from a leader that reached no other member."""
+    """Raft, section 5.4.2: a leader of term 6 committed an entry of term 4 with the lost members, and n1 learned of the
+    commit. n3 has an entry of term 5 at that index, from a leader that reached no other member."""
     five = Configuration(tuple(MemberRecord(f"n{n}", f"h:{n}", f"http://h:{n}", f"uuid-{n}") for n in range(1, 6)))
     with closing(begin(tmp_path / "n3", members=five)) as log:
         last = log.last_index
