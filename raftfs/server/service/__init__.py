@@ -1,11 +1,9 @@
-"""The use cases: what a client can ask of a node, built on consensus, the state and the chunk store.
+"""The operations that a node offers to clients, and its background work. Start reading at ``service``.
 
-A use case takes a path, options and perhaps a body. It returns stats, pages or verified bytes, or raises one of
-``raftfs.errors``. A write is answered only when a majority holds it durably; one that was refused or broken off leaves
-nothing visible. A read is as current as the caller asked, and its answer says how current that is. Everything runs on
-one asyncio loop, with hashing and disk access in worker threads; the clock and the connections to other nodes are
-passed in. This package must never hold a whole body in memory, acknowledge a write before it is durable, return an
-unverified byte, or turn a client's path into a path of the machine's file system.
+A write succeeds only once a majority has stored it durably; a rejected or interrupted write leaves nothing visible. A
+read has the consistency that the caller requested, and reports its staleness. Everything runs on one asyncio loop, with
+hashing and disk access in threads. This package must never hold a whole body in memory, acknowledge a write before it
+is durable, return an unverified byte, or use a client's path as a local file system path.
 """
 
 from raftfs.server.service.files.operations import Files

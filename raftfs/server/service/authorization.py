@@ -1,12 +1,10 @@
-"""Callers and their rights: which token or certificate a request came with, and what it may read and change.
+"""Authentication and authorization: identifies the caller of a request and checks its permissions.
 
-The HTTP layer identifies the caller of a request and handles the request inside :meth:`Access.acting`. A context
-variable carries the caller from there on, so that functions need not pass it along. Every read that brings the state up
-to date checks the rights to its path. Every command is looked up in ``Access._needed_rights``; one that is not listed
-there needs an administrator. Work without a caller is the node's own and may do everything.
+The HTTP layer handles each request inside ``AccessControl.acting_as``, which stores the caller in a context variable.
+Reads check permissions at the read barrier. Commands are looked up in ``AccessControl._required_permissions``; an
+unlisted command requires an administrator. Work without a caller is the node's own and is unrestricted.
 
-The rights of a token never change. Whether the token is still valid is checked where the answer is exact
-(docs/design/security.md).
+A token's permissions never change. Its validity is checked against an up-to-date state (docs/design/security.md).
 """
 
 from __future__ import annotations
@@ -30,41 +28,40 @@ from raftfs.server.state.files.standby import FORGET_ADVICE, why_read_only
 
 T = TypeVar("T")
 _Needed = tuple[str, str] | tuple[str, str, str]
-"""Arguments of ``Caller.require``: a role, a path and perhaps the words that stand for the path."""
+"""The arguments of ``Caller.require_role``: a role, a path and, optionally, a label that hides the path in errors."""
 _UPLOAD: Final = "at the upload's destination"
 _TOKENS_KEPT: Final = 1024
 EVERYTHING: Final = (Grant("admin", paths.ROOT),)
 
 
 class Caller(msgspec.Struct):
-    """The client that sent a request, and its rights."""
+    """The client that sent a request, and its permissions. All paths are normalized."""
 
-    name: str  # for people and the audit log
+    name: str  # for messages and the audit log
     grants: Sequence[Grant]
-    token: int = 0  # id of its token in the state; 0 if it has none there, as root tokens and members
-    member: str = ""  # id of the cluster's member whose certificate it showed; "" if it showed none
-    # the share that lets it read; None if its token does. It shows only what is there now
+    token: int = 0  # token id in the state; 0 for callers that have none, such as root tokens and members
+    member: str = ""  # id of the cluster member whose certificate the caller presented; "" if none
+    # the share through which the caller reads (current state only); None if its token grants the access
     share: Share | None = None
     requests_per_s: int = 0
-    # normal paths that the request needed so far, at most AUDIT_PATHS_MAX, in order
+    # the paths that the request has accessed so far, in order; at most AUDIT_PATHS_MAX
     touched: dict[str, None] = msgspec.field(default_factory=dict)
 
     def note(self, path: str) -> None:
-        """Add a normal path to those that the request needed."""
         if len(self.touched) < limits.AUDIT_PATHS_MAX:
             self.touched[path] = None
 
     def may(self, role: str, path: str) -> bool:
-        """Return True if the caller has ``role`` at the normal path and everywhere below it."""
+        """Return True if the caller has ``role`` for the path and everything below it."""
         return allows(self.grants, role, path)
 
     def may_below(self, path: str) -> bool:
-        """Return True if the caller may read anything at or below the normal path."""
+        """Return True if the caller can read anything at or below the path."""
         return any(paths.is_inside(grant.prefix, path) for grant in self.grants)
 
     def require(self, role: str, path: str, where: str = "") -> None:
-        """Raise Forbidden unless the caller has ``role`` at the normal path. ``where`` stands for the path in the
-        message if the caller has not named the path itself and may not learn it."""
+        """Raise Forbidden unless the caller has ``role`` for the path. ``path_label`` replaces the path in the message
+        when the caller did not supply the path and must not learn it."""
         self.note(path)
         if not self.may(role, path):
             has = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
@@ -78,47 +75,45 @@ _caller: ContextVar[Caller | None] = ContextVar("caller", default=None)
 
 
 def current_caller() -> Caller | None:
-    """Return the caller for whom the present task works; None for the node's own work, and on a node without
-    authentication."""
+    """Return the current task's caller; None for the node's own work, or if authentication is disabled."""
     return _caller.get()
 
 
 def require(role: str, path: str) -> None:
-    """Raise Forbidden unless the present caller has ``role`` at the normal path and everywhere below it."""
+    """Raise Forbidden unless the current caller has ``role`` for the normalized path and everything below it."""
     caller = _caller.get()
     if caller is not None:
         caller.require(role, path)
 
 
 def may(role: str, path: str) -> bool:
-    """Return True if the present caller has ``role`` at the normal path and everywhere below it."""
+    """Return True if the current caller has ``role`` for the normalized path and everything below it."""
     caller = _caller.get()
     return caller is None or caller.may(role, path)
 
 
 def require_upload(path: str) -> None:
-    """Raise Forbidden unless the present caller may write to the path of an upload. The message does not name that
-    path."""
+    """Raise Forbidden unless the current caller can write to an upload's path. The message does not reveal the path."""
     caller = _caller.get()
     if caller is not None:
         caller.require("writer", path, _UPLOAD)
 
 
 def reads_by_share() -> bool:
-    """Return True if the present caller may read only through a share, which shows only the current state."""
+    """Return True if the current caller has read access only through a share, which exposes no history."""
     caller = _caller.get()
     return caller is not None and caller.share is not None
 
 
 def refuse_past() -> None:
-    """Raise Forbidden if the present caller may read only through a share."""
+    """Raise Forbidden if the current caller has read access only through a share."""
     if reads_by_share():
         raise Forbidden("a share gives access only to the current state: reading earlier revisions requires a token")
 
 
 def require_present(reader: Reader, path: str, revision: int) -> None:
-    """Raise Forbidden if the present caller may read only by a share, and the path had something else at ``revision``.
-    Clients that go on with a download name the revision that they have begun with."""
+    """Raise Forbidden if the caller reads through a share and the path had another version at ``revision``. The current
+    version is allowed, because a client that resumes a download sends the revision at which it started."""
     if not reads_by_share():
         return
     now, then = reader.stat(path), reader.stat(path, revision)
@@ -127,16 +122,15 @@ def require_present(reader: Reader, path: str, revision: int) -> None:
 
 
 def readable() -> list[str]:
-    """Return the highest paths of all that the present caller may read; none of them is inside another."""
+    """Return the topmost paths that the current caller can read. None of them is inside another."""
     caller = _caller.get()
     prefixes = {grant.prefix for grant in (EVERYTHING if caller is None else caller.grants)}
     return [one for one in prefixes if not any(one != top and paths.is_inside(one, top) for top in prefixes)]
 
 
 def tops_below(path: str) -> list[str]:
-    """Return the paths below a normal path that the present caller may read; an empty list if it may read all of it.
-    Above them, the caller sees only the directories that lead there. Raises Forbidden if it may read nothing below the
-    path."""
+    """Return the subtrees of a normalized path that the current caller can read, or [] if it can read the whole path.
+    Above these subtrees, the caller sees only their ancestor directories. Raise Forbidden if nothing is readable."""
     caller = _caller.get()
     if caller is None:
         return []
@@ -151,7 +145,7 @@ def tops_below(path: str) -> list[str]:
 
 
 def visible_snapshots(reader: Reader) -> list[Snapshot]:
-    """Return the snapshots that contain something that the present caller may read. The temporary snapshots of backups
+    """Return the snapshots that contain anything that the current caller can read. The temporary snapshots of backups
     are visible only to readers of the whole tree."""
     found = reader.snapshots()
     if may("reader", paths.ROOT):
@@ -173,19 +167,18 @@ def _existed(reader: Reader, path: str, revision: int) -> bool:
 
 
 class Access:
-    """Identifies callers by this node's state, and checks their rights before commands and reads."""
+    """Authenticates callers against this node's state, and checks their permissions for commands and reads."""
 
     def __init__(self, context: Context) -> None:
         self._reader, self._consensus, self._clock = context.reader, context.consensus, context.clock
         self._rates = RateLimiter(limits.TOKENS_MAX)
-        # digest → the token in the state after the entry ``_tokens_index``
+        # cache of tokens by digest, valid for the state at log index ``_tokens_index``
         self._tokens: dict[bytes, Token] = {}
         self._tokens_index = 0
 
     @contextmanager
     def acting(self, caller: Caller, *, counted: bool = True) -> Iterator[None]:
-        """Do everything inside the ``with`` block on behalf of the caller. Raises TooManyRequests if the request is
-        ``counted`` and exceeds the caller's rate."""
+        """Run the ``with`` block as the caller. If ``counted``, apply the caller's rate limit (TooManyRequests)."""
         if counted:
             self._rates.take(caller.token, caller.name, caller.requests_per_s, self._clock.monotonic())
         before = _caller.set(caller)
@@ -195,11 +188,8 @@ class Access:
             _caller.reset(before)
 
     async def identify(self, *, digest: bytes | None = None, name: str | None = None, timeout_s: float) -> Caller:
-        """Return the caller that has the token with this SHA-256 digest, or a certificate with this name. A token that
-        this node does not know may be new, so the node first applies everything that is committed and looks again.
-
-        Raises Unauthorized, and Unavailable if there is no quorum to ask.
-        """
+        """Return the caller for the SHA-256 digest of a token, or for the name of a certificate. Raise Unauthorized, or
+        Unavailable if the token is unknown here and no quorum can confirm that it was not just created."""
         found = await self._find_new(lambda: self._find(digest, name), timeout_s, "your token or certificate")
         if found is None:
             what = "the token" if digest is not None else f"a certificate for {name!r}"
@@ -207,20 +197,19 @@ class Access:
         return _caller_of(found)
 
     def known(self, digest: bytes) -> Caller | None:
-        """Return the caller that has the token with this SHA-256 digest, None if this node does not know it."""
+        """Return the caller for the SHA-256 digest of a token; None if this node does not know the token."""
         found = self._find(digest, None)
         return None if found is None else _caller_of(found)
 
     async def find_link(self, digest: bytes, timeout_s: float) -> Share | None:
-        """Return the share whose link has a secret with this SHA-256 digest, None if there is none (any more). Raises
-        Unavailable if there is no quorum to ask whether it is new."""
+        """Return the valid share whose link secret has this SHA-256 digest, or None. Raise Unavailable if the share is
+        unknown here and no quorum can confirm that it was not just created."""
         return await self._find_new(
             lambda: self._holding(self._reader.share(digest=digest)), timeout_s, "this share link"
         )
 
     async def admit_to_open(self, path: str, caller: Caller | None, timeout_s: float) -> Caller | None:
-        """Return the caller with the right to read a path, if everybody has that right; otherwise unchanged. None
-        stands for a client without a token."""
+        """Return the caller (None: anonymous), with read access to the path added if a public share covers the path."""
         try:
             path = paths.normalize(path)
         except InvalidPath:
@@ -229,7 +218,7 @@ class Access:
             return caller
         share = self._reader.open_share(path, self._consensus.clocks.time_ms())
         if share is None and (caller is None or not caller.may_below(path)):
-            # before it is refused: the share may be new
+            # The share may be new, so catch up before the request is rejected.
             with suppress(RaftfsError):
                 await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
             share = self._reader.open_share(path, self._consensus.clocks.time_ms())
@@ -241,8 +230,7 @@ class Access:
         return msgspec.structs.replace(caller, grants=[*caller.grants, right], share=share)
 
     async def acting_for_all(self, path: str, timeout_s: float) -> AbstractContextManager[None]:
-        """Return a context in which only what everybody may read can be read. Raises Forbidden if that is not the
-        path."""
+        """Return a context manager that allows only public reads. Raise Forbidden if the path is not public."""
         found, asking = await self.admit_to_open(path, None, timeout_s), _caller.get()
         if found is None:
             raise Forbidden(f"{path} is not publicly readable")
@@ -259,15 +247,14 @@ class Access:
         return self._consensus.configuration.ids
 
     async def require_valid_caller(self, timeout_s: float) -> None:
-        """Raise Unauthorized unless the token or membership of the present caller is valid now, by an up-to-date state.
-        For requests that neither read through ``Freshness`` nor propose a command. Raises also Unavailable and
-        DeadlineExceeded."""
+        """Raise Unauthorized unless the current caller's token or membership is valid after a read barrier. For
+        requests that neither pass ``ReadGate`` nor propose a command. Also raises Unavailable and DeadlineExceeded."""
         await self._consensus.barrier(timeout_s=timeout_s)
         self.confirm(self._reader)
 
     async def _find_new(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
-        """Return what ``find`` finds in this node's state. If that is nothing, the node first applies everything that
-        is committed, and looks again. Raises Unavailable, which names ``what`` was looked for."""
+        """Return the result of ``find``. If it is None, apply all committed entries and try once more. Raise
+        Unavailable, with ``what`` in the message, if the read barrier fails."""
         if (found := find()) is not None:
             return found
         try:
@@ -283,7 +270,7 @@ class Access:
 
     def _find(self, digest: bytes | None, name: str | None) -> Token | None:
         found = self._reader.token(name=name) if digest is None else self._token(digest)
-        # only a certificate is identified by its name, a secret token is not
+        # A name identifies only a certificate, never a secret token.
         if found is None or (digest is None and found.digest is not None):
             return None
         if found.expires_at_ms is not None and found.expires_at_ms <= self._consensus.clocks.time_ms():
@@ -291,7 +278,6 @@ class Access:
         return found
 
     def _token(self, digest: bytes) -> Token | None:
-        """Return the token with this SHA-256 digest. It is read again only after the state has changed."""
         index = self._consensus.applied_index
         if index != self._tokens_index or len(self._tokens) >= _TOKENS_KEPT:
             self._tokens, self._tokens_index = {}, index
@@ -301,8 +287,8 @@ class Access:
         return found
 
     def confirm(self, reader: Reader, caller: Caller | None = None) -> None:
-        """Raise Unauthorized if the caller's token is not valid in the state that ``reader`` shows, or its membership
-        has ended. ``caller``: the one of an earlier request, such as a watch; by default the present one."""
+        """Raise Unauthorized if the caller's token, share or membership is no longer valid in the state of ``reader``.
+        ``caller`` defaults to the current caller; a watch passes the caller that opened it."""
         caller = caller or _caller.get()
         if caller is None:
             return
@@ -314,8 +300,7 @@ class Access:
             raise Unauthorized(f"the share of {share.path} was revoked, or has expired")
 
     def allow(self, command: Command) -> int:
-        """Return the id of the present caller's token, for the command's envelope. Raises Forbidden unless the caller
-        may have the command carried out."""
+        """Raise Forbidden unless the current caller may execute the command. Return its token id, for the envelope."""
         caller = _caller.get()
         if caller is None:
             return 0
@@ -324,7 +309,6 @@ class Access:
         return caller.token
 
     def _needed_rights(self, command: Command) -> Iterator[_Needed]:
-        """Yield the rights that a command needs: a role and a path each."""
         match command:
             case commands.MakeDirectory() | commands.SetMetadata():
                 yield "writer", command.path
@@ -368,7 +352,7 @@ class Access:
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]
             case commands.Transaction(conditions=[], operations=[], marker=None):
-                yield "reader", min(readable(), default=paths.ROOT)  # it names no path, but takes an entry of the log
+                yield "reader", min(readable(), default=paths.ROOT)  # it names no path, but still uses a log entry
             case commands.Transaction(marker=None):
                 for condition in command.conditions:
                     yield "reader", condition.path
@@ -388,8 +372,8 @@ class Access:
                 yield "admin", paths.ROOT
 
     def _rights_to_lock(self, command: commands.LockSet) -> Iterator[_Needed]:
-        """Yield the rights to set a lock. A read lock or an unlock replaces the write locks of the same owner, so it
-        needs a writer if there are any. From format 5 on, the state machine also protects read locks (``owners``)."""
+        """Yield the permissions to set a lock. A read lock or an unlock replaces the owner's write locks, so it needs
+        the writer role if any exist. Since format 5, the state machine also protects read locks (``ownership``)."""
         yield ("writer" if command.kind == "write" else "reader"), command.path
         yield "writer", command.lease.name
         if not may("writer", command.path):
@@ -398,8 +382,8 @@ class Access:
                 yield "writer", command.path
 
     def _rights_to_revoke(self, command: commands.TokenRevoke) -> Iterator[_Needed]:
-        """Yield the rights to revoke a token. If only its shares are left, those to revoke one of them suffice: the
-        state machine revokes only the shares that the caller may revoke."""
+        """Yield the permissions to revoke a token. If only its shares remain, permission to revoke one of them is
+        enough, because the state machine revokes only the shares that the caller may revoke."""
         found = self._reader.token(name=command.name)
         if found is None and command.shares:
             for share in self._reader.shares_of_token(command.name):
@@ -410,9 +394,9 @@ class Access:
             yield role, path, "at every path that the token has access to"
 
     def _is_backup_hold(self, command: commands.SnapshotCreate | commands.SnapshotDelete) -> bool:
-        """Return True if the command makes or deletes a snapshot for a running backup: it has a name reserved for that
-        and lasts at most HOLD_S_MAX. Every client that may read the whole tree may do so. A snapshot with such a name
-        that lasts longer was made by an administrator, and needs one."""
+        """Return True if the command creates or deletes a backup's temporary snapshot, which any reader of the whole
+        tree may do. Such a snapshot has a reserved name and lasts at most HOLD_S_MAX. A longer-lived snapshot with such
+        a name was created by an administrator, and only an administrator may change it."""
         if not command.name.startswith(HOLD_PREFIX):
             return False
         longest_ms = limits.HOLD_S_MAX * 1000
@@ -425,47 +409,42 @@ class Access:
         return lasts_ms is not None and lasts_ms <= longest_ms
 
     def _rights_to_remove(self, path: str) -> Iterator[tuple[str, str]]:
-        """Yield the rights to remove or replace what is at a path. A directory's quota goes with it, and a client that
-        the quota binds could make the directory anew without one; so this needs an administrator of the directory
-        above."""
+        """Yield the permissions to remove or replace a path. A directory with a quota requires an administrator of its
+        parent; otherwise a client could evade the quota by deleting and recreating the directory."""
         yield "writer", path
         found = self._reader.quota(path) if self._reader.has_quotas() else None
         if found is not None and (found.files_max, found.bytes_max) != (None, None):
             yield "admin", paths.split(path)[0]
 
     def _rights_to_upload(self, upload: int) -> Iterator[_Needed]:
-        """Yield the right to write where the upload goes: ids of uploads can be guessed, and the bytes belong to
-        another client."""
+        """Yield write permission for the upload's destination, because another client can guess the upload's id."""
         found = self._reader.upload(upload)
         if found is not None:
             yield "writer", found.path, _UPLOAD
             self._protect_followed(found.path)
 
     def _protect_followed(self, path: str) -> None:
-        """Raise Forbidden for an upload to a followed path, unless the caller may be a replicator: the bytes of another
-        client could get into a file through a replicator's upload."""
+        """Raise Forbidden for an upload to a path that this cluster is a standby for, unless the caller could be the
+        replicator. Otherwise another client could inject bytes into a file through the replicator's upload."""
         if not may("admin", paths.ROOT):
             self._refuse_replicated(path)
 
     def _refuse_replicated(self, path: str, advice: str = "") -> None:
-        """Raise Forbidden if the path is read-only, as this cluster is a standby for it."""
+        """Raise Forbidden if the path is read-only because this cluster is a standby for it."""
         if not self._reader.is_read_only():
             return
         if (stored := self._reader.marker()) and (refusal := why_read_only(stored.marker, path)):
             raise Forbidden(refusal + advice, outcome="not_applied")
 
     def leases(self) -> list[Lease]:
-        """Return the leases that are held and that the present caller may know of."""
         return [one for one in self._reader.leases(self.lease_time_ms()) if may("reader", one.name)]
 
     def lease_time_ms(self) -> int:
-        """Return the time by which leases end: that of the state or, if no command has moved it for a while, the
-        cluster's."""
+        """Return the time used for lease expiry: the state's clock, or the cluster time if that is later."""
         return max(self._reader.clock_ms(), self._consensus.clocks.time_ms())
 
     def shares(self, token: str | None = None) -> list[Share]:
-        """Return the shares that the present caller may revoke. ``token``: only those that a revocation of the token
-        with this name would include."""
+        """Return the shares that the current caller may revoke; with ``token``, only those revoked with that token."""
         with self._reader.snapshot():
             found = self._reader.shares(self._consensus.clocks.time_ms())
             if token is not None:
@@ -474,14 +453,13 @@ class Access:
         return [share for share in found if may("writer", share.path)]
 
     def s3_secret(self, name: str) -> str | None:
-        """Return the secret of the S3 key with this name; None if there is none, or it has expired."""
+        """Return the secret of the named S3 key; None if the key does not exist or has expired."""
         with self._reader.snapshot():
             token = self._reader.token(name=name)
             is_valid = token is not None and self._reader.is_token_valid(token.id, self._consensus.clocks.time_ms())
             return self._reader.s3_secret(name) if is_valid else None
 
     def tokens(self) -> list[Token]:
-        """Return the tokens that the present caller may revoke."""
         return [one for one in self._reader.tokens() if all(may(*needed) for needed in _rights_to_grant(one.grants))]
 
 
@@ -490,8 +468,7 @@ def _caller_of(token: Token) -> Caller:
 
 
 def _rights_to_grant(grants: Sequence[Grant]) -> Iterator[tuple[str, str]]:
-    """Yield the rights to create or revoke a token: an administrator's, at every path to which the token gives
-    rights."""
+    """Yield the permissions to create or revoke a token: the admin role for every path that the token covers."""
     for grant in grants:
         yield "admin", grant.prefix
     if not grants:

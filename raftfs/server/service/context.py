@@ -1,8 +1,6 @@
-"""Interfaces that the use cases need (consensus, connections to the peers, clocks), and what the parts of one node
-share.
+"""The dependencies of the service layer: protocols for consensus, peer transport and clocks, and ``ServiceContext``.
 
-A node passes in ``raftfs.server.consensus`` and ``SystemClock``; ``raftfs.fault_injection.in_memory.fakes`` has
-in-memory implementations.
+A node passes in ``raftfs.server.consensus`` and ``SystemClock``; in-process tests use ``in_memory.fakes``.
 """
 
 from __future__ import annotations
@@ -32,24 +30,22 @@ Handler = Callable[[str, memoryview], Awaitable[bytes]]
 
 
 class ConsensusPort(Protocol):
-    """The replicated log; :class:`raftfs.server.consensus.Consensus` explains the methods. Commands enter the log in
-    the order in which ``propose`` is called."""
+    """The replicated log, as documented in :class:`raftfs.server.consensus.Consensus`. Commands enter the log in the
+    order of the calls to ``propose``."""
 
     async def propose(self, command: bytes, *, timeout_s: float) -> Any:
-        """Return the result of the command on this node. Raises NotLeader, Unavailable, Overloaded (not applied) or
-        UnknownOutcome (perhaps applied)."""
+        """Replicate a command and return its result on this node. Raises NotLeader, Unavailable or Overloaded (not
+        applied), or UnknownOutcome (maybe applied)."""
 
     def begin(self, command: bytes, *, timeout_s: float) -> asyncio.Future[Any]:
-        """Do the same as ``propose``, for a caller without a task: return a future for the result. It raises some of
-        the errors itself; then nothing was proposed."""
+        """Like ``propose``, but return a future. If this call itself raises, nothing was proposed."""
 
     async def barrier(self, *, timeout_s: float) -> int:
-        """Return when the local state is as new as the cluster was at the call. Raises Unavailable,
-        DeadlineExceeded."""
+        """Wait until all writes committed before this call are applied here. Raises Unavailable, DeadlineExceeded."""
 
     async def between_entries(self, work: Callable[[StateMachine], T]) -> T:
-        """Call ``work`` in the thread that applies entries, between two of them, for changes that concern only this
-        node. Entries wait meanwhile, so it has to be short. Its exceptions are the caller's."""
+        """Run ``work`` in the apply thread between two log entries, for changes that are local to this node. It blocks
+        the log, so it must be short. Its exceptions propagate to the caller."""
 
     @property
     def leader_id(self) -> str | None: ...
@@ -61,30 +57,30 @@ class ConsensusPort(Protocol):
     def commit_index(self) -> int: ...
     @property
     def applied_index(self) -> int:
-        """Index of the last entry that the local state has. Entries are answered after it has changed."""
+        """The index of the last entry applied to the local state. It advances before the entry's result is returned."""
 
     @property
     def clocks(self) -> Clocks:
-        """The cluster's time, and how the members' clocks differ from it."""
+        """The cluster time, and the offsets of the members' clocks from it."""
 
     @property
     def rejoining(self) -> str | None: ...
     @property
     def log_files(self) -> list[tuple[Path, int | None]]:
-        """The files of the durable log; see Journal.durable_files."""
+        """The segment files of the durable log; see ``Journal.durable_files``."""
 
     def discard_log(self, path: Path) -> None:
-        """Delete a damaged file of the log as soon as the durable state holds all of its entries."""
+        """Delete a corrupt log segment as soon as all its entries are in the durable state."""
 
     @property
     def log_start(self) -> int:
-        """The disk has no entry of the log before this index."""
+        """The index below which no log entries remain on disk."""
 
     def end_segment(self, index: int) -> int | None:
-        """See Journal.end_segment_of."""
+        """Close the segment that has entry ``index``. Return the first index of the next segment, if there is one."""
 
     def expire_log(self, below: int) -> None:
-        """See Journal.expire."""
+        """Delete the segments before the one that has entry ``below``, regardless of the configured retention."""
 
     def withdraw(self, reason: str) -> None: ...
     def fail(self, error: BaseException) -> None:
@@ -106,7 +102,7 @@ class ConsensusPort(Protocol):
 
 
 class TransportPort(Protocol):
-    """Bulk requests between members, as :class:`raftfs.server.consensus.PeerTransport` explains them."""
+    """Bulk requests between members, as documented in :class:`raftfs.server.consensus.PeerTransport`."""
 
     def handle(self, kind: str, handler: Handler) -> None: ...
     async def request(self, peer: str, kind: str, payload: bytes | Sequence[Buffer], *, timeout_s: float) -> bytes: ...
@@ -115,9 +111,9 @@ class TransportPort(Protocol):
 
 
 class Clock(Protocol):
-    """Time, passed in so that a simulator can control it. ``monotonic``: seconds, for deadlines and ages. ``boottime``:
-    the same, but it goes on while the machine sleeps. ``wall_ms``: milliseconds since the epoch, for people. Dates and
-    expiries in the state go by the cluster's time instead (``ConsensusPort.clocks``)."""
+    """The local clocks, injected so that a simulator can control them. ``monotonic``: seconds, for deadlines and ages.
+    ``boottime``: the same, but includes time in suspend. ``wall_ms``: milliseconds since the epoch, for display.
+    Timestamps and expiry times in the state use the cluster time instead (``ConsensusPort.clocks``)."""
 
     def monotonic(self) -> float: ...
     def boottime(self) -> float: ...
@@ -125,8 +121,6 @@ class Clock(Protocol):
 
 
 class SystemClock:
-    """The clocks of this machine."""
-
     def monotonic(self) -> float:
         return time.monotonic()
 
@@ -138,16 +132,16 @@ class SystemClock:
 
 
 class Context(msgspec.Struct, frozen=True, eq=False):
-    """The parts of a node that its use cases share."""
+    """The dependencies that all components of a node's service share."""
 
     config: NodeSettings
     consensus: ConsensusPort
     transport: TransportPort
     clock: Clock
     space: Space
-    reader: Reader  # reads the node's database on the loop
-    housekeeping: ReaderThread  # reads it in a thread, for background work
+    reader: Reader  # reads the node's database on the event loop
+    housekeeping: ReaderThread  # reads the database in a thread, for background work
     workers: Workers
     background: Background
-    verify_pages: Callable[[int, int], int]  # as StateMachine.verify_pages
+    verify_pages: Callable[[int, int], int]  # see StateMachine.verify_pages
     holds: RevisionHolds = msgspec.field(default_factory=RevisionHolds)

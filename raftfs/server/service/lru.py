@@ -1,4 +1,4 @@
-"""Memories of a bounded size for what was used last."""
+"""Bounded least-recently-used (LRU) caches."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ V = TypeVar("V")
 
 
 def remember(known: dict[K, V], key: K, value: V, most: int) -> None:
-    """Store a value as the last one of ``known``; if there are more than ``most``, the first one is removed."""
+    """Insert a value as the newest entry, and evict the oldest entry if there are more than ``max_entries``."""
     known.pop(key, None)
     known[key] = value
     if len(known) > most:
@@ -17,8 +17,7 @@ def remember(known: dict[K, V], key: K, value: V, most: int) -> None:
 
 
 class RecentChunks:
-    """Chunks that came from other members and are not kept on this disk, by digest. When they take more than
-    ``bytes_max``, those that were used longest ago are dropped."""
+    """An LRU cache, bounded by ``bytes_max``, of chunks that were fetched from peers and are not stored locally."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max

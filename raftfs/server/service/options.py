@@ -1,4 +1,4 @@
-"""Options of reads and writes, and what a read reports about itself."""
+"""Options of reads and writes, and the consistency information that a read returns."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ Ack = Literal["quorum", "all"]
 
 
 class ReadOptions(Struct, frozen=True):
-    """Options of a read: how current it must be, and which revision it shows.
+    """The consistency level and revision of a read.
 
-    ``linearizable``: at least as new as every write acknowledged before the call. ``bounded``: this node's state, if it
-    lacked nothing at most ``max_staleness_s`` ago. ``stale``: this node's state, whatever its age. ``revision``: read
-    the tree as it was then. ``timeout_s``: the longest wait for the barrier (None: the node's configured deadline).
+    ``linearizable``: reflects every write acknowledged before the call. ``bounded``: the local state, if it was up to
+    date at most ``max_staleness_s`` ago. ``stale``: the local state, however old. ``revision``: read the tree as of
+    that revision. ``timeout_s``: the longest wait for the read barrier (None: the node's configured deadline).
     """
 
     consistency: Consistency = "linearizable"
@@ -27,20 +27,17 @@ class ReadOptions(Struct, frozen=True):
 
 
 class ReadInfo(Struct, frozen=True):
-    """The revision that an answer shows, and how current that is."""
+    """The revision that a read returned, and its staleness."""
 
-    revision: int  # of the tree that the answer shows
-    stale: bool  # True if no barrier proved the answer current
-    age_ms: int | None  # if stale: time since this node's state lacked nothing; None if unknown
+    revision: int  # of the whole tree
+    stale: bool  # True if the read did not pass a read barrier
+    age_ms: int | None  # if stale: time since the local state was last up to date; None if unknown
 
 
 class WriteOptions(Struct, frozen=True):
-    """Options of a write.
-
-    ``key``: idempotency key. ``timeout_s``: None for the node's configured deadline; it bounds a small write as a
-    whole, and each step of a large upload. ``ack``: with "all", the write is answered only when bytes and log are
-    durable on every member.
-    """
+    """Options of a write. ``key``: the idempotency key. ``timeout_s`` limits a small write as a whole, and each step of
+    a large upload (None: the node's configured deadline). ``ack="all"``: respond only once the data and the log entry
+    are durable on every member."""
 
     key: str | None = None
     timeout_s: float | None = None

@@ -1,8 +1,7 @@
-"""Reports of a node about itself and the other members; ``raftfs.models`` defines and explains their shapes.
+"""Status reports about a node and its peers. ``raftfs.models`` defines and documents their fields.
 
-A node starts without pydantic (``raftfs.settings`` says why). Here, ``models`` therefore makes plain objects
-with the given fields, which only type checkers take for those of ``raftfs.models``. Reports that members send to each
-other have to be decoded, so they have classes of their own.
+A node starts without pydantic (see ``raftfs.settings``), so ``models`` here creates simple namespaces that only type
+checkers treat as ``raftfs.models``. Reports that members exchange must be decoded, so they have their own classes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The revisions that slow reads on this node still need.
+"""Revision holds: protect the revisions that slow reads on this node still need from pruning.
 
-A hold is only an entry in memory, so a read writes nothing and works on any member. The leader collects the holds of
-all members before it prunes (``maintenance.HoldKeeper``).
+A hold exists only in memory, so a read writes nothing and works on any member. The leader collects the holds of all
+members before it prunes (``HoldPublisher``).
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ Kind: TypeAlias = Literal["archive", "file"]
 
 
 class RevisionHolds:
-    """Beyond HELD_REVISIONS_MAX, ZIP downloads come first, then files, then lists; older holds before newer ones."""
+    """The revisions that downloads and paginated listings on this node need. If there are more than HELD_REVISIONS_MAX,
+    ZIP downloads take priority, then file downloads, then listings, and older holds come before newer ones."""
 
     def __init__(self) -> None:
         self._downloads: dict[Kind, Counter[int]] = {"archive": Counter(), "file": Counter()}
-        self._lists: dict[int, float] = {}  # revision → when its hold expires, by the clock of the event loop
+        self._lists: dict[int, float] = {}  # revision → expiry of its hold, in event loop time
 
     def __repr__(self) -> str:
         return f"<RevisionHolds of {self._downloads} and lists of {list(self._lists)}>"
 
     @contextmanager
     def download(self, revision: int, kind: Kind) -> Iterator[None]:
-        """Hold a revision during the ``with`` block."""
         counts = self._downloads[kind]
         counts[revision] += 1
         try:
@@ -40,7 +40,7 @@ class RevisionHolds:
                 del counts[revision]
 
     def note_page(self, revision: int, *, is_last: bool) -> None:
-        """Renew or release the hold of a list that a client has continued."""
+        """Renew the hold of a paginated listing, or release it after the last page."""
         self._expire()
         if is_last:
             self._lists.pop(revision, None)

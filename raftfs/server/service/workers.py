@@ -1,5 +1,4 @@
-"""Helpers for blocking and background work: threads, a thread for each database reader, background tasks, and byte
-budgets."""
+"""Concurrency helpers: thread pools, database reader threads, background tasks, a throttle and a semaphore."""
 
 from __future__ import annotations
 
@@ -23,24 +22,23 @@ T = TypeVar("T")
 
 
 class Workers:
-    """Threads for hashing, writing and reading chunks."""
+    """A thread pool for hashing, writing and reading chunks."""
 
     def __init__(self, threads: int, name: str) -> None:
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name)
 
     async def run(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call a blocking function in a thread. If the caller is cancelled, a call that has begun still runs to its
-        end."""
+        """Call a blocking function in a thread. A call that has started runs to completion even if it is cancelled."""
         call = functools.partial(function, *args, **kwargs)
         return await asyncio.get_running_loop().run_in_executor(self._pool, call)
 
     async def close(self) -> None:
-        """Wait for the calls that have begun, and drop the others."""
+        """Wait for the running calls, and drop the queued ones."""
         await asyncio.to_thread(self._pool.shutdown, wait=True, cancel_futures=True)
 
 
 class ReaderThread:
-    """A database reader in a thread of its own, for reads that would block the loop too long."""
+    """A database reader in a dedicated thread, for reads that would block the event loop for too long."""
 
     def __init__(self, open_reader: Callable[[], Reader], name: str) -> None:
         self._open = open_reader
@@ -49,7 +47,7 @@ class ReaderThread:
 
     async def call(self, function: Callable[[Reader], T]) -> T:
         """Call ``function`` with the reader, in the caller's context. If the caller is cancelled, a queued call is
-        dropped, and a running one ends at its next ``check_cancelled``."""
+        dropped, and a running call stops at its next ``check_cancelled``."""
         context, cancelled = contextvars.copy_context(), threading.Event()
         context.run(CANCELLED.set, cancelled)
         try:
@@ -67,15 +65,13 @@ class ReaderThread:
             self._reader.close()
 
     async def close(self) -> None:
-        """Wait for the running call, then close the reader."""
         await asyncio.get_running_loop().run_in_executor(self._pool, self._end)
         await asyncio.to_thread(self._pool.shutdown)
 
 
 class Background:
-    """Tasks that outlive the call that started them, and end with the service. They do the node's own work: their
-    context is the one in which this object was made, without a caller, so that they can finish whatever the caller may
-    do by then."""
+    """Tasks that outlive the call that started them, and end with the service. They run in the context in which this
+    object was created, without a caller, so that they can finish regardless of the original caller's permissions."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -99,19 +95,19 @@ class Background:
             for task in running:
                 task.cancel()
             await asyncio.gather(*running, return_exceptions=True)
-            # Their callbacks may not have run yet: ``gather`` does not yield to the loop for tasks that have ended.
+            # Their callbacks may not have run yet: ``gather`` does not yield to the loop for finished tasks.
             self._tasks.difference_update(running)
 
 
 class Throttle:
-    """A limit of bytes per second on average, by the loop's clock; first come, first served."""
+    """Limits the average bandwidth, in event loop time. Callers are served in FIFO order."""
 
     def __init__(self, bytes_per_s: float) -> None:
         self.bytes_per_s = bytes_per_s
         self._free_s = 0.0
 
     async def take(self, amount: int) -> None:
-        """Wait until so many bytes may be moved."""
+        """Wait until ``amount`` bytes may be transferred."""
         now_s = asyncio.get_running_loop().time()
         turn_s = max(self._free_s, now_s)
         self._free_s = turn_s + amount / self.bytes_per_s
@@ -119,16 +115,14 @@ class Throttle:
 
 
 class WeightedSemaphore:
-    """A budget of bytes (or anything countable): at most ``limit`` are taken at once; first come, first served.
-
-    A request for more than the limit gets the whole limit, so that it does not wait for ever.
-    """
+    """A FIFO semaphore for bytes or any other countable resource: at most ``limit`` units are in use at once. A request
+    for more than the limit gets the whole limit, so that it does not wait forever."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
-        self.used = 0  # taken now, at most ``limit``
-        self.most = 0  # the highest value of ``used`` so far
+        self.used = 0
+        self.most = 0
 
     @asynccontextmanager
     async def take(self, amount: int) -> AsyncIterator[None]:
@@ -147,15 +141,15 @@ class WeightedSemaphore:
             await turn
         except asyncio.CancelledError:
             if turn.done() and not turn.cancelled():
-                self.release(amount)  # it was granted while the caller was cancelled
+                self.release(amount)  # it was granted just as the caller was cancelled
             else:
-                with suppress(ValueError):  # a release after the cancellation has removed it already
+                with suppress(ValueError):  # a release after the cancellation already removed it
                     self._waiting.remove((amount, turn))
                 self._wake()
             raise
 
     def try_acquire(self, amount: int) -> bool:
-        """Take the amount now if there is enough, and no request is waiting. Returns True if it was taken."""
+        """Acquire the amount without waiting, if it is available and nobody is queued. Return True on success."""
         amount = min(amount, self._limit)
         if self._waiting or self.used + amount > self._limit:
             return False

@@ -1,8 +1,8 @@
-"""The leader's part of erasure: it removes what rows still have of forgotten versions, in batches, and seals each batch
-in the log. Each member then wipes its own files (``wiping``). What one leader leaves undone, the next one does.
+"""The leader's part of erasure: removes the remnants of forgotten versions from the state in batches, and seals each
+batch in the log. Each member then wipes its own files (``wiping``). A new leader resumes unfinished work.
 
-The log must always keep one entry, so on an idle cluster the leader appends an empty ``Erase``. That lets the members
-delete the segments that contain the erased data.
+The log must always retain one entry, so on an idle cluster the leader appends an empty ``Erase``, which lets the
+members delete the segments that contain the erased data.
 """
 
 from __future__ import annotations
@@ -36,18 +36,17 @@ _FOLD_PASSES_MAX: Final = 4
 
 
 class Eraser:
-    """Works on the leader. A cluster that never forgot a version costs it one query of a single row in each round."""
+    """Runs erasure on the leader. If no version was ever forgotten, each round costs only a single-row query."""
 
     def __init__(self, context: Context, cluster: Cluster, filling: Filling, folder: Folder, uploads: Uploads) -> None:
         self._consensus, self._reader, self._housekeeping = context.consensus, context.reader, context.housekeeping
         self._cluster, self._filling, self._folder, self._uploads = cluster, filling, folder, uploads
         self._clock, self._period_s, self._erasure = context.clock, context.config.collect_period_s, cluster.erasure
         self._next_batch_s = float("-inf")
-        self._unfinished: list[Queued] = []  # the last batch, if it was sealed with remnants left
+        self._unfinished: list[Queued] = []  # the last batch, if it was sealed while remnants remained
 
     async def round(self) -> None:
-        """Handle the next batch if it is due, and give members the entry that they need to cut their logs. Raises the
-        errors of proposals."""
+        """Erase the next batch if it is due, and append an entry if a member needs one to truncate its log."""
         if not self._consensus.is_leader or not any(self._reader.erasure_indexes()):
             self._erasure.batch_problem = None
             return
@@ -63,15 +62,15 @@ class Eraser:
         return await self._housekeeping.call(lambda reader: reader.run(query, *arguments))
 
     async def _propose(self, command: Command) -> Result:
-        """Propose a step, and leave time for other requests after it."""
+        """Propose a command, then pause so that other requests can run."""
         began_s = self._clock.monotonic()
         result = await self._filling.proposer.propose(command)
         await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - began_s))
         return result
 
     async def _erase(self, batch: list[Queued]) -> None:
-        """Remove the remnants of a batch, and seal it. New chunks need free space and enough members. Without them, the
-        versions stay queued, but all else is sealed, so that it is wiped meanwhile."""
+        """Remove the remnants of a batch, and seal it. If new chunks cannot be stored (no free space, too few members),
+        the versions stay queued, but the rest is sealed so that members can wipe it in the meantime."""
         await self._remove_metadata(batch)
         try:
             await self._remove_hidden_bytes(batch)
@@ -117,11 +116,11 @@ class Eraser:
         while after is not None:
             pieces, after = await self._find(remnants.find_partial_chunks, after)
             for piece in pieces:
-                with suppress(NotFound, Pruned):  # it was deleted meanwhile
+                with suppress(NotFound, Pruned):  # deleted in the meantime
                     await self._replace(piece)
 
     async def _replace(self, piece: PartialChunk) -> None:
-        """Give a piece a chunk of its own, without the bytes that follow it in its present chunk."""
+        """Copy a piece into a chunk of its own, without the bytes that follow it in its current chunk."""
         write, sender = WriteOptions(), self._filling.sender
         source = msgspec.structs.replace(Range.whole(piece.content, piece.offset + piece.length), start=piece.offset)
         async with sender.memory.take(3 * limits.CHUNK_BYTES):
@@ -136,6 +135,6 @@ class Eraser:
 
 
 def _find_hidden(batch: Sequence[Queued], reader: Reader) -> tuple[list[int], dict[int, int]]:
-    """Search one state for both, as ``find_hidden_ends`` leaves out what ``find_patched_over`` finds."""
+    """Run both queries on the same state: ``find_hidden_tails`` omits what ``find_contents_to_compact`` returns."""
     with reader.snapshot():
         return reader.run(remnants.find_patched_over, batch), reader.run(remnants.find_hidden_ends, batch)

@@ -1,8 +1,8 @@
-"""A member's part of erasure: after the leader has sealed a batch of forgotten versions (``erasure``), it removes their
-bytes from its log, its state files and its chunks.
+"""A member's part of erasure: once the leader has sealed a batch of forgotten versions (``coordinator``), the member
+removes their bytes from its log, its state files and its chunks.
 
-None of that needs to know the versions: it wipes all that was deleted before the seal. So one pass serves any number of
-batches, also those that were sealed while the member was down, and an interrupted pass simply starts over.
+It wipes everything that was deleted before the seal, without knowing the versions. One pass therefore covers any number
+of batches, including those sealed while the member was down, and an interrupted pass simply starts over.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ from raftfs.server.state.wiping import wipe_state
 _log = logging.getLogger(__name__)
 
 WIPED: Final = "wiped"
-"""The file in the data directory with the index of the last seal that is completely wiped. It only saves a pass."""
+"""The file in the data directory that records the last fully wiped seal. Losing it only costs another pass."""
 
 
 class _LogGoal(NamedTuple):
-    """The log has to lose the entries before the index ``seal``; this is known since ``since_s``."""
+    """A pending deletion of the log entries before index ``seal``, which has been waiting since ``since_s``."""
 
     seal: int
     since_s: float
 
 
 class Wiper:
-    """Each of the three places is wiped at its own pace, up to some seal. The lowest of these seals is finished."""
+    """Wipes the log, the state and the chunks, each at its own pace. A seal is finished when all three reach it."""
 
     def __init__(
         self, context: Context, cluster: Cluster, collector: GarbageCollector, store: ChunkStore,
@@ -51,15 +51,15 @@ class Wiper:
         self._cluster, self._collector, self._store, self._status = cluster, collector, store, cluster.erasure
         self._data_dir, self._grace_s = context.config.data_dir, context.config.chunk_grace_s
         self._finished = self._state_index = self._chunks_index = self._load_finished()
-        self._covered: dict[int, int] = {}  # seal → the index up to which forgotten versions were sealed by it
+        self._covered: dict[int, int] = {}  # seal → log index up to which the seal covers forgotten versions
         self._log_goal: _LogGoal | None = None
         self._next_state_s = float("-inf")
-        self._problem: str | None = None  # why the state was not wiped
+        self._problem: str | None = None  # why the state could not be wiped
         if self._finished:
             self._update(self._reader.run(load_progress))
 
     def _load_finished(self) -> int:
-        """Return the stored index, unless log or state were replaced since: they may have brought the bytes back."""
+        """Return the stored index, or 0 if the log or state was since replaced, which may have restored the bytes."""
         path = self._data_dir / WIPED
         with suppress(OSError, ValueError):
             index = int(path.read_bytes())
@@ -70,7 +70,6 @@ class Wiper:
         return 0
 
     async def round(self) -> None:
-        """Do what can be done now, and update the status."""
         if not any(self._reader.erasure_indexes()):
             return
         if self._consensus.rejoining is not None:
@@ -88,8 +87,8 @@ class Wiper:
         self._update(progress)
 
     async def _cut_log(self, sealed: int) -> None:
-        """End the present segment, and delete it with all older ones once every member has their entries. A member that
-        still lacks them after a while will need a snapshot."""
+        """Close the current log segment, and delete it and all older ones once every member has their entries. A member
+        that still lacks them after a timeout will need a state snapshot."""
         consensus, goal = self._consensus, self._log_goal
         if goal is None or consensus.log_start >= goal.seal:
             goal = self._log_goal = _LogGoal(sealed, self._clock.monotonic())
@@ -98,7 +97,7 @@ class Wiper:
         if first_kept is None or consensus.applied_index < first_kept:
             return
         if consensus.retained_index is not None and consensus.retained_index < first_kept:
-            # A member fetches a snapshot. It needs time to install it, or it would have to fetch one after the other.
+            # A member is fetching a state snapshot. Give it time to install it, or it would keep needing a newer one.
             self._log_goal = _LogGoal(goal.seal, self._clock.monotonic())
             return
         patience_s = max(self._grace_s / 2, limits.ERASURE_PATIENCE_S_MIN)
@@ -124,7 +123,7 @@ class Wiper:
         self._next_state_s = self._clock.monotonic() + self._grace_s / limits.WIPES_PER_GRACE_MAX
 
     async def _run(self, steps: Iterator[bool]) -> None:
-        """Run the steps between entries, with pauses."""
+        """Run each step between two log entries, and pause after it."""
         backoff_s, activity = limits.RECLAIM_RETRY_S, self._status.activity
         while True:
             began_s = self._clock.monotonic()
@@ -142,7 +141,7 @@ class Wiper:
                 backoff_s = min(2 * backoff_s, limits.SPACE_POLL_S)
 
     async def _delete_chunks(self) -> None:
-        """Once the garbage collector has deleted the chunks of a seal, delete their other copies."""
+        """Delete the quarantined and evicted replicas of a seal's chunks once garbage collection has covered it."""
         index = max((seal for seal in self._covered if seal <= self._collector.collected_index), default=0)
         if index > self._chunks_index:
             await self._housekeeping.call(lambda reader: self._store.delete_set_aside(reader.is_referenced))
@@ -163,8 +162,8 @@ class Wiper:
         _log.info("erased the versions that were permanently deleted up to log index %d", self._status.erased_index)
 
     def _kept_folders(self) -> list[str]:
-        """Return the folders that repairs and recoveries left. They may hold the last copy of something, so only the
-        operator deletes them."""
+        """Return the directories left by repairs and recoveries. Only the operator deletes them, because they may hold
+        the last copy of some data."""
         return sorted(str(path) for name in ("damaged-*", "former-*", "survey") for path in self._data_dir.glob(name))
 
     def _update(self, progress: ErasureProgress) -> None:

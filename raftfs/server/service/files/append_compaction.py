@@ -1,5 +1,5 @@
-"""Compaction of appended bytes: small appends are stored in the database, and when a file has got enough of them, the
-leader makes a chunk of them. Readers see no difference, and an append never waits for it."""
+"""Append compaction: small appends are stored in the database until a file has enough of them; then the leader moves
+them into a chunk. Readers see no difference, and an append never waits for it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _log = logging.getLogger(__name__)
 
 
 class AppendCompactor:
-    """Makes chunks of small appends, on the leader. What one leader leaves undone is done after a later append."""
+    """Compacts small appends into chunks, on the leader. After a failover, a later append resumes unfinished work."""
 
     def __init__(self, context: Context, proposer: Proposer, replicas: Replicas, repair: ContentRepair) -> None:
         self._proposer, self._replicas, self._reader = proposer, replicas, context.housekeeping
@@ -29,17 +29,16 @@ class AppendCompactor:
         self._compacting: set[int] = set()  # inodes of the files that are being compacted
 
     def note_append(self, inode: int, size: int, by: int) -> None:
-        """Note that ``by`` bytes were just appended to a file, which has ``size`` bytes now."""
+        """Start a compaction if one is due after ``appended`` bytes have brought a file to ``size`` bytes."""
         before = size - by
-        # The append is a chunk by itself, so the run of small ones before it has ended.
+        # A large append is a chunk of its own, so it ends the preceding run of small appends.
         if by > limits.INLINE_BYTES_MAX:
             self._start_compacting(inode, before, limits.SEALED_BETWEEN_BYTES_MIN)
         elif before // limits.SEALED_BYTES_MIN < size // limits.SEALED_BYTES_MIN:
             self._start_compacting(inode, size, limits.SEALED_BYTES_MIN)
 
     def _start_compacting(self, inode: int, stop: int, least: int) -> None:
-        """Make chunks of the small appends before offset ``stop``, in the background, if these are at least ``least``
-        bytes."""
+        """Compact the small appends before offset ``stop`` in the background, if they total at least ``min_bytes``."""
         if stop < least or inode in self._compacting:
             return
         self._compacting.add(inode)
@@ -63,9 +62,9 @@ class AppendCompactor:
                 return
 
     async def _replace(self, found: InlineRun) -> None:
-        """Replace the bytes in the database by a chunk. As with an upload, members hold the chunk first, and their
-        garbage collectors spare it until the log refers to it. Every member has the bytes in its database, so as many
-        as a table names have to hold the chunk that replaces them."""
+        """Replace bytes in the database with a chunk. As in an upload, members store the chunk first, and the grace
+        period protects it until the log references it. Every member had these bytes, so the chunk must reach the full
+        replication factor, not just a write quorum."""
         digest = await self._workers.run(hash_chunk, found.data)
         self._replicas.store.pin(digest)
         try:

@@ -1,4 +1,4 @@
-"""The body of a request, read into buffers of a chosen size, with its length checked."""
+"""Reads a request body into buffers, and checks its length."""
 
 from __future__ import annotations
 
@@ -10,15 +10,14 @@ from raftfs import limits
 from raftfs.errors import IncompleteBody, InvalidRequest, TooLarge
 
 Content: TypeAlias = bytes | AsyncIterator[bytes]
-"""A whole body that is in memory already, or its pieces as they arrive."""
+"""A complete body in memory, or a stream of its pieces."""
 
 
 class Body:
-    """The bytes of a file from offset ``start`` on, as a request brings them. ``length``: the announced length, None if
-    unknown.
+    """A request body that carries a file's bytes from offset ``start``. ``length`` is its declared length, if known.
 
-    ``size`` and ``total`` are offsets in the file: ``size`` is where the body will end (None if unknown), at most
-    ``size_max``; ``total`` is how far it was read, start <= total.
+    ``size`` and ``position`` are file offsets: where the body will end (None if unknown; at most ``size_max``), and how
+    far it has been read.
     """
 
     def __init__(
@@ -32,14 +31,14 @@ class Body:
         self._unread = memoryview(b"")
         self._reading: asyncio.Timeout | None = None
         self._stopped = False
-        self.filled = 0  # bytes that the last call of fill() got, even if it failed
-        self.ended = False  # True once the last byte was received
+        self.filled = 0  # bytes read by the last call of fill(), even if it failed
+        self.ended = False  # the last byte has been received
 
     def __repr__(self) -> str:
         return f"<Body, at byte {self.total} of {self.size}>"
 
     def bound(self, size_max: int) -> None:
-        """Lower the limit for the file's size. Raises TooLarge if the body is known to exceed it."""
+        """Lower the limit on the file size. Raise TooLarge if the body is known to exceed it."""
         self.size_max = size_max
         if (size := max(self.size or 0, self.total)) > size_max:
             raise TooLarge(
@@ -48,8 +47,7 @@ class Body:
             )
 
     async def head(self, most: int) -> bytes:
-        """Return the first bytes: the whole body if it has at most ``most`` bytes, else one more than that. Raises as
-        ``fill``."""
+        """Read at most the first ``max_bytes + 1`` bytes, to find out whether the whole body fits ``max_bytes``."""
         if self._whole is not None and len(self._whole) <= most:
             self.ended = True
             self._advance(len(self._whole))
@@ -58,15 +56,14 @@ class Body:
         return bytes(buffer[: await self.fill(buffer)])
 
     def room(self, most: int) -> int:
-        """Return the size of a buffer for the next bytes: ``most``, or less if the body is known to end earlier."""
+        """Return ``max_bytes``, or fewer if the body is known to end sooner."""
         return most if self.size is None else min(most, max(self.size - self.total, 0))
 
     async def fill(self, buffer: memoryview) -> int:
-        """Fill the buffer and return how many bytes it got: fewer than its length only at the body's end, where
-        ``ended`` is set.
+        """Fill the buffer and return the number of bytes read. A short read means that the body has ``ended``.
 
-        Raises IncompleteBody if the body ends before its announced length or was stopped, InvalidRequest if it goes on
-        after that length, TooLarge if the file gets too long.
+        Raises IncompleteBody if the body ends before its declared length or was interrupted, InvalidRequest if it
+        exceeds that length, and TooLarge if the file exceeds its size limit.
         """
         self.filled = 0
         while self.filled < len(buffer):
@@ -80,18 +77,18 @@ class Body:
         return self.filled
 
     async def finish(self) -> None:
-        """Check that no byte follows the announced length."""
+        """Raise an error if any byte follows the declared length."""
         if not self.ended and (self._unread or await self._receive()):
             self._advance(len(self._unread))
 
     def stop(self) -> None:
-        """Stop waiting for bytes: the running or next ``fill`` raises IncompleteBody."""
+        """Make the running or the next ``fill`` raise IncompleteBody."""
         self._stopped = True
         if self._reading is not None:
             self._reading.reschedule(asyncio.get_running_loop().time())
 
     async def _receive(self) -> bool:
-        """Wait for the next piece that is not empty; False at the body's end."""
+        """Wait for the next non-empty piece. Return False at the end of the body."""
         while not self.ended:
             try:
                 async with asyncio.timeout(None) as self._reading:

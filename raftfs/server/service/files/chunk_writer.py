@@ -1,5 +1,4 @@
-"""The way of a request's bytes into an upload: they are cut into chunks, made durable on enough members, and then the
-log refers to them."""
+"""Splits the body of an upload into chunks, stores them on a write quorum, and records them in the Raft log."""
 
 from __future__ import annotations
 
@@ -28,48 +27,43 @@ if TYPE_CHECKING:
     import hashlib
 
 Piece = tuple[int, ChunkRef]
-"""The offset of a chunk in an upload, and the chunk."""
 
 
 Again = Callable[[], Awaitable[Copies]]
-"""Puts a chunk on the members once more."""
+"""A callback that sends a chunk to the members again."""
 
 
 class TooFewCopies(Exception):
-    """The log does not refer to a chunk, as too few of its copies count any more: the table has changed, or a member is
-    gone."""
+    """The log rejected a chunk because too few of its replicas still count: the placement or membership changed."""
 
 
 class ChunkSender:
-    """Makes new chunks durable on enough members, and proposes the commands by which the log refers to them.
-    ``memory``: the memory that the bytes of all uploads share. ``refusal``: as ``DiskCapacity.refusal``."""
+    """Stores new chunks durably on enough members, and proposes the commands that reference them in the log. ``memory``
+    limits the bytes that all uploads buffer together. ``get_rejection`` returns the error for a full disk, if any."""
 
     def __init__(
         self, context: Context, proposer: Proposer, replicas: Replicas, refusal: Callable[[], errors.RaftfsError | None]
     ) -> None:
         self._proposer, self._replicas, self._refusal = proposer, replicas, refusal
         self._workers, self._clock, self._consensus = context.workers, context.clock, context.consensus
-        self._grace_s = context.config.chunk_grace_s  # how long a peer keeps a chunk to which nothing refers
+        self._grace_s = context.config.chunk_grace_s  # how long a peer retains an unreferenced chunk
         self.links = replicas.putter.fitness.links
         self.memory = WeightedSemaphore(limits.UPLOADS_BYTES_MAX)
-        # upload's id → copies of its chunks that are still on their way, each with its member
+        # upload id → replica transfers still in flight, each with its destination member
         self._coming = defaultdict[int, dict[asyncio.Task[None], str]](dict)
 
     async def digests(self, *contents: Buffer) -> list[bytes]:
-        """Return the digests by which chunks with these contents are stored."""
         return await self._workers.run(lambda: [hash_chunk(data) for data in contents])
 
     async def add_to(self, sum: hashlib._Hash, data: Buffer) -> None:
-        """Add bytes to a checksum."""
         await self._workers.run(sum.update, data)
 
     async def get(self, ref: ChunkRef) -> bytes:
-        """Return the bytes of a stored chunk."""
         return await self._replicas.get(ref)
 
     @contextmanager
     def pinned(self, *digests: bytes) -> Iterator[None]:
-        """Keep the chunks on this node until the log refers to them."""
+        """Protect the chunks from garbage collection on this node during the ``with`` block."""
         self._replicas.store.pin(*digests)
         try:
             yield
@@ -77,7 +71,7 @@ class ChunkSender:
             self._replicas.store.unpin(*digests)
 
     async def send(self, chunks: Chunks, write: WriteOptions, *, grouped: bool = False) -> Copies:
-        """Make chunks durable on as many members as the write asks for. Raises as ``ChunkPutter.put``."""
+        """Store chunks durably on as many members as the write requires. Raises Unavailable or StorageFull."""
         everywhere = write.ack == "all"
         return await self._replicas.putter.put(
             chunks,
@@ -88,19 +82,18 @@ class ChunkSender:
         )
 
     async def renew_if_old(self, copies: Copies, again: Again) -> Copies:
-        """Return copies of chunks that may be proposed: if the members got these too long ago, first put the chunks
-        there once more.
+        """Return replicas that are recent enough to be proposed, sending the chunks again if necessary.
 
-        The garbage collector of a peer spares a chunk for the grace period after its put, and begins by making its
-        state current. Half of that time is for the way to the proposal and half for the proposal itself, so a chunk
-        whose command commits in time cannot have been collected before.
+        A peer's garbage collector spares a chunk for the grace period after it was stored, and starts each round with a
+        read barrier. Half of that period is allowed before the proposal and half for the proposal itself, so a chunk
+        whose command commits in time cannot have been collected.
         """
         while self._clock.monotonic() - copies.since > self._grace_s / 2:
             copies = await again()
         return copies
 
     async def propose(self, command: UploadChunk, copies: Copies, write: WriteOptions) -> Result:
-        """Let the log refer to a chunk, within half of the grace period. Raises also TooFewCopies."""
+        """Propose the chunk, with a timeout of at most half the grace period. Also raises TooFewReplicas."""
         for task, member in copies.coming.items():
             self._coming[command.upload][task] = member
             task.add_done_callback(partial(self._note_arrival, command.upload))
@@ -114,7 +107,7 @@ class ChunkSender:
             raise TooFewCopies(error.detail) from error
 
     async def refer(self, command: UploadChunk, copies: Copies, again: Again, write: WriteOptions) -> Result:
-        """Do the same as ``propose``, and put the chunk again if its copies are too old, or do not count any more."""
+        """Like ``propose``, but send the chunk again if its replicas are too old or no longer count."""
         loop = asyncio.get_running_loop()
         ends_s = loop.time() + self._proposer.timeout_s(write.timeout_s)
         while True:
@@ -133,8 +126,8 @@ class ChunkSender:
                 del self._coming[upload]
 
     async def wait_for_copies(self, uploads: Iterable[int | None]) -> None:
-        """Wait a moment before a file gets the chunks of these uploads, until as many members have them as should. A
-        member that takes longer gets no new chunks for a while, so that the next file does not wait for it, too."""
+        """Wait briefly until the chunks of these uploads are fully replicated, before they are committed to a file. A
+        member that takes longer gets no new chunks for a while, so that it does not also delay the next file."""
         coming = {task: member for upload in uploads for task, member in self._coming.get(upload or 0, {}).items()}
         if coming:
             fitness = self._replicas.putter.fitness
@@ -144,40 +137,39 @@ class ChunkSender:
 
     @contextmanager
     def raise_first_error(self) -> Iterator[None]:
-        """Wrap the tasks that bring bytes into uploads: of their errors, raise the one that the client should get."""
+        """Unwrap the exception group of an upload's tasks, and raise the error that the client should receive."""
         try:
             yield
         except BaseExceptionGroup as group:
             error: BaseException = group
             while isinstance(error, BaseExceptionGroup):
-                error = error.exceptions[0]  # the first one has caused the others
+                error = error.exceptions[0]  # the first error caused the others
             if isinstance(error, errors.UploadNotFound | errors.Conflict | errors.UnknownOutcome):
                 raise ended_early(error) from error
             if isinstance(error, errors.StorageFull):
-                raise self._refusal() or error from error  # another member may have room, and be about to lead
+                raise self._refusal() or error from error  # a member with free space may be about to lead
             is_rejected = isinstance(error, errors.Unavailable) and error.outcome == "not_applied"
             if is_rejected and isinstance(refusal := self._refusal(), errors.StorageFull):
-                raise refusal from error  # the members that are not full stay unreachable, so a retry cannot help
+                raise refusal from error  # the members with free space are unreachable, so a retry cannot help
             raise error from None
 
 
 class _Turn:
-    """The turn of a chunk to enter the log, behind the one before."""
+    """The state of a chunk's proposal. The next chunk waits on it, so that chunks enter the log in order."""
 
     def __init__(self) -> None:
-        self.begun = asyncio.Event()  # set when its command was proposed
-        self.over = asyncio.Event()  # set when the log refers to it
-        self.late = False  # it was refused at first, so the log refused those behind it, too
+        self.begun = asyncio.Event()
+        self.over = asyncio.Event()
+        self.late = False  # the log rejected the first proposal, and therefore those of later chunks too
 
 
 class _Chunk:
-    """New bytes of an upload, until enough members hold them. ``behind``: short chunks of the upload, right before
-    these bytes, that become one chunk with them. ``release`` frees the bytes and their share of the memory that uploads
-    may take; a second call does nothing."""
+    """New bytes of an upload, buffered until enough members store them. ``preceding``: the small chunks right before
+    these bytes, to be merged with them. ``release`` frees the bytes and their memory reservation, at most once."""
 
     def __init__(self, offset: int, data: memoryview, behind: list[Piece], release: Callable[[], None]) -> None:
         self.offset, self.data, self.behind = offset, data, behind
-        self.summed = asyncio.Event()  # set once the bytes are in the checksum of the body
+        self.summed = asyncio.Event()  # set once the body's checksum includes these bytes
         self._release: Callable[[], None] | None = release
 
     def release(self, _: object = None) -> None:
@@ -187,13 +179,12 @@ class _Chunk:
 
 
 class ChunkWriter:
-    """Puts one body into an upload. Chunks overlap: while some are being written and sent, the next one is being read.
-    Chunks that enough members hold go into the log in the order of their offsets.
+    """Writes one request body to an upload. It reads the next chunk while earlier ones are being replicated, and
+    proposes the chunks in offset order.
 
-    ``upload``: the upload's id, as soon as it is known. ``tail``: its chunks behind the last multiple of CHUNK_BYTES.
-    ``file_size``: where the file ends; None if it ends with the body. ``keep``: if the body breaks off, the bytes that
-    came are kept. ``sum``: a hash that gets all bytes in their order. ``verify``: called when ``sum`` has all bytes;
-    nothing enters the log before it has returned.
+    ``upload``: the upload's id, once known. ``tail``: its chunks after the last multiple of CHUNK_BYTES. ``file_size``:
+    None if the file ends with the body. ``keep_partial``: retain the received bytes if the body is interrupted.
+    ``checksum`` is fed all bytes in order; then ``verify`` is called, and nothing enters the log before it returns.
     """
 
     def __init__(
@@ -206,16 +197,12 @@ class ChunkWriter:
         self._tail = tail
         self._sum, self._verify = sum, verify
         self._sum_lock = asyncio.Lock()
-        self._body_read = False  # the whole body was read, so no chunk follows the one that is being sent
+        self._body_read = False  # no chunk follows the one being sent
         self._budget = WeightedSemaphore(limits.UPLOAD_BYTES_IN_FLIGHT_MAX)
 
     async def run(self, head: bytes = b"") -> int:
-        """Put the body into the upload; returns the upload's id when the upload holds the body durably. ``head``: bytes
-        that were read from the body already.
-
-        Raises the error that ended it: IncompleteBody, TooLarge, StorageFull, Unavailable (all not applied), or the one
-        of ``verify``.
-        """
+        """Write the body, and return the upload's id once the body is durable. ``head``: bytes already read from it.
+        Raises IncompleteBody, TooLarge, StorageFull or Unavailable (all not applied), or the error of ``verify``."""
         with self._sender.raise_first_error():
             async with asyncio.TaskGroup() as chunks:
                 broken = await self._split(chunks, head)
@@ -224,8 +211,7 @@ class ChunkWriter:
         return await asyncio.shield(self._upload)
 
     async def _split(self, chunks: asyncio.TaskGroup, head: bytes) -> errors.IncompleteBody | None:
-        """Cut the body into chunks until it ends. Returns the error if the body broke off and the bytes that came are
-        to be kept."""
+        """Split the body into chunks. If it is interrupted and ``keep_partial`` is set, return the error."""
         body, last, broken = self._body, None, None
         verified = turn = _Turn()
         verified.over.set()
@@ -243,7 +229,7 @@ class ChunkWriter:
             self._body_read = broken is not None or body.ended or body.room(1) == 0
             after = _Turn()
             task = chunks.create_task(self._send(chunk, turn, after))
-            # A callback, as a task that is cancelled before its first step never reaches a ``finally`` of its own.
+            # Use a callback: a task that is cancelled before it starts never runs its ``finally`` block.
             task.add_done_callback(chunk.release)
             head, turn, last = b"", after, chunk
         if self._verify is not None:
@@ -254,7 +240,7 @@ class ChunkWriter:
         return broken
 
     async def _read(self, offset: int, size: int, head: bytes) -> tuple[_Chunk | None, errors.IncompleteBody | None]:
-        """Return the next chunk (None at the end) and, if the body broke off in it, the error."""
+        """Return the next chunk (None at the end), and the error if the body was interrupted within it."""
         taken = size + sum(ref.length for _, ref in self._tail)
         await self._acquire(taken)
         release, broken = partial(self._release, taken), None
@@ -277,11 +263,12 @@ class ChunkWriter:
         return _Chunk(offset, buffer[:filled], self._take_short_chunks(offset + filled, filled), release), broken
 
     def _take_short_chunks(self, end: int, length: int) -> list[Piece]:
-        """Return those of the upload's last chunks that become one chunk with the next ``length`` bytes, which end at
-        offset ``end``. If the new chunk is full or ends the file, these are all of them, so that a file consists of the
-        same chunks however it came. Otherwise they are those that are not longer than what follows them: then few short
-        chunks are left, and each byte is written a few times at most, however short the pieces are in which a client
-        sends."""
+        """Return the upload's trailing chunks to merge with the next ``length`` bytes, which end at offset ``end``.
+
+        If the new chunk is full or ends the file, merge all of them, so that a file has the same chunks however it was
+        sent. Otherwise merge only chunks that are no longer than the data after them. This leaves few small chunks and
+        rewrites each byte only a few times, however small the client's requests are.
+        """
         tail, self._tail = self._tail, []
         ends_file = self._body.ended if self._file_size is None else end == self._file_size
         full = ends_file or end % limits.CHUNK_BYTES == 0
@@ -294,7 +281,7 @@ class ChunkWriter:
     async def _acquire(self, size: int) -> None:
         await self._budget.acquire(size)
         try:
-            if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks overtake the queue
+            if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks bypass the queue
                 await self._sender.links.admit(everywhere=self._write.ack == "all")
             await self._sender.memory.acquire(size)
         except BaseException:
@@ -306,8 +293,7 @@ class ChunkWriter:
         self._sender.memory.release(size)
 
     async def _send(self, chunk: _Chunk, before: _Turn, turn: _Turn) -> None:
-        """Hash a chunk and put it on the members; when the chunks ``before`` it have been proposed, it is its
-        ``turn``."""
+        """Hash and replicate a chunk, then propose it after the ``previous`` chunk."""
         sender = self._sender
         if self._sum is not None:
             async with self._sum_lock:
@@ -326,7 +312,6 @@ class ChunkWriter:
             await self._propose(offset, ref, copies, before, turn)
 
     async def _propose(self, offset: int, ref: ChunkRef, copies: Copies, before: _Turn, turn: _Turn) -> None:
-        """Propose that the upload has the chunk."""
         upload, sender = await asyncio.shield(self._upload), self._sender
         await before.begun.wait()
 
@@ -335,7 +320,7 @@ class ChunkWriter:
 
         copies = await sender.renew_if_old(copies, again)
         command = UploadChunk(upload=upload, offset=offset, chunk=ref)
-        # Tasks start in the order in which they are made, so the commands enter the log in the order of their offsets.
+        # Tasks start in creation order, so the commands enter the log in offset order.
         proposal = asyncio.create_task(sender.propose(command, copies, self._write))
         turn.begun.set()
         try:
@@ -351,7 +336,7 @@ class ChunkWriter:
 
 
 class Content(NamedTuple):
-    """Bytes for the upload of this name. ``upload``: its state, None if it has still to be begun."""
+    """The bytes for a named upload. ``upload`` is its state, or None if it has not been started."""
 
     name: str
     upload: UploadState | None
@@ -362,8 +347,8 @@ async def put_together(
     sender: ChunkSender, contents: Sequence[Content], write: WriteOptions,
     begin: Callable[[Content], Coroutine[None, None, int]],
 ) -> None:  # fmt: skip
-    """Put small contents of one request into uploads of their own, each as one chunk, and make them durable together.
-    ``begin`` returns the id of a content's upload. Returns when they are durable. Raises as ``ChunkWriter.run``."""
+    """Write each small content to its own upload as one chunk, and make them durable in one batch. ``start_upload``
+    returns the id of a content's upload. Raises the same errors as ``ChunkWriter.run``."""
     async with sender.memory.take(sum(len(content.data) for content in contents)):
         digests = await sender.digests(*(content.data for content in contents))
         with sender.pinned(*digests), sender.raise_first_error():
@@ -380,8 +365,7 @@ async def put_together(
 
 
 def ended_early(error: errors.RaftfsError) -> errors.Unavailable:
-    """Return the error for an upload that expired, or a step of which has an unknown outcome. Its file was not
-    committed in either case."""
+    """Return the error for an upload that expired or had a step with an unknown outcome. Its file was not committed."""
     return errors.Unavailable(
         f"the upload was interrupted: {error.detail}",
         outcome="not_applied",

@@ -1,7 +1,7 @@
-"""Composition: a new version of a file, made of ranges of existing versions, the bytes of uploads, and new bytes.
+"""Composition: builds a new file version from ranges of existing versions, staged uploads and new bytes.
 
-A file that is another one with a few bytes overwritten gets patches: one command, and no chunk. Every other one is put
-together in an upload (``filling``).
+Overwriting a few bytes of a file produces patches, which need one command and no chunk. Any other file is assembled in
+an upload (``copy_ranges``).
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ from raftfs.server.state.storage.patches import PATCHES_SINCE
 
 
 class Slice(msgspec.Struct, frozen=True):
-    """A range of a file: ``length`` bytes from ``offset`` on (None: up to the end) of the file at a normal path, as it
-    was at ``revision`` (None: as it is when the new file appears)."""
+    """A byte range of the file at a normalized path. ``length``: None for the rest of the file. ``revision``: None for
+    the version that is current when the new file is committed."""
 
     path: str
     offset: int = 0
@@ -45,31 +45,31 @@ class Slice(msgspec.Struct, frozen=True):
 
 
 class Held(msgspec.Struct, frozen=True):
-    """All bytes of the upload with this name. The upload ends when the new file has them."""
+    """The entire content of the named upload, which ends when the new file is committed."""
 
     upload: str
 
 
 Part: TypeAlias = Slice | Held | bytes
 Composition: TypeAlias = tuple[CommitFile, Sequence[Part]]
-"""A command for the new file, whose size and content are still missing, and the parts of which the file is made."""
+"""A command for the new file, still without size and content, and the parts that make up the file."""
 
 
 Ready: TypeAlias = CommitFile | PatchFile
-"""A command for the new file that has its content."""
+"""A command for the new file, with its content filled in."""
 
 
 class Composer:
-    """Makes files out of parts, on the leader."""
+    """Builds files from parts, on the leader."""
 
     def __init__(self, filling: Filling, folder: Folder, uploads: Uploads) -> None:
         self._reader, self._proposer, self._sender = filling.reader, filling.proposer, filling.sender
         self._filling, self._folder, self._uploads = filling, folder, uploads
 
     async def compose(self, command: CommitFile, parts: Sequence[Part], write: WriteOptions) -> Result:
-        """Make the file that ``command`` describes, except for size and content, out of these parts. Raises as
-        ``Files.put``; also NotFound and UploadNotFound for a part that does not exist, InvalidRequest for a range
-        outside its file, and Conflict if the files of which it is made change all the time."""
+        """Commit the file that ``command`` describes, with these parts as its content. Raises the errors of
+        ``Uploads.put``; NotFound or UploadNotFound for a missing part; InvalidRequest for a range outside its file; and
+        Conflict if the source files keep changing."""
         mark = hash_chunk(msgspec.msgpack.encode((command, parts), order="deterministic")) if write.key else b""
         result = await self.propose([(command, parts)], lambda ready: ready[0], mark, write)
         await self._proposer.await_ack(write, result)
@@ -79,26 +79,25 @@ class Composer:
         self, asked: Sequence[Composition], command: Callable[[list[Ready]], Command], mark: bytes,
         write: WriteOptions,
     ) -> Result:  # fmt: skip
-        """Compose the files in ``asked``, and propose a single command that makes all of them. ``command``: builds it
-        from the files' own commands, which have their content by then. Returns its result. ``mark``: the fingerprint of
-        the request."""
+        """Compose several files and commit them with a single command, which ``command`` builds from their completed
+        commands. ``request_hash`` is the fingerprint of the request."""
         self._proposer.access.allow(command([file for file, _ in asked]))
         tries = 0
         while True:
             await self._proposer.make_current(write)
-            # asked first, as the sources of an earlier try may be gone
+            # Check this first, because the sources of an earlier attempt may no longer exist.
             if (done := self._proposer.recall(write, mark)) is not None:
                 return done
             held = (part.upload for _, parts in asked for part in parts if isinstance(part, Held))
             await self._uploads.resumed.verify(held, write)
             tries += 1
             try:
-                # Patches only at first: of two files of a transaction, only one could continue those of their source.
+                # Patch only on the first attempt: of two files in a transaction, only one can extend a patch series.
                 async with self._completed(asked, write, may_patch=tries == 1) as ready:
                     result = await self._proposer.propose(
                         command(ready), timeout_s=write.timeout_s, key=write.key, mark=mark
                     )
-            except (Conflict, Pruned):  # a source has changed meanwhile
+            except (Conflict, Pruned):  # a source changed in the meantime
                 if tries == limits.COMPOSE_TRIES_MAX:
                     raise
             else:
@@ -111,9 +110,8 @@ class Composer:
     async def _completed(
         self, asked: Sequence[Composition], write: WriteOptions, *, may_patch: bool
     ) -> AsyncIterator[list[Ready]]:
-        """Yield the completed commands, to be proposed inside the ``with`` block: each has its bytes, or an upload that
-        holds them. If a source has changed by then, the proposal raises Conflict, and the files must be composed
-        anew."""
+        """Yield the commands with their content (inline, patches or an upload), to be proposed inside the ``with``
+        block. If a source has changed by then, the proposal raises Conflict and composition must start over."""
         begun, held = list[int](), list[int]()
         async with self._uploads.slot(write):
             try:
@@ -135,8 +133,8 @@ class Composer:
         self, command: CommitFile, parts: Sequence[Part], begun: list[int], held: list[int], write: WriteOptions,
         patch_room: int,
     ) -> Ready:  # fmt: skip
-        """Return the command with its content: the bytes themselves if they are few, patches of up to ``patch_room``
-        bytes, or else an upload. New uploads are added to ``begun``, those that the file uses up to ``held``."""
+        """Return the command with its content: inline if it is small, as patches of up to ``patch_budget`` bytes, or
+        else as an upload. Add new uploads to ``started``, and the uploads that the file consumes to ``staged``."""
         with self._reader.snapshot():
             ranges = [self._open(part, held) for part in parts]
         sources = {
@@ -165,7 +163,7 @@ class Composer:
         return msgspec.structs.replace(command, upload=upload)
 
     async def _takes_patches(self, source: FileVersion, timeout_s: float) -> bool:
-        """Return True if a version can get patches. If those that it has are in the way, wait until they are folded."""
+        """Return True if a version can be patched. If its existing patches prevent that, wait for their compaction."""
         if self._reader.applied().version < PATCHES_SINCE:
             return False
 
@@ -178,8 +176,8 @@ class Composer:
         return is_free()
 
     async def _fold_sources(self, ranges: Sequence[Range], timeout_s: float) -> None:
-        """Fold the sources of which many patched chunks would have to be written anew: that is done once for all their
-        copies, and goes on if the request ends."""
+        """Compact the sources for which many patched chunks would have to be rewritten. Compaction does that work once
+        for all copies of a source, and continues if the request ends."""
         lengths = Counter[int]()
         for one in ranges:
             lengths[one.version.content] += one.stop - one.start
@@ -192,7 +190,7 @@ class Composer:
                     break
 
     def _open(self, part: Part, held: list[int]) -> Range:
-        """Return the bytes of a part, after checking the caller's right to read them."""
+        """Return the byte range of a part, after checking that the caller may read it."""
         if isinstance(part, bytes):
             return Range.whole(0, len(part), part)
         if isinstance(part, Held):
@@ -217,8 +215,8 @@ class Composer:
 
 
 def _as_patches(parts: Sequence[Part], ranges: Sequence[Range]) -> list[Patch]:
-    """Return the new bytes of a file whose other bytes keep the place that they have in a present file. Empty for every
-    other file, and for one that is too long for patches."""
+    """Return the new bytes as patches if all other bytes keep their offsets in a current file. Otherwise, or if the
+    file is too large for patches, return an empty list."""
     patches, at = list[Patch](), 0
     for part, one in zip(parts, ranges, strict=True):
         if isinstance(part, bytes):

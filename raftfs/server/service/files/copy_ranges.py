@@ -1,9 +1,8 @@
-"""Filling an upload with ranges of contents that the cluster has, and with new bytes.
+"""Server-side copy of byte ranges, and of new bytes, into an upload.
 
-Chunks that lie completely in a range, with no patch over them, are not copied; the upload refers to them, too. The
-bytes between them (where a range begins or ends within a chunk, patched chunks, and bytes that are stored in the
-database) are read and become new chunks. If they are few, they become one chunk with a neighbour, so that a file that
-is changed again and again does not end up in tiny chunks.
+Unpatched chunks that lie entirely within a range are referenced, not copied. The bytes between them (partial chunks,
+patched chunks and inline data) are read and written as new chunks. Short runs are merged with a neighbouring chunk, so
+that repeated edits do not fragment a file into tiny chunks.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from raftfs.server.state import ChunkRef, ContentRange, FileVersion, Reader, Res
 
 
 class Range(msgspec.Struct, frozen=True):
-    """Bytes [start, stop) of a version, an upload, or new bytes."""
+    """The bytes [start, stop) of a file version, of an upload, or of new data."""
 
     version: FileVersion
     start: int
@@ -34,12 +33,12 @@ class Range(msgspec.Struct, frozen=True):
 
     @classmethod
     def whole(cls, content: int, size: int, data: bytes | None = None) -> Range:
-        """Return all bytes of a content that is not read as a file. New bytes are ``data``, with the content 0."""
+        """Return a range that covers a whole content, given its id. For new bytes, pass ``data`` and the id 0."""
         return cls(FileVersion(Stat("", False, 0, size, 0, 0, 0), content, data), 0, size)
 
 
 class Filling:
-    """Reads ranges, and fills uploads with them, on the leader."""
+    """Reads byte ranges and copies them into uploads, on the leader."""
 
     def __init__(
         self, reader: Reader, proposer: Proposer, replicas: Replicas, sender: ChunkSender, repair: ContentRepair
@@ -52,19 +51,19 @@ class Filling:
         return OpenFile(one.version, info, self.reader, self._replicas, self._memory, self._repair).read(start, stop)
 
     async def fill(self, upload: int, ranges: Sequence[Range], write: WriteOptions, written_max: int) -> None:
-        """Put ranges into an empty upload. It takes the memory of three chunks. Raises TooLarge if more than
-        ``written_max`` bytes have to be written anew, and Conflict if a range has lost its chunks meanwhile."""
+        """Copy ranges into an empty upload, using the memory of three chunks. Raises TooLarge if more than
+        ``written_max`` bytes must be rewritten, and Conflict if a range has lost its chunks in the meantime."""
         await _Filler(self, upload, write, written_max).run(ranges)
 
 
 class _Filler:
-    """Puts ranges into an empty upload, one behind the other. Not in the upload yet are the chunks in ``_references``,
-    which it will refer to, and behind them ``_buffer``, which will become chunks."""
+    """Appends ranges to an empty upload. The data not yet added to the upload are the existing chunks in
+    ``_references``, followed by the bytes in ``_buffer``, which will become new chunks."""
 
     def __init__(self, filling: Filling, upload: int, write: WriteOptions, written_max: int) -> None:
         self._reader, self._proposer, self._sender = filling.reader, filling.proposer, filling.sender
         self._upload, self._write, self._read, self._written_max = upload, write, filling.read, written_max
-        self._offset = self._written = 0  # length of the upload; bytes that were written anew for it
+        self._offset = self._written = 0  # length of the upload; bytes written as new chunks
         self._references: list[ContentRange] = []
         self._buffer = bytearray()
 
@@ -75,7 +74,7 @@ class _Filler:
         await self._flush_references()
 
     async def _add_range(self, one: Range) -> None:
-        """Add a range: refer to its chunks, and buffer the bytes between them."""
+        """Reference the whole chunks of a range, and buffer the bytes between them."""
         at = looked = one.start
         while looked < one.stop:
             chunks, looked = self._reader.whole_chunks(one.version.content, looked, one.stop, limits.COMPOSE_CHUNKS_MAX)
@@ -92,25 +91,24 @@ class _Filler:
         await self._buffer_range(one, at, one.stop)
 
     async def _buffer_range(self, one: Range, start: int, stop: int) -> None:
-        """Read bytes of a range into the buffer, and write a chunk when it has enough."""
+        """Read part of a range into the buffer, and write a chunk whenever the buffer is large enough."""
         if start == stop:
             return
         async with aclosing(self._read(one, start, stop)) as pieces:
             async for piece in pieces:
                 self._buffer += piece
-                if len(self._buffer) >= 2 * limits.CHUNK_BYTES:  # the rest is enough for a neighbour
+                if len(self._buffer) >= 2 * limits.CHUNK_BYTES:  # leave enough for a full-sized next chunk
                     await self._write_chunk(bytes(self._buffer[: limits.CHUNK_BYTES]))
                     del self._buffer[: limits.CHUNK_BYTES]
 
     async def _flush_buffer(self) -> None:
-        """Make chunks of about equal length of the waiting bytes."""
+        """Write the buffered bytes as chunks of about equal size."""
         while self._buffer:
             length = -(-len(self._buffer) // -(-len(self._buffer) // limits.CHUNK_BYTES))
             await self._write_chunk(bytes(self._buffer[:length]))
             del self._buffer[:length]
 
     async def _write_chunk(self, data: bytes) -> None:
-        """Make new bytes durable as a chunk, and add that to the upload."""
         await self._flush_references()
         self._written += len(data)
         if self._written > self._written_max:

@@ -1,4 +1,4 @@
-"""Limits the ZIP downloads that a node serves at a time."""
+"""Limits the number of concurrent ZIP downloads on a node."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from raftfs.server.service.authorization import Caller
 
 @dataclass(eq=False, slots=True)
 class Slot:
-    """A download in progress. ``waiting_since_s``: since when its client has not taken the next piece, by the clock of
-    the event loop; None while the node produces that piece."""
+    """A ZIP download in progress. ``waiting_since_s``: the event loop time since which the client has not accepted the
+    next piece; None while the node is producing that piece."""
 
     owner: str | None
     task: asyncio.Task[Any]
@@ -24,8 +24,8 @@ class Slot:
 
 
 class DownloadSlots:
-    """Each token gets only a part of the slots, and so do the visitors of shares together. A stalled download loses its
-    slot when another one needs it. So nobody can lock out the others."""
+    """Admission control for ZIP downloads, so that no client can lock out the others. Each token gets only some of the
+    slots, as do all share visitors together. A stalled download loses its slot when another download needs it."""
 
     def __init__(self) -> None:
         self.stall_s = ARCHIVE_STALL_S

@@ -1,8 +1,8 @@
-"""Locks on files, and the recall of their delegations.
+"""File locks, and the recall of lock delegations.
 
-A request about the locks of a delegated file waits until the delegate has given them back, or its lease has ended. The
-leader keeps such *recalls* in memory, and the delegate asks for them while it has a delegation. A recall is only a
-hint: the state refuses the lock in any case, and a request that waits repeats its recall, also to the next leader.
+A lock request for a delegated file waits until the delegate returns the delegation or its lease expires. The leader
+tracks these *recalls* in memory, and delegates poll for them. A recall is only a hint: the state machine rejects the
+lock in any case, and a waiting request repeats its recall, also to a new leader.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ _RECALLED: Final = msgspec.msgpack.Decoder(list[int])
 
 
 class Locking:
-    """Takes and lists locks, and tells delegates which files other clients ask for."""
+    """Sets and lists file locks, and reports to delegates which of their files other clients are waiting for."""
 
     def __init__(self, context: Context, proposer: Proposer) -> None:
         self._reader, self._consensus, self._transport = context.reader, context.consensus, context.transport
         self._proposer, self._access = proposer, proposer.access
-        self._recalls: dict[tuple[int, int], float] = {}  # (token, number) → until when (time of the event loop)
+        self._recalls: dict[tuple[int, int], float] = {}  # (token, number) → expiry, in event loop time
         self._transport.handle(_KIND, self._answer)
 
     async def set(self, command: LockSet, write: WriteOptions, revision: int | None = None) -> Result:
-        """Take or release a lock, on the leader. ``revision``: as in ``_check_inode``. Raises as ``Proposer.write``,
-        NotFound and DeadlineExceeded."""
+        """Acquire or release a lock, on the leader. ``revision``: see ``_check_inode``. Raises NotFound,
+        DeadlineExceeded, and the errors of ``Proposer.write``."""
         self._proposer.require_leader()
         self._access.allow(command)
         if command.kind != "none":
@@ -47,7 +47,7 @@ class Locking:
         return await self._proposer.write(command, write)
 
     async def delegate(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
-        """Delegate the locks of a file, on the leader. Raises as ``Proposer.write``, and NotFound."""
+        """Delegate the locks of a file, on the leader. Raises NotFound, and the errors of ``Proposer.write``."""
         self._proposer.require_leader()
         self._access.allow(command)
         self._check_inode("writer", command.path, command.inode, revision)
@@ -56,7 +56,7 @@ class Locking:
     async def locks(
         self, path: str, timeout_s: float, inode: int | None = None, revision: int | None = None
     ) -> list[Lock]:
-        """Return the locks on a file. Raises Forbidden, NotFound, and as a linearizable read."""
+        """Return the locks on a file. Raises Forbidden, NotFound, and the errors of a linearizable read."""
         require("reader", path)
         await self._access.require_valid_caller(timeout_s)
         self._check_inode("reader", path, inode, revision)
@@ -68,8 +68,8 @@ class Locking:
                     return self._reader.locks(path, now_ms, inode)
 
     def _check_inode(self, role: str, path: str, inode: int | None, revision: int | None) -> None:
-        """Raise NotFound unless the file is at ``path``, or was at ``revision``. Permissions apply to paths, so without
-        this check a caller could lock files outside its scope by their numbers."""
+        """Raise NotFound unless the inode is at ``path``, now or at ``revision``. Permissions apply to paths, so
+        without this check a caller could lock files outside its scope by inode number."""
         if inode is None or may(role, paths.ROOT):
             return
         for at in {None, revision}:
@@ -79,8 +79,7 @@ class Locking:
         raise NotFound(f"the file with inode {inode} is not at {path}: look up its current path and try again")
 
     async def delegations(self, lease: Claim, timeout_s: float) -> list[tuple[Delegation, bool]]:
-        """Return the delegations of a lease, each with whether it is recalled. Raises Forbidden, and as a linearizable
-        read."""
+        """Return a lease's delegations, each with whether it is recalled. The read is linearizable."""
         require("writer", lease.name)
         await self._access.require_valid_caller(timeout_s)
         recalled, caller = await self._ask_leader(lease.token, None), current_caller()
@@ -90,7 +89,7 @@ class Locking:
         ]  # fmt: skip
 
     async def _recall(self, path: str, inode: int | None, timeout_s: float) -> None:
-        """Return when this node knows of no delegation of the file. Raises DeadlineExceeded (not applied)."""
+        """Recall a file's delegation, and wait until this node sees it end. Raises DeadlineExceeded (not applied)."""
         loop, pause_s = asyncio.get_running_loop(), limits.RECALL_LOOK_S_MIN
         ends_s = loop.time() + timeout_s
         while (found := self._reader.delegation(path, self._access.lease_time_ms(), inode)) is not None:
@@ -107,7 +106,7 @@ class Locking:
             pause_s = min(1.2 * pause_s, limits.RECALL_LOOK_S_MAX)
 
     async def _ask_leader(self, token: int, number: int | None) -> list[int]:
-        """Recall a delegation of a lease (None: none), and return the numbers of all its recalled ones."""
+        """Recall delegation ``number`` (if not None) of a lease, and return all its recalled delegation numbers."""
         leader = self._consensus.leader_id
         if leader is None or self._consensus.is_leader:
             return self._note(token, number)

@@ -1,4 +1,4 @@
-"""Use cases of files and directories, except for receiving their bytes (``uploads``)."""
+"""Operations on files and directories: stat, open, list, export and remove. Writing data is in ``uploads``."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ from raftfs.server.state.commands import FileVersion, Remove, Result, Stat
 
 T = TypeVar("T")
 _DIGESTS_CACHED: Final = 16_384
-_READ_ATTEMPTS_MIN: Final = 3  # requests, about a second apart, that fail before an export lists bytes as unreadable
+_READ_ATTEMPTS_MIN: Final = 3  # failed reads, about a second apart, before an export lists bytes as unreadable
 
 
 class Files:
-    """Reads and removes files and directories. Paths are normalized here (InvalidPath).
+    """Reads and removes files and directories. It normalizes paths, and raises InvalidPath for invalid ones.
 
-    Reads work on any node and raise Unavailable or DeadlineExceeded when they cannot be as current as was asked. Writes
-    work on the leader and raise NotLeader elsewhere; an error says with ``outcome`` whether the write happened.
+    Reads work on any node, and raise Unavailable or DeadlineExceeded if the requested consistency cannot be met. Writes
+    raise NotLeader except on the leader; an error's ``outcome`` says whether the write was applied.
     """
 
     def __init__(
@@ -46,22 +46,22 @@ class Files:
         self._read_memory, self._workers = ReadMemory(), context.workers
         self.holds, self.archive_slots = context.holds, DownloadSlots()
         self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``Exported``) → its digest
-        self._failed_reads: dict[bytes, int] = {}  # recipe → how often its bytes were unavailable
+        self._failed_reads: dict[bytes, int] = {}  # recipe → number of failed reads
 
     async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
-        """Return what is at the path. A directory above the paths that the caller may read is shown without its
-        metadata. Raises NotFound."""
+        """Return the entry at the path, or raise NotFound. Metadata is omitted for a directory that the caller sees
+        only as an ancestor of readable paths."""
         found, info = await self._find(path, read, self._reader.stat)
         return msgspec.structs.replace(found, metadata={}) if tops_below(found.path) else found, info
 
     async def open(self, path: str, read: ReadOptions) -> OpenFile:
-        """Return the file's version, ready to be read. Raises NotFound, IsADirectory."""
+        """Open a version of the file for reading. Raises NotFound, IsADirectory."""
         version, info = await self._find(path, read, self._reader.open)
         return self._opened(version, info, read.revision)
 
     def open_now(self, path: str, info: ReadInfo) -> OpenFile:
-        """Open the file that is at a normal path in the present state, which ``info`` describes. Raises as ``open``.
-        The caller's right to read the path must have been checked."""
+        """Open the file at a normalized path in the current state, which ``info`` describes, without a read barrier.
+        Permissions must already have been checked. Raises NotFound, IsADirectory."""
         version = self._reader.open(path)
         if version is None:
             raise NotFound(f"{path} does not exist")
@@ -89,10 +89,10 @@ class Files:
     async def query(
         self, path: str | None, read: ReadOptions, get: Callable[[Reader], T], *, cursor: str | None = None
     ) -> tuple[T, ReadInfo]:
-        """Return what ``get`` finds about the normal path or what is below it, read in a thread for long reads.
-        ``path`` None: ``get`` itself leaves out what the caller may not read. ``cursor``: the one of the page before.
-        Raises as ``get``, and DeadlineExceeded."""
-        # A cursor stands for the revision of its first page, which this node may not have reached.
+        """Run ``get``, a query on the normalized path or its subtree, in the thread for long reads. If ``path`` is
+        None, ``get`` must itself omit whatever the caller may not read. ``cursor`` comes from the previous page. Raises
+        the errors of ``get``, and DeadlineExceeded."""
+        # A cursor pins the revision of the first page, which this node may not have reached yet.
         begun = None if cursor is None else cursor_revision(cursor)
         shown = read if begun is None else msgspec.structs.replace(read, revision=begun)
         if shown.revision is not None:
@@ -119,8 +119,7 @@ class Files:
     async def export(
         self, path: str, read: ReadOptions, *, limit: int, cursor: str | None, since: int | None
     ) -> tuple[ExportPage, ReadInfo]:
-        """Return one page of a path and all below it, with the digests of the files' chunks, as ``Reader.export`` does.
-        Raises as ``query``, and ChunkUnavailable."""
+        """Return a page of ``Reader.export`` with all digests. Raises ChunkUnavailable, and the errors of ``query``."""
         path, lost = normalize(path), set[int]()
 
         def get(reader: Reader) -> ExportPage:
@@ -140,11 +139,11 @@ class Files:
     async def _with_digests(
         self, entry: Exported, revision: int, info: ReadInfo, waiting: list[ChunkUnavailable]
     ) -> Exported:
-        """Compute the digests that an entry lacks: where a file has only the beginning of a chunk, or patches over it,
-        no digest of these bytes is stored.
+        """Compute the digests of an entry's partial and patched chunks, which are not stored.
 
-        Bytes that stay unreadable get a digest that no bytes have, so that only the transfer of their file fails. Until
-        then their errors are added to ``waiting``, as their holders may return."""
+        Bytes that remain unreadable get a digest that matches no data, so that only the transfer of their file fails.
+        Until then, their errors are added to ``retryable``, because a replica owner may come back.
+        """
         version = self._reader.open(entry.stat.path, revision)
         if version is None:
             raise NotFound(f"{entry.stat.path} does not exist")
@@ -170,6 +169,6 @@ class Files:
     async def remove(
         self, path: str, *, kind: str, recursive: bool, if_match: int | None, write: WriteOptions
     ) -> Result:
-        """Remove a "file", a "directory" or "any" of them (``kind``). Raises NotFound, IsADirectory, NotADirectory,
+        """Remove a path whose ``kind`` is "file", "directory" or "any". Raises NotFound, IsADirectory, NotADirectory,
         DirectoryNotEmpty, PreconditionFailed."""
         return await self._proposer.write(Remove(normalize(path), kind, recursive, if_match), write)

@@ -1,7 +1,7 @@
-"""Folding: the leader makes chunks of a file's patches, in the background. Readers see no difference.
+"""Patch compaction: the leader merges a file's patches into its chunks in the background, invisibly to readers.
 
-A fold writes each patched chunk anew, so it pays to collect patches first. But every member stores them, whichever hold
-the chunks, and each download has to read them.
+Compaction rewrites every patched chunk, so it pays to accumulate patches first. But all members store the patches,
+regardless of placement, and every download has to read them.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 
 
 def fullness(patched: Patched) -> float:
-    """Return how full a series is: at 1 it is folded, and at 2 it takes no more patches."""
+    """Return how full a patch series is: at 1 it is compacted, and at 2 it accepts no more patches."""
     return max(
         patched.bytes / limits.FOLD_BYTES_MAX, patched.patches / limits.FOLD_PATCHES_MAX,
         patched.chunks / limits.FOLD_CHUNKS_MAX,
@@ -36,25 +36,25 @@ def _is_due(patched: Patched) -> bool:
 
 
 class Folder:
-    """Folds patched contents, on the leader. What one leader leaves undone, the next one does."""
+    """Compacts patches into chunks, on the leader. A new leader resumes unfinished work."""
 
     def __init__(self, context: Context, filling: Filling, uploads: Uploads) -> None:
         self._reader, self._consensus, self._background = context.reader, context.consensus, context.background
         self._filling, self._proposer, self._sender, self._uploads = filling, filling.proposer, filling.sender, uploads
-        self._folding: dict[int, asyncio.Task[None]] = {}  # by series
+        self._folding: dict[int, asyncio.Task[None]] = {}  # by patch series
         self._places = asyncio.Semaphore(limits.FOLDS_AT_ONCE_MAX)
         self._clock, self._failed_s = context.clock, float("-inf")
-        self._seen = 0  # the last round has seen the series up to this one
+        self._seen = 0  # the newest series that the previous round saw
 
     def note_patch(self, path: str) -> None:
-        """Note that the file at this path was just patched."""
+        """Start a compaction if one is due after the file at this path was patched."""
         version = self._reader.open(path)
         patched = None if version is None else self._reader.patched(version.content)
         if patched is not None and _is_due(patched) and self._clock.monotonic() > self._failed_s + limits.FOLD_PAUSE_S:
             self._start(patched)
 
     async def round(self) -> None:
-        """Fold the series that were there in the round before."""
+        """Compact the patch series that already existed in the previous round."""
         due, after = self._seen, 0
         while self._consensus.is_leader and (page := self._reader.open_series(after, limits.PAGE_ENTRIES_MAX)):
             after = self._seen = page[-1][0]
@@ -63,8 +63,8 @@ class Folder:
                     await asyncio.wait([self._start(patched)])
 
     async def fold(self, content: int, timeout_s: float) -> None:
-        """Wait for a fold of this content, or of another one of its series that has begun. Raises DeadlineExceeded,
-        after which the fold goes on, and the errors of writes; all with the outcome "not_applied"."""
+        """Compact this content, or wait for a running compaction of its series. Raises DeadlineExceeded, after which
+        the compaction continues, and the errors of writes; all with the outcome "not_applied"."""
         if (patched := self._reader.patched(content)) is None:
             return
         folding = self._start(patched)
@@ -80,7 +80,7 @@ class Folder:
             raise type(error)(error.detail, outcome="not_applied", retry_after_s=error.retry_after_s)
 
     def _start(self, patched: Patched) -> asyncio.Task[None]:
-        """Begin to fold a content, unless one of its series is being folded."""
+        """Return the task that compacts the content's series, starting one if none is running."""
         if (task := self._folding.get(patched.series)) is None:
             task = self._background.spawn(self._fold(patched), f"folding of content {patched.content}")
             self._folding[patched.series] = task

@@ -1,4 +1,4 @@
-"""Reads: how current they are, and the bytes of an opened version."""
+"""The read path: enforces the requested consistency, and streams the bytes of an open file version."""
 
 from __future__ import annotations
 
@@ -27,27 +27,25 @@ from raftfs.server.state.storage.patches import overwritten
 from raftfs.server.state.storage.pieces import Piece
 
 _LOOKUP_BYTES: Final = 256 * limits.CHUNK_BYTES  # the pieces of a longer range are looked up in steps of this size
-_PATCHED_LOOKUP_BYTES: Final = 16 * limits.CHUNK_BYTES  # the same if the bytes of patches are read with them
+_PATCHED_LOOKUP_BYTES: Final = 16 * limits.CHUNK_BYTES  # the step size if patch data is read as well
 
 
 class Freshness:
-    """Brings the local state up to date as far as a read asks for it, and checks the caller's right to read the
-    path."""
+    """Admits a read: checks the caller's permissions, and waits until the local state has the requested consistency."""
 
     def __init__(self, context: Context, access: Access) -> None:
         self._consensus, self._timeout_s, self._access = context.consensus, context.config.request_deadline_s, access
 
     def timeout_s(self, read: ReadOptions) -> float:
-        """Return the read's own timeout, or the node's."""
+        """Return the read's timeout, or the node's default."""
         return self._timeout_s if read.timeout_s is None else read.timeout_s
 
     async def authorize_and_sync(self, path: str | None, read: ReadOptions) -> int | None:
-        """Prepare a read of the normal path, or of something below it; None: the reading function checks the rights
-        itself. Returns how old the state may be that a bounded or stale read will see, in milliseconds; None if that is
-        unknown, or the read is linearizable.
+        """Prepare a read at or below a normalized path. If ``path`` is None, the query checks permissions itself.
+        Return the maximum staleness of the state in milliseconds; None if it is unknown or the read is linearizable.
 
-        Raises Forbidden; Unavailable or DeadlineExceeded without a quorum; Unavailable if a bounded read would see too
-        old a state, or if this node is still getting damaged data back.
+        Raises Forbidden; Unavailable or DeadlineExceeded without a quorum; Unavailable if the state is too stale for a
+        bounded read, or if this node is still restoring corrupt data.
         """
         if path is not None:
             require("reader", path)
@@ -69,9 +67,8 @@ class Freshness:
         return None if age_s is None else round(age_s * 1000)
 
     def info(self, reader: Reader, read: ReadOptions, age_ms: int | None) -> ReadInfo:
-        """Return which revision the answer shows, and how current that is. Raises InvalidRequest if the revision that
-        was asked for does not exist yet (Unavailable on a node that may lag), Unauthorized if the caller's token is not
-        valid any more."""
+        """Return the revision and staleness to report for a read. Raises InvalidRequest if the requested revision does
+        not exist yet (Unavailable if this node may be lagging), and Unauthorized if the token is no longer valid."""
         self._access.confirm(reader)
         stale = read.consistency != "linearizable"
         if read.revision is not None and read.revision > (newest := reader.newest_revision()):
@@ -81,14 +78,14 @@ class Freshness:
 
 
 class _Part(msgspec.Struct, frozen=True):
-    """Bytes [start, stop) of a piece of a file."""
+    """The bytes [start, stop) of one piece (a chunk or inline data) of a file."""
 
     piece: Piece
     start: int
     stop: int
 
     def cut(self, data: bytes | LocalPart) -> bytes | LocalPart:
-        """Return these bytes of the piece's chunk or inline bytes. A ``LocalPart`` has only them."""
+        """Return this range of the piece's data, with patches applied. A ``LocalPart`` is already cut to the range."""
         if not isinstance(data, LocalPart) and self.stop - self.start != len(data):
             data = data[self.start : self.stop]
         if not self.piece.patches:
@@ -98,7 +95,7 @@ class _Part(msgspec.Struct, frozen=True):
 
 
 class _Prefetch(msgspec.Struct, frozen=True):
-    """A chunk that is being fetched. Its length is taken from ``budget`` until the consumer has got its bytes."""
+    """A chunk fetch in flight. Its length is reserved in ``budget`` until the consumer has received its bytes."""
 
     task: asyncio.Task[bytes | LocalPart]
     part: _Part
@@ -109,22 +106,21 @@ class _Prefetch(msgspec.Struct, frozen=True):
 
 
 class ReadMemory:
-    """The memory that all downloads of a node share, and how much of it they may use. There are two budgets, so that
-    reading ahead never keeps another download from its next chunk."""
+    """The memory limits that all downloads on a node share. Read-ahead has a separate budget, so that it never delays
+    another download's next chunk."""
 
     def __init__(self) -> None:
         self.needed = WeightedSemaphore(limits.READ_BYTES_MAX)  # for the chunk that each download is sending
-        self.ahead = WeightedSemaphore(limits.READ_AHEAD_BYTES_MAX)  # for the chunks after it
-        self.patches = WeightedSemaphore(limits.READ_PATCH_BYTES_MAX)  # a download reads its patches at the start
-        self.wait_s = limits.READ_WAIT_S_MAX  # how long a download waits for ``needed``
-        # digest → the chunks of which a part was read last, so that many small ranges do not each read and verify a
-        # whole one
+        self.ahead = WeightedSemaphore(limits.READ_AHEAD_BYTES_MAX)
+        self.patches = WeightedSemaphore(limits.READ_PATCH_BYTES_MAX)  # for patches, which a download loads first
+        self.wait_s = limits.READ_WAIT_S_MAX  # how long a download waits for memory
+        # LRU cache of partially read chunks, by digest, so that small range reads do not each verify a whole chunk
         self.recent: dict[bytes, bytes] = {}
 
 
 class OpenFile:
-    """One version of a file, opened for reading. Later changes of the path do not affect it. ``hold``: returns a
-    context in which the version is not pruned."""
+    """A file version opened for reading, unaffected by later changes to the path. ``hold`` returns a context manager
+    that protects the version from pruning."""
 
     def __init__(
         self, version: FileVersion, info: ReadInfo, reader: Reader, replicas: Replicas, memory: ReadMemory,
@@ -139,12 +135,11 @@ class OpenFile:
         return f"<OpenFile {self.stat.path} of revision {self.stat.revision}>"
 
     def read(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
-        """Return verified bytes [start, stop) in pieces of at most a chunk. Close the generator (``aclosing``) if you
-        stop early.
+        """Stream the verified bytes [start, stop), at most one chunk at a time. Use ``aclosing`` to stop early.
 
-        Raises RangeNotSatisfiable unless 0 <= start <= stop <= size. While iterating, also between two pieces, it
-        raises ChunkUnavailable if no reachable node has an undamaged copy, CorruptData if no member has one of a small
-        content, Overloaded if too many slow downloads hold chunks.
+        Raises RangeNotSatisfiable unless 0 <= start <= stop <= size. Any iteration step can raise ChunkUnavailable (no
+        reachable node has an intact replica), CorruptData (no member has an intact copy of a small content), or
+        Overloaded (too many slow downloads are holding chunks).
         """
         if not 0 <= start <= stop <= self.stat.size:
             raise RangeNotSatisfiable(
@@ -153,13 +148,12 @@ class OpenFile:
         return self._bytes(start, stop)
 
     def read_parts(self, start: int, stop: int) -> AsyncGenerator[bytes | LocalPart, None]:
-        """As ``read``, for a caller that has a thread send parts of files and buffers, and is done with each when it
-        asks for the next. Requires 0 <= start <= stop <= size."""
+        """Like ``read``, but may yield ``LocalPart`` objects (file ranges or buffers) for a thread to send. The caller
+        must finish with each one before requesting the next. Requires 0 <= start <= stop <= size."""
         return self._stream(start, stop, as_parts=True)
 
     def small(self, start: int, stop: int) -> bytes | None:
-        """Return bytes [start, stop) if they were stored with the version; None if ``read`` has to fetch them. Requires
-        0 <= start <= stop <= size."""
+        """Return the valid range [start, stop) if the file is stored inline; None if ``read`` must fetch it."""
         return None if self._version.data is None else self._version.data[start:stop]
 
     async def _bytes(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
@@ -173,14 +167,14 @@ class OpenFile:
                 yield piece
 
     async def _stream(self, start: int, stop: int, *, as_parts: bool) -> AsyncGenerator[bytes | LocalPart, None]:
-        """Yield bytes [start, stop) as pieces. The chunks after the present one are fetched while it is being sent."""
+        """Yield the bytes [start, stop) piece by piece, prefetching later chunks while one is being sent."""
         patched = self._reader.patched(self._version.content) if stop - start > limits.CHUNK_BYTES else None
         patch_bytes = 0 if patched is None else min(patched.bytes, stop - start, limits.READ_PATCH_BYTES_MAX)
         if patch_bytes:
             await self._wait_for_memory(self._memory.patches, patch_bytes)
         parts: deque[_Part] = deque()
         coming: deque[_Prefetch] = deque()
-        spare: list[memoryview] = []  # the buffer of the last chunk; memory that is used already is much quicker
+        spare: list[memoryview] = []  # the previous chunk's buffer; reusing memory is much faster than allocating it
         protected = ExitStack()
         try:
             await self._look_up(start, stop, _PATCHED_LOOKUP_BYTES if patch_bytes else _LOOKUP_BYTES, parts, protected)
@@ -193,7 +187,7 @@ class OpenFile:
                     await self._wait_for_memory(self._memory.needed, part.piece.length)
                     coming.append(self._start_fetch(part, as_parts))
                 self._read_ahead(parts, coming, as_parts, spare)
-                spare.clear()  # as no budget counts it
+                spare.clear()  # no memory budget accounts for it
                 part, data = coming[0].part, await coming[0].task
                 self._read_ahead(parts, coming, as_parts, spare)
                 yield part.cut(data)
@@ -210,8 +204,8 @@ class OpenFile:
                 await asyncio.gather(*(chunk.task for chunk in coming), return_exceptions=True)
 
     async def _look_up(self, start: int, stop: int, step: int, parts: deque[_Part], protected: ExitStack) -> None:
-        """Add the parts with the bytes [start, stop) to ``parts``, in steps between which other requests run. They stay
-        readable until ``protected`` is closed, as a slow client may outlast the history of the file."""
+        """Append the parts of the range [start, stop) to ``parts``, yielding to other requests between steps. They stay
+        readable until ``protected`` is closed, because a slow client may outlast the file's history."""
         # A pin protects only this node's replica of a chunk.
         if self._hold is not None and stop - start > limits.CHUNK_BYTES and self._reader.placement().slots:
             protected.enter_context(self._hold())
@@ -239,7 +233,7 @@ class OpenFile:
     def _read_ahead(
         self, parts: deque[_Part], coming: deque[_Prefetch], as_parts: bool, spare: list[memoryview]
     ) -> None:
-        """Fetch the chunks after the one that is needed, while memory allows."""
+        """Prefetch the chunks after the current one, as far as memory allows."""
         while parts and parts[0].piece.data is None and len(coming) <= limits.READ_AHEAD_CHUNKS:
             if not self._memory.ahead.try_acquire(parts[0].piece.length):
                 return
@@ -254,7 +248,6 @@ class OpenFile:
         return _Prefetch(asyncio.create_task(self._fetch(part, as_parts)), part, self._memory.needed)
 
     async def _fetch_ahead(self, part: _Part, buffer: memoryview | None) -> bytes | LocalPart:
-        """Fetch a chunk, if possible into the buffer."""
         chunk = part.piece.chunk
         if part.stop - part.start == limits.CHUNK_BYTES and not self._replicas.store.has_verified(chunk.digest):
             data = await self._replicas.load(chunk, buffer)
@@ -277,8 +270,7 @@ class OpenFile:
         return data
 
     async def _parts(self, start: int, stop: int) -> list[_Part]:
-        """Return the parts that have the bytes [start, stop). Raises Pruned if the history has dropped the version
-        since it was opened."""
+        """Return the parts of the range [start, stop). Raises Pruned if the version was pruned after it was opened."""
         pieces = self._reader.read_pieces(self._version.content, start, stop)
         parts = [_Part(piece, max(start - piece.offset, 0), min(stop - piece.offset, piece.length)) for piece in pieces]
         if sum(part.stop - part.start for part in parts) != stop - start:

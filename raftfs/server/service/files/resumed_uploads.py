@@ -1,8 +1,7 @@
-"""Verification of uploads that another process began, before they are resumed or committed.
+"""Verifies uploads that another process started, before they are resumed or committed.
 
-After a recovery, the log can refer to chunks that only the lost members had. A client that resumed such an upload would
-replace a readable file with an unreadable one, and be told that its write is durable. So the upload is aborted, and the
-client sends it again.
+After a recovery, the log can reference chunks that only the lost members had. Resuming such an upload would replace a
+readable file with an unreadable one and report success. The upload is aborted instead, and the client sends it again.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _PAGE_BYTES = limits.BACKFILL_PAGE_CHUNKS * limits.CHUNK_BYTES
 
 
 class ResumedUploads:
-    """Verifies each upload at most once per process, because a recovery needs a restart."""
+    """Verifies that a resumed upload still has all its chunks. Once per process is enough: recovery needs a restart."""
 
     def __init__(self, context: Context, proposer: Proposer, replicas: Replicas) -> None:
         self._reader, self._workers = context.reader, context.workers
@@ -33,12 +32,11 @@ class ResumedUploads:
         self._intact: dict[int, None] = {}
 
     def note_intact(self, upload: int) -> None:
-        """Record that an upload needs no verification."""
         remember(self._intact, upload, None, limits.UPLOADS_VERIFIED_MAX)
 
     async def verify(self, names: Iterable[str], write: WriteOptions) -> None:
-        """Abort those of the named uploads that have lost a chunk. The state must be current. Raises Unavailable if
-        only an unreachable member could have a chunk, and Forbidden."""
+        """Abort any of the named uploads that has lost a chunk. The local state must be up to date. Raises Forbidden,
+        and Unavailable if only an unreachable member could have a chunk."""
         for name in names:
             upload = self._reader.find_upload(name)
             if upload is None or upload.id in self._intact:

@@ -1,11 +1,10 @@
-"""The program that makes one thumbnail: reads a picture from its standard input, and writes a small WebP picture.
+"""The sandboxed program that generates one thumbnail: reads an image from stdin and writes a WebP image to stdout.
 
-It knows nothing of raftfs, so that it starts quickly. What it decodes may come from anybody. So it gives up everything
-that it does not need before it reads the picture: it can open no file and no connection, start no process, and use only
-so much memory and time.
+It imports nothing from raftfs, so that it starts quickly. Its input is untrusted, so it drops its privileges before
+reading: it cannot open files or connections or start processes, and its memory and CPU time are limited.
 
-Arguments: the longest side in pixels, the largest number of pixels, and bytes of memory and seconds that it may use.
-Exit code 1: there is no thumbnail, and the standard error says why. NO_PILLOW: Pillow is not installed.
+Arguments: the longest side in pixels, the maximum pixel count, the memory limit in bytes, and the time limit in
+seconds. Exit codes: 1 if there is no thumbnail (stderr says why), EXIT_NO_PILLOW if Pillow is not installed.
 """
 
 from __future__ import annotations
@@ -20,10 +19,10 @@ from typing import Final
 
 NO_PILLOW: Final = 3
 _QUALITY: Final = 78
-_PROFILE_BYTES_MAX: Final = 4096  # the colour profiles of cameras and phones are shorter, those of printers longer
+_PROFILE_BYTES_MAX: Final = 4096  # enough for the colour profiles of cameras and phones, but not of printers
 
 try:
-    # Nothing can be imported later.
+    # Import all plugins now: the sandbox prevents later imports.
     from PIL import (
         BmpImagePlugin,
         GifImagePlugin,
@@ -56,10 +55,10 @@ _FORMATS: Final = tuple(
 
 
 def give_up_rights(memory_bytes: int, seconds: int) -> None:
-    """Limit this process. A system that does not know one of the limits has the others."""
-    os.nice(5)  # requests come first
+    """Sandbox this process with resource limits. Limits that the system does not support are skipped."""
+    os.nice(5)  # requests take priority
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
-        file.write("1000")  # if the machine has too little memory, this process ends and not the node
+        file.write("1000")  # under memory pressure, the kernel kills this process rather than the node
     for limit, value in (
         (resource.RLIMIT_AS, memory_bytes), (resource.RLIMIT_CPU, seconds), (resource.RLIMIT_CORE, 0),
         (resource.RLIMIT_FSIZE, 0), (resource.RLIMIT_NPROC, 0), (resource.RLIMIT_NOFILE, 0),
@@ -69,9 +68,9 @@ def give_up_rights(memory_bytes: int, seconds: int) -> None:
 
 
 def draw(picture: bytes, side: int, pixels_max: int) -> bytes:
-    """Return a WebP picture that fits into a square. Raises ValueError with the reason if there is none; Pillow raises
-    many other errors for damaged pictures."""
-    Image.MAX_IMAGE_PIXELS = None  # counted below, when it is known how large the picture is decoded
+    """Return a WebP thumbnail that fits a square of ``side`` pixels. Raises ValueError with the reason if the image is
+    unsupported; Pillow raises many other errors for corrupt images."""
+    Image.MAX_IMAGE_PIXELS = None  # checked below, once the decoded size is known
     formats = [each for each in (*_FORMATS, "AVIF") if each in Image.OPEN]
     try:
         image: Image.Image = Image.open(io.BytesIO(picture), formats=formats)

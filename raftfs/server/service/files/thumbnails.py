@@ -1,7 +1,7 @@
-"""Thumbnails: small pictures of stored pictures, made on request and kept in memory.
+"""Thumbnails of stored images, generated on request and cached in memory.
 
-A process of its own decodes each picture (``drawthumbnail``), so that no stored file can harm the node. Such a process
-starts quickly, so none is kept alive between two images.
+Each image is decoded in a separate process (``thumbnail_worker``), so that no stored file can harm the node. The
+process starts quickly, so it is not reused.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from raftfs.errors import NoThumbnail, Overloaded
 from raftfs.server.service.files.reads import OpenFile
 
 _PROGRAM: Final = str(Path(__file__).with_name("thumbnail_worker.py"))
-_NO_PILLOW: Final = 3  # exit code of the program
+_NO_PILLOW: Final = 3
 _ARGUMENTS: Final = (
     limits.THUMBNAIL_SIDE_PIXELS, limits.THUMBNAIL_PIXELS_MAX, limits.THUMBNAIL_MEMORY_BYTES_MAX,
     round(limits.THUMBNAIL_S_MAX),
@@ -27,17 +27,17 @@ _ARGUMENTS: Final = (
 
 
 class Thumbnails:
-    """Makes thumbnails, few at a time, and keeps those that were asked for last."""
+    """Generates thumbnails with limited concurrency, and keeps them in an LRU cache."""
 
     def __init__(self) -> None:
-        # (inode, revision of its contents) → the thumbnail, or the reason why there is none
+        # (inode, content revision) → the thumbnail, or the reason why there is none
         self._kept: OrderedDict[tuple[int, int], bytes | str] = OrderedDict()
         self._kept_bytes = 0
         self._turns = asyncio.Semaphore(limits.THUMBNAILS_AT_ONCE_MAX)
         self._waiting = 0
 
     async def get(self, opened: OpenFile, timeout_s: float) -> bytes:
-        """Return the thumbnail of a picture, in WebP. Raises NoThumbnail, Overloaded, and the errors of reading."""
+        """Return the WebP thumbnail of an image. Raises NoThumbnail, Overloaded, and the errors of reads."""
         stat = opened.stat
         key = stat.inode, stat.contents_revision
         found = self._find(key)
@@ -47,7 +47,7 @@ class Thumbnails:
             self._waiting += 1
             try:
                 async with asyncio.timeout(timeout_s), self._turns:
-                    found = self._find(key)  # another request may have had it made meanwhile
+                    found = self._find(key)  # another request may have generated it in the meantime
                     if found is None:
                         found = await _make(opened)
                         self._keep(key, found)
@@ -72,19 +72,18 @@ class Thumbnails:
 
 
 def _size(found: bytes | str) -> int:
-    return len(found) + 200  # with its place in the table, approximately
+    return len(found) + 200  # approximate overhead of the entry
 
 
 async def _make(opened: OpenFile) -> bytes | str:
-    """Return the thumbnail, or the reason why there will never be one. Raises NoThumbnail for other reasons, and
-    Overloaded."""
+    """Return the thumbnail, or the reason for a permanent failure. Other failures raise NoThumbnail or Overloaded."""
     if opened.stat.size > limits.THUMBNAIL_PICTURE_BYTES_MAX:
         return f"it has {opened.stat.size:,} bytes, and the limit is {limits.THUMBNAIL_PICTURE_BYTES_MAX:,}"
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-I", _PROGRAM, *map(str, _ARGUMENTS), stdin=PIPE, stdout=PIPE, stderr=PIPE
     )
     try:
-        # The process measures its own work; this is for a machine that is busy, or data that come slowly.
+        # The worker limits its own CPU time; this timeout covers a busy machine or slow input.
         async with asyncio.timeout(2 * limits.THUMBNAIL_S_MAX):
             await _send(opened, process)
             picture, problem = await process.communicate()
@@ -102,7 +101,7 @@ async def _make(opened: OpenFile) -> bytes | str:
 
 
 async def _send(opened: OpenFile, process: Process) -> None:
-    """Send the picture to the process, which may end before it has all."""
+    """Write the image to the worker's stdin. The worker may exit before it has read everything."""
     assert process.stdin is not None
     async with aclosing(opened.read(0, opened.stat.size)) as pieces:
         with suppress(ConnectionError):

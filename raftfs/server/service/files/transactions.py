@@ -1,7 +1,7 @@
-"""Transactions: several changes that are made together or not at all.
+"""Transactions: several changes that are applied atomically.
 
-If a transaction is too large for one command, each of its small files becomes a chunk of its own, because the state
-cannot refer to an arbitrary part of a chunk.
+If a transaction is too large for one command, each of its small files becomes a separate chunk, because the state
+cannot reference an arbitrary part of a chunk.
 """
 
 from __future__ import annotations
@@ -23,8 +23,6 @@ from raftfs.server.state import Append, CommitFile, Operation, Result, Transacti
 
 
 class Transactions:
-    """Carries out transactions, on the leader."""
-
     def __init__(
         self, context: Context, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor, composer: Composer,
         resumed: ResumedUploads,
@@ -36,13 +34,12 @@ class Transactions:
         self, command: Transaction, uploads: Mapping[int, str], write: WriteOptions,
         composed: Mapping[int, Sequence[Part]] | None = None,
     ) -> Result:  # fmt: skip
-        """Carry out a transaction whose paths are normal. ``uploads``: number of an operation → name of the upload that
-        holds its bytes (see ``Uploads.stage``), for each CommitFile or Append that has a size and no content.
-        ``composed``: number of a CommitFile without size and content → the parts of which it is made, as they were
-        before the transaction.
+        """Execute a transaction with normalized paths, on the leader. Both mappings are keyed by operation index.
+        ``uploads``: the name of the staged upload (``Uploads.stage``) for each CommitFile or Append that has a size but
+        no content. ``composed``: the parts, as of before the transaction, for each CommitFile that has neither.
 
-        Raises the error of the first operation that is refused, PreconditionFailed for a condition (the detail names
-        it), TooLarge, UploadNotFound, and the errors of other writes.
+        Raises the error of the first rejected operation, PreconditionFailed for a condition (named in the detail),
+        TooLarge, UploadNotFound, and the errors of other writes.
         """
         self._proposer.require_ack(write)
         asked: tuple[object, ...] = (command, sorted(uploads.items()))
@@ -79,8 +76,8 @@ class Transactions:
         return await self._composer.propose(asked, with_content, mark, write)
 
     def _with_bytes(self, operation: Operation, name: str | None) -> Operation:
-        """Return the operation with the id of its upload. If the upload is gone, it is proposed all the same, as the
-        transaction may already have been carried out under its key."""
+        """Return the operation with the id of its upload. If the upload no longer exists, the operation is still
+        proposed, because the transaction may already have been applied under its idempotency key."""
         if name is None:
             return operation
         found = self._reader.find_upload(name)

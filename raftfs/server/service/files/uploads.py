@@ -1,8 +1,8 @@
-"""Uploads: data on their way to becoming a file, or the new end of one.
+"""Uploads: incoming data that will become a file or be appended to one.
 
-All data take the same way: an upload is begun, bodies are added to it, each behind the one before, and the command that
-makes its bytes visible finishes it. A plain write does all that in one request. An upload with a name outlives its
-requests: the replicated state has all that is needed to continue it, even at another leader.
+An upload is started, receives request bodies in order, and is finished by the command that makes its bytes visible. An
+ordinary write does all of this in one request. A named upload outlives its requests: the replicated state has
+everything needed to resume it, even on another leader.
 """
 
 from __future__ import annotations
@@ -43,26 +43,24 @@ from raftfs.server.state.commands import (
 
 _log = logging.getLogger(__name__)
 NO_UPLOAD: Final = 0
-"""An id that no upload has."""
+"""An upload id that never exists."""
 
 Commit: TypeAlias = CommitFile | Append
-"""Commands that make bytes visible."""
+"""The commands that make uploaded bytes visible."""
 
 
 class Progress(msgspec.Struct, frozen=True):
-    """The progress of an upload."""
-
     name: str
-    offset: int  # bytes that are durable
-    size: int | None  # of the whole file; None if only the last request will tell
-    note: str = ""  # Upload-Metadata of tus, as the client sent it
-    expires_at_ms: int | None = None  # None for an upload that has become a file
-    file: Stat | None = None  # the file that it has become
+    offset: int  # number of durable bytes
+    size: int | None  # of the whole file; None if unknown until the last request
+    note: str = ""  # the tus header Upload-Metadata, as the client sent it
+    expires_at_ms: int | None = None  # None once the upload has become a file
+    file: Stat | None = None  # the resulting file
 
 
 class Uploads:
-    """Receives the data of files, on the leader. Unless the outcome is unknown, nothing is visible after an error.
-    Errors are those of ``put``, and UploadNotFound for an upload that was aborted or has expired."""
+    """Receives file data, on the leader. After an error nothing is visible, unless the outcome is unknown. Methods
+    raise the errors of ``put``, and UploadNotFound for an aborted or expired upload."""
 
     def __init__(
         self,
@@ -77,21 +75,19 @@ class Uploads:
         self._background, self._reader = context.background, context.reader
         self._expiry_ms = round(context.config.upload_expiry_s * 1000)  # how long an upload waits for its next body
         self.slots = WeightedSemaphore(limits.UPLOADS_AT_ONCE_MAX)
-        self._waiting = 0  # requests that wait for one of the ``slots``
-        # upload's name → the body that its last request sends, and an event that is set when that request ends
+        self._waiting = 0  # requests waiting for one of the ``slots``
+        # upload name → the body of its latest request, and an event that is set when that request ends
         self._requests: dict[str, tuple[Body | None, asyncio.Event]] = {}
-        # upload's id → offset, and the SHA-256 of the bytes before it
+        # upload id → an offset, and the SHA-256 state of the bytes before it
         self._hashes: dict[int, tuple[int, hashlib._Hash]] = {}
 
     def __repr__(self) -> str:
         return f"<Uploads, {len(self._requests)} under way, {self._waiting} waiting>"
 
-    # For all uploads
-
     async def begin(
         self, path: str, write: WriteOptions, name: str | None = None, present: UploadState | None = None
     ) -> int:
-        """Return the id of an upload, and begin it unless it exists (``present``)."""
+        """Start an upload, unless ``existing`` is given, and return its id."""
         if present is None:
             command = UploadBegin(path, self._expiry_ms, name)
             present = (await self._proposer.propose(command, timeout_s=write.timeout_s)).upload
@@ -101,7 +97,7 @@ class Uploads:
         return present.id
 
     async def finish(self, upload: int, command: Commit, write: WriteOptions, sha256: bytes | None = None) -> Result:
-        """Make the upload's bytes visible, unless the command has its own."""
+        """Commit the upload's bytes, or the command's inline data if it has any."""
         if command.data is None:
             command = msgspec.structs.replace(command, upload=upload)
             await self._sender.wait_for_copies([upload])
@@ -109,12 +105,12 @@ class Uploads:
             result = await self._proposer.submit(command, write, sha256=sha256)
         except (errors.UploadNotFound, errors.Conflict) as error:
             raise ended_early(error) from error
-        if result.replayed or command.upload is None:  # then the upload was not used
+        if result.replayed or command.upload is None:  # the upload was not used
             self.abort(upload)
         return result
 
     def abort(self, upload: int | asyncio.Task[int]) -> None:
-        """Abort an upload in the background, even if it is only being begun. If that fails, the upload will expire."""
+        """Abort an upload in the background, even one that is still starting. If that fails, the upload expires."""
 
         async def work() -> None:
             try:
@@ -130,16 +126,15 @@ class Uploads:
         self, command: Commit, body: Body, write: WriteOptions, *, sha256: bytes | None = None, name: str | None = None,
         more: bool = False, size: int | None = None,
     ) -> Result:  # fmt: skip
-        """Make the body the content of a new version, or append it to a file. All of it becomes visible at one instant,
-        or nothing does. ``command``: the write without size and content. ``sha256``: the announced digest.
+        """Atomically write the body as a new version of a file, or append it. ``command``: the write, without size and
+        content. ``sha256``: the digest that the client declared.
 
-        ``name``: name of the upload, which is then kept if the body breaks off; the body may be the rest of it.
-        ``more``: the file does not end with this body; ``size`` is its size, if that is known. Then the result has the
-        upload instead of a file, unless this write was carried out before.
+        ``name`` makes the upload resumable: it survives an interrupted body, and the body may continue it. ``more``:
+        the file continues after this body, up to ``size`` if known; the result then has the upload instead of a file,
+        unless this write was already applied.
 
-        Raises the error with which the command is refused, IncompleteBody, DigestMismatch, TooLarge, Overloaded,
-        StorageFull, KeyReused, Unavailable, NotLeader, UnknownOutcome, and Conflict if the upload does not end where
-        the body begins.
+        Raises the command's rejection, IncompleteBody, DigestMismatch, TooLarge, Overloaded, StorageFull, KeyReused,
+        Unavailable, NotLeader, UnknownOutcome, and Conflict if the body does not start at the upload's offset.
         """
         self._proposer.require_leader()
         self._proposer.access.allow(command)
@@ -158,7 +153,7 @@ class Uploads:
         return result
 
     async def _put_inline(self, command: Commit, data: bytes, sha256: bytes | None, write: WriteOptions) -> Result:
-        """Write a small body: its bytes are stored in the log and the state."""
+        """Write a small body inline, in the log and the state."""
         self._proposer.require_ack(write)
         if sha256 is not None:
             check_digest("sha-256", hashlib.sha256(data).digest(), sha256)
@@ -169,8 +164,7 @@ class Uploads:
         self, command: Commit, body: Body, sha256: bytes | None, write: WriteOptions, name: str | None,
         head: bytes, *, more: bool, size: int | None,
     ) -> Result:  # fmt: skip
-        """Write a body that is too long for the log, or a part of a file, into an upload; finish it if it is
-        complete."""
+        """Write a large body, or one part of a file, to an upload. Commit the upload if it is complete."""
         size = size if more else body.size
         if write.key is not None or name is not None:
             await self._proposer.make_current(write)
@@ -183,8 +177,8 @@ class Uploads:
         require_offset(present, body)
         await self._refuse_early(command, size, sha256, write)
         async with self.slot(write):
-            # The upload is begun while the first chunk is on its way. It is a background task: if this call is
-            # cancelled before the id is known, the upload must still be aborted.
+            # Start the upload while the first chunk is in flight. Use a background task: if this call is cancelled
+            # before the id is known, the upload must still be aborted.
             upload = self._background.spawn(self.begin(command.path, write, name, present), f"upload to {command.path}")
             try:
                 sum = None if sha256 is None else await self._hash_received(present)
@@ -211,8 +205,8 @@ class Uploads:
                 raise
 
     async def _hash_received(self, present: UploadState | None) -> hashlib._Hash:
-        """Return the SHA-256 of the bytes that the upload has. If another leader received some of them, they are read
-        again; a request that times out meanwhile leaves its progress to the next one."""
+        """Return the SHA-256 state of the upload's bytes so far. Bytes that another leader received are read back; if
+        the request times out during that, the next request continues from the same point."""
         if present is None:
             return hashlib.sha256()
         offset, sha256 = self._hashes.get(present.id, (0, hashlib.sha256()))
@@ -228,28 +222,28 @@ class Uploads:
         return sha256
 
     def _tail(self, upload: UploadState | None) -> list[Piece]:
-        """Return the upload's chunks behind the last multiple of CHUNK_BYTES."""
+        """Return the upload's chunks after the last multiple of CHUNK_BYTES."""
         return (
             [] if upload is None else self._reader.pieces(upload.id, upload.offset - upload.offset % limits.CHUNK_BYTES)
         )
 
     def _replay(self, command: Commit, size: int | None, sha256: bytes | None, write: WriteOptions) -> Result | None:
-        """Return the earlier result under this key, so that a retry need not send its bytes again."""
+        """Return the earlier result for the idempotency key, if any, so that a retry need not resend its bytes."""
         found = None if write.key is None else self._reader.outcome(write.key)
         if found is None:
             return None
         if size is None:
             if found[1].stat is None or isinstance(command, Append):
-                return None  # only the commit shows whether it is the same request
+                return None  # only the commit can show whether it is the same request
             size = found[1].stat.size
         return self._proposer.recall(write, fingerprint(msgspec.structs.replace(command, size=size), sha256))
 
     async def _refuse_early(self, command: Commit, size: int | None, sha256: bytes | None, write: WriteOptions) -> None:
-        """Refuse a write before its bytes are sent, if its commit would be refused.
+        """Reject a write before its bytes are sent, if its commit would be rejected.
 
-        The state of this node is only a hint. If that state may refuse the commit, the state machine is asked, by
-        committing an upload that cannot exist. It answers with the refusal, and remembers that under the key; or it
-        reports that the upload is missing, which means that nothing else is wrong.
+        The local state is only a hint. If it suggests a rejection, ask the state machine by committing an upload that
+        cannot exist. The state machine either rejects the command, and records that under the idempotency key, or
+        reports the missing upload, which means that nothing else is wrong.
         """
         if size is None or not self._looks_refused(command):
             return
@@ -258,8 +252,7 @@ class Uploads:
             await self._proposer.submit(command, write, sha256=sha256)
 
     def _looks_refused(self, command: Commit) -> bool:
-        """Return True if the state of this node may refuse the command. Always the case with quotas, which depend on
-        the size."""
+        """Return True if the local state suggests a rejection. Always True with quotas, which depend on the size."""
         present, above = self._reader.stat(command.path), self._reader.stat(paths.split(command.path)[0])
         if isinstance(command, Append):
             refused = command.offset not in (None, 0 if present is None else present.size)
@@ -273,18 +266,16 @@ class Uploads:
         refused |= command.if_match not in (None, present and present.revision)
         return refused or self._reader.has_quotas() or self._reader.is_read_only()
 
-    # Bytes for a later transaction, which makes files of them; their paths may differ from that of the upload
+    # Staged uploads: data for a later transaction, which may commit them to other paths.
 
     async def stage(self, name: str, path: str, body: Body, write: WriteOptions) -> Progress:
-        """Put a body, or the rest of one, into the upload of this name. It does not become a file until a transaction
-        takes it."""
+        """Write a body, or the rest of one, to the named upload. Only a transaction turns it into a file."""
         write = msgspec.structs.replace(write, key=None)  # the key belongs to the transaction
         await self.put(CommitFile(paths.normalize(path), 0), body, write, name=name, more=True)
         return self.peek(name)
 
     async def stage_many(self, name: str, path: str, contents: Sequence[bytes], write: WriteOptions) -> None:
-        """As ``stage`` for several small contents, which go into uploads of their own: ``part_name(name, 0)`` and so
-        on. Repeating it does no harm."""
+        """Stage several small contents in separate uploads, named ``part_name(name, 0)`` and so on. Idempotent."""
         path = paths.normalize(path)
         require("writer", path)
         async with self.turn(name):
@@ -305,34 +296,33 @@ class Uploads:
                         self._sender, missing, write, lambda one: self.begin(path, write, one.name, one.upload)
                     )
 
-    # Uploads with a plan, which says what file they will become: the last byte makes the file. That is decided once,
-    # under an idempotency key made of the upload's name, and remembered like any outcome, so a client that has not got
-    # the answer can ask again. If the file is refused, the upload ends, and every later request for it gets the same
-    # refusal.
+    # Planned uploads: the plan describes the resulting file, and the last byte commits it. The commit uses an
+    # idempotency key derived from the upload's name, so a client that missed the response can retry. If the commit is
+    # rejected, the upload ends and every later request for it gets the same rejection.
 
     async def create(self, path: str, plan: UploadPlan, name: str, write: WriteOptions) -> Progress:
-        """Begin an upload of ``plan.size`` bytes to the path. A client that knows ``name`` may write to it, so it must
-        be impossible to guess. Under an idempotency key that was used before, the earlier upload is returned."""
+        """Start an upload of ``plan.size`` bytes to the path. ``name`` must be unguessable, because any client that
+        knows it may write to the upload. If the idempotency key was used before, return the earlier upload."""
         self._proposer.require_leader()
         path = paths.normalize(path)
-        # The key belongs to the beginning of the upload, so the outcome of this check must not be stored under it.
+        # The key belongs to the start of the upload, so the outcome of this check must not be stored under it.
         await self._refuse_early(_file(path, plan), plan.size, None, msgspec.structs.replace(write, key=None))
         result = await self._proposer.submit(UploadBegin(path, self._expiry_ms, name, plan), write)
         assert result.upload is not None, "the state machine answers this command with an upload"
-        require_upload(result.upload.path)  # an upload of this name may have existed before
+        require_upload(result.upload.path)  # an upload with this name may already have existed
         return await self._progress(result.upload, write)
 
     async def append(
         self, name: str, body: Body, write: WriteOptions, *, algorithm: str = "", digest: bytes = b""
     ) -> Progress:
-        """Add a body, which must begin where the upload ends (Conflict). If the body breaks off, the bytes that came
-        are kept; if there is a ``digest`` (by an ``algorithm`` of hashlib), all bytes count or none."""
+        """Append a body, which must start at the upload's offset (Conflict). If the body is interrupted, the received
+        bytes are retained. With a ``digest`` (of a hashlib ``algorithm``), either all bytes are accepted or none."""
         async with self.turn(name, body):
             now = await self._current_progress(name, write)
             require_offset(now, body)
             body.bound(body.size_max if now.size is None else now.size)
             upload = self._reader.find_upload(name)
-            if upload is None:  # it is finished already, and this body adds nothing
+            if upload is None:  # already finished, and this body adds nothing
                 return now
             sum = hashlib.new(algorithm) if algorithm else None
             verify = None if sum is None else lambda: check_digest(algorithm, sum.digest(), digest)
@@ -353,14 +343,14 @@ class Uploads:
             return await self._progress(self._reader.find_upload(name) or upload, write)
 
     async def _progress(self, upload: UploadState, write: WriteOptions) -> Progress:
-        """Return how far the upload is; if it is complete, make the file of it first."""
+        """Commit the upload if it is complete, and return its progress."""
         plan, name = upload.plan, upload.name or ""
         if plan is None or upload.offset != plan.size:
             return _unfinished(upload)
         command, write = _file(upload.path, plan), msgspec.structs.replace(_as_planned(upload, write), key=_key(name))
         if not upload.offset:  # an empty file has no chunks; its content is inline
             command = msgspec.structs.replace(command, data=b"")
-        with under_lease(plan.lease):  # the lease of the plan counts, not that of this request
+        with under_lease(plan.lease):  # the plan's lease applies, not this request's
             try:
                 result = await self.finish(upload.id, command, write)
             except errors.RaftfsError as error:
@@ -370,29 +360,28 @@ class Uploads:
         await self._proposer.await_ack(write, result)
         return _finished(name, result)
 
-    # All uploads with a name
+    # All named uploads.
 
     async def progress(self, name: str, write: WriteOptions) -> Progress:
-        """Return how far an upload is, after the running request for it has ended. If the upload is complete and the
-        request with the last byte could not make the file, make it now."""
+        """Return an upload's progress after ending any running request for it. If the upload is complete but its last
+        request failed to commit the file, commit it now."""
         async with self.turn(name):
             return await self._current_progress(name, write)
 
     def peek(self, name: str) -> Progress:
-        """Return how far an upload is at least, while another request is adding to it."""
+        """Return a lower bound of an upload's progress, without interrupting a request that is writing to it."""
         self._proposer.require_leader()
         return _unfinished(self._find(name))
 
     async def end(self, name: str, write: WriteOptions) -> None:
-        """Abort an upload, or those that were begun together under this name. If it has become a file, the file stays
-        and nothing happens."""
+        """Abort the named upload, or the uploads staged together under this name. A committed file is not affected."""
         async with self.turn(name):
             await self._proposer.make_current(write)
             outcome = self._reader.outcome(_key(name))
             if outcome is not None and (file := outcome[1].stat) is not None:
                 require_upload(file.path)
                 return
-            found = list[UploadState]()  # of ``stage_many``, if no transaction has taken them
+            found = list[UploadState]()  # uploads of ``stage_many`` that no transaction has consumed
             while (part := self._reader.find_upload(part_name(name, len(found)))) is not None:
                 require_upload(part.path)
                 found.append(part)
@@ -400,7 +389,7 @@ class Uploads:
             await asyncio.gather(*(self._proposer.propose(abort, timeout_s=write.timeout_s) for abort in aborts))
 
     async def _current_progress(self, name: str, write: WriteOptions) -> Progress:
-        """Return how far an upload is, by an up-to-date state, or what it has become."""
+        """Return an upload's progress, or its resulting file, after a read barrier."""
         await self._proposer.make_current(write)
         outcome = self._reader.outcome(_key(name))
         if outcome is not None:
@@ -409,8 +398,7 @@ class Uploads:
         return await self._progress(self._find(name), write)
 
     def _find(self, name: str) -> UploadState:
-        """Return the upload with this name. Raises UploadNotFound, and Forbidden if the caller may not write to its
-        path."""
+        """Return the named upload. Raises UploadNotFound, and Forbidden if the caller may not write to its path."""
         upload = self._reader.find_upload(name)
         if upload is None:
             raise errors.UploadNotFound(
@@ -421,11 +409,11 @@ class Uploads:
 
     @asynccontextmanager
     async def turn(self, name: str, body: Body | None = None) -> AsyncIterator[None]:
-        """Let only one request at a time work on the upload of this name. The one before is told to stop waiting for
-        bytes: if its connection still worked, the client would not have sent another request."""
+        """Give this request exclusive access to the named upload. Interrupt the previous request's body: the client
+        would not have sent another request if its connection still worked."""
         before, mine = self._requests.get(name), (body, asyncio.Event())
         if before is not None and (upload := self._reader.find_upload(name)) is not None:
-            require_upload(upload.path)  # before the running request is interrupted
+            require_upload(upload.path)  # check before interrupting the running request
         self._requests[name] = mine
         try:
             if before is not None:
@@ -438,12 +426,11 @@ class Uploads:
             if self._requests.get(name) is mine:
                 del self._requests[name]
 
-    # Limits of all uploads together
+    # Limits shared by all uploads.
 
     @asynccontextmanager
     async def slot(self, write: WriteOptions) -> AsyncIterator[None]:
-        """Hold one of the UPLOADS_AT_ONCE_MAX places. Raises Overloaded, and Unavailable if ``ack="all"`` cannot be
-        kept."""
+        """Hold one of the upload slots. Raises Overloaded, and Unavailable if ``ack="all"`` cannot be met."""
         self._proposer.require_ack(write)
         too_many = self._waiting >= limits.UPLOADS_WAITING_MAX
         timeout_s = 0.0 if too_many else self._proposer.timeout_s(write.timeout_s)
@@ -468,12 +455,12 @@ class Uploads:
 
 
 def is_final(error: BaseException) -> bool:
-    """Return True if the request itself was refused, so that sending more of the same bytes would not help."""
+    """Return True if the request itself was rejected, so that resuming the upload would not help."""
     return isinstance(error, errors.RaftfsError) and error.status < 500 and not isinstance(error, errors.IncompleteBody)
 
 
 def require_offset(upload: UploadState | Progress | None, body: Body) -> None:
-    """Raise Conflict (not applied) unless the body begins where the upload ends."""
+    """Raise Conflict (not applied) unless the body starts at the upload's offset."""
     held = 0 if upload is None else upload.offset
     if held != body.start:
         raise errors.Conflict(
@@ -483,7 +470,6 @@ def require_offset(upload: UploadState | Progress | None, body: Body) -> None:
 
 
 def check_digest(algorithm: str, actual: bytes, announced: bytes) -> None:
-    """Raise DigestMismatch (not applied) unless the digests are equal."""
     if actual != announced:
         raise errors.DigestMismatch(
             f"the {algorithm} of the request body is {actual.hex()}, but the request declared {announced.hex()}",
@@ -492,12 +478,11 @@ def check_digest(algorithm: str, actual: bytes, announced: bytes) -> None:
 
 
 def _key(name: str) -> str:
-    """Return the idempotency key under which an upload with a plan becomes its file."""
+    """Return the idempotency key with which a planned upload is committed."""
     return f"upload {name}"
 
 
 def _file(path: str, plan: UploadPlan) -> CommitFile:
-    """Return the command that the plan stands for, without its content."""
     return CommitFile(
         path, plan.size, content_type=plan.content_type, metadata=plan.metadata, if_match=plan.if_match,
         if_absent=plan.if_absent, parents=plan.parents,
@@ -505,7 +490,7 @@ def _file(path: str, plan: UploadPlan) -> CommitFile:
 
 
 def _as_planned(upload: UploadState, write: WriteOptions) -> WriteOptions:
-    """Return the options of a write, with ``ack="all"`` if the upload was begun with that."""
+    """Return the write options, with ``ack="all"`` if the upload was started with it."""
     everywhere = upload.plan is not None and upload.plan.everywhere
     return msgspec.structs.replace(write, ack="all") if everywhere else write
 
@@ -516,7 +501,7 @@ def _unfinished(upload: UploadState) -> Progress:
 
 
 def _finished(name: str, result: Result) -> Progress:
-    """Return the progress of an upload that has become a file. Raises Forbidden if the caller may not write there."""
+    """Return the progress of a committed upload. Raises Forbidden if the caller may not write to its path."""
     assert result.stat is not None, "the state machine answers this command with a stat"
     require_upload(result.stat.path)
     return Progress(name, result.stat.size, result.stat.size, file=result.stat)

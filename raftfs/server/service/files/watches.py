@@ -1,8 +1,7 @@
-"""Watches: streams of all changes, for any number of clients, each at its own speed.
+"""Watches: change streams that any number of clients consume at their own pace.
 
-The only state of a watch is a revision: when its client has taken the last events, the next ones are read from this
-node's state. So a slow client needs no memory and delays no other, and a client that has lost its node continues at
-another one.
+A watch's only state is a revision; its next events are read from the local state on demand. A slow client therefore
+uses no memory and delays no other client, and a client that loses its node can resume on another.
 """
 
 from __future__ import annotations
@@ -26,15 +25,15 @@ from raftfs.server.state import Event, Reader, seen_from
 
 
 class Watches:
-    """The watches on one node. ``thread`` reads the state for all of them."""
+    """The open watches on one node. ``thread`` reads the state for all of them."""
 
     def __init__(self, context: Context, thread: ReaderThread, freshness: Freshness, access: Access) -> None:
         self._reader, self._thread, self._freshness, self._access = context.reader, thread, freshness, access
         self._consensus, self._background = context.consensus, context.background
-        self._polling: asyncio.Task[Any] | None = None  # notices new revisions while a watch is open
-        self._revision = 0  # the newest revision that was noticed
-        self._revision_changed = asyncio.Event()  # set, and replaced, when a new revision is noticed
-        # revision → the events after it, while they are being read
+        self._polling: asyncio.Task[Any] | None = None  # polls for new revisions while any watch is open
+        self._revision = 0  # the newest revision seen
+        self._revision_changed = asyncio.Event()  # set and replaced at each new revision
+        # revision → the read in flight for the events after it
         self._pages: dict[int, asyncio.Future[list[Event]]] = {}
         self.open: set[Watch] = set()
 
@@ -45,8 +44,8 @@ class Watches:
     async def watch(
         self, prefix: str, since: int | None, timeout_s: float, timeline: str | None = None, *, progress: bool = False
     ) -> AsyncIterator[Watch]:
-        """Open a watch that begins after revision ``since``, or (None) with the next change, if the caller may read
-        there. ``progress``: the client also wants to know at once of revisions without changes that it sees.
+        """Open a watch that starts after revision ``since`` (None: at the next change). With ``progress``, it also
+        reports revisions that contain no change visible to the client, without delay.
 
         Raises Overloaded, Forbidden, Pruned, Diverged (``since`` is not on ``timeline``), InvalidRequest (``since``
         does not exist yet), Unavailable, DeadlineExceeded.
@@ -71,7 +70,7 @@ class Watches:
                 periodically(limits.WATCH_POLL_S, self._notice_revision, "watches"), "watches"
             )
         try:
-            # The client may have got its last event from a node that was ahead of this one.
+            # The client's last event may have come from a node that was ahead of this one.
             await self._freshness.authorize_and_sync(None, ReadOptions(timeout_s=timeout_s))
             await self._notice_revision()
             self.confirm(watch.caller)
@@ -88,8 +87,7 @@ class Watches:
                 self._polling = None
 
     async def events_after(self, revision: int, wait_s: float) -> list[Event]:
-        """Return the events after a revision as soon as there are any; an empty list after ``wait_s`` without one.
-        Raises Pruned."""
+        """Wait up to ``wait_s`` for events after a revision, and return them (none on timeout). Raises Pruned."""
         try:
             async with asyncio.timeout(wait_s):
                 while self._revision <= revision:
@@ -99,11 +97,11 @@ class Watches:
         return await self._read(revision)
 
     def confirm(self, caller: Caller | None) -> None:
-        """Raise Unauthorized if the caller's token is not valid any more."""
+        """Raise Unauthorized if the caller's token is no longer valid."""
         self._access.confirm(self._reader, caller)
 
     def is_current(self) -> bool:
-        """Return True if this node hears from a leader, and so learns of changes."""
+        """Return True if this node has recently heard from a leader, and therefore receives changes."""
         contact_s = self._consensus.last_contact_s()
         return self._consensus.rejoining is None and contact_s is not None and contact_s <= limits.WATCH_CONTACT_S_MAX
 
@@ -115,7 +113,7 @@ class Watches:
             moved.set()
 
     async def _read(self, since: int) -> list[Event]:
-        """Return the events after a revision. Most watches have reached the same revision, and share one read."""
+        """Return the events after a revision. Most watches are at the same revision, so they share one read."""
         page = self._pages.get(since)
         if page is None:
             page = self._pages[since] = asyncio.ensure_future(self._read_anew(since))
@@ -125,21 +123,18 @@ class Watches:
         try:
             return await self._thread.call(partial(_shown_events, since))
         finally:
-            del self._pages[since]  # in the same step: a watch that asks later needs newer events than these
+            del self._pages[since]  # before the future completes: a later watch needs newer events than these
 
 
 def _shown_events(since: int, reader: Reader) -> list[Event]:
-    """Return a page of the events after a revision, without those whose changes reads do not show yet."""
+    """Return a page of the events after a revision, except those whose changes are not yet visible to reads."""
     with reader.snapshot():
         return [event for event in reader.events(since) if event.revision <= reader.revision()]
 
 
 class Watch:
-    """One open watch.
-
-    ``_tops``: the paths that it shows, none inside another. ``revision``: all changes up to it were sent, or are
-    outside these paths.
-    """
+    """One open watch. ``_roots``: the watched paths, none inside another. ``revision``: every change up to this
+    revision has been sent or is outside those paths."""
 
     def __init__(self, watches: Watches, tops: Sequence[str], caller: Caller | None, *, progress: bool) -> None:
         self._watches, self._tops, self.caller, self.revision = watches, tops, caller, 0
@@ -149,12 +144,9 @@ class Watch:
         return f"<Watch of {', '.join(self._tops)} at revision {self.revision}>"
 
     async def events(self) -> AsyncGenerator[Sequence[Event], None]:
-        """Yield the changes, several events at a time; an empty list after WATCH_HEARTBEAT_S without any. Ends when the
-        client has to ask another node: this one hears no leader, or the client was so slow that the next events are
-        pruned.
-
-        Raises Unauthorized when the caller's token is not valid any more.
-        """
+        """Yield batches of events, and an empty batch after WATCH_HEARTBEAT_S without any. End when the client must
+        switch nodes: this node has lost the leader, or the client was so slow that its next events were pruned. Raise
+        Unauthorized once the caller's token is no longer valid."""
         loop = asyncio.get_running_loop()
         due_s = loop.time() + limits.WATCH_HEARTBEAT_S
         while self._watches.is_current():

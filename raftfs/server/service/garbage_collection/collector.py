@@ -1,4 +1,4 @@
-"""Periodic work of a node: it deletes unreferenced chunks, expired uploads and old history."""
+"""Periodic deletion of unreferenced chunks, expired uploads and old history."""
 
 from __future__ import annotations
 
@@ -23,12 +23,11 @@ from raftfs.server.state.files.snapshots import HELD, HOLDS_SINCE
 
 _log = logging.getLogger(__name__)
 
-_HOLDS_FRESH_S: Final = 1.0  # during a long run of pruning, the members are asked for their holds this often
+_HOLDS_FRESH_S: Final = 1.0  # how often a long pruning run queries the members for their revision holds
 
 
 async def periodically(period_s: float, work: Callable[[], Awaitable[object]], name: str) -> None:
-    """Call ``work`` once in each period, for ever; at once if the last call took longer than that. An error is logged,
-    and the next round tries again."""
+    """Call ``work`` once per period, forever; immediately if the last call overran. Log errors and continue."""
     loop = asyncio.get_running_loop()
     while True:
         due_s = loop.time() + period_s
@@ -42,21 +41,21 @@ async def periodically(period_s: float, work: Callable[[], Awaitable[object]], n
 
 
 class GarbageCollector:
-    """Deletes chunks that were unreferenced for a grace period, in which members that lag may still ask for them. Each
-    round begins with a barrier, as a command that this node has not applied yet may refer to a chunk that it has
-    acknowledged. The longest grace period that a member has in its configuration counts for all: the leader relies on
-    its own, and expects the others to keep the chunks of a write until the log refers to them."""
+    """Deletes chunks that have been unreferenced for a grace period, during which lagging members may still fetch them.
+    Each round starts with a read barrier, because a command not yet applied here may reference a chunk that this node
+    has acknowledged. The longest grace period configured on any member applies to all, because the leader relies on its
+    own value and expects the others to retain a write's chunks until the log references them."""
 
     def __init__(self, context: Context, store: ChunkStore, cluster: Cluster) -> None:
         self._store, self._reader, self._consensus = store, context.housekeeping, context.consensus
         self._cluster, self._timeout_s = cluster, context.config.request_deadline_s
         self.collected_index = 0
-        """The chunks that were unreferenced at this seal of forgotten versions (see ``erasure``) are deleted."""
-        self._seals: deque[tuple[int, float]] = deque()  # later seals, each with the end of the first round after it
+        """The latest erasure seal (see ``erasure``) whose unreferenced chunks have all been deleted."""
+        self._seals: deque[tuple[int, float]] = deque()  # (later seal, end time of the first round after it)
 
     async def round(self) -> CollectReport:
-        """Run one collection. Raises Unavailable or DeadlineExceeded if the state here cannot be made current, or is
-        damaged, or if the leader does not answer."""
+        """Run one collection. Raises Unavailable or DeadlineExceeded if the read barrier fails, the local state is
+        corrupt, or the leader does not respond."""
         began_s = self._store.clock()
         await self._consensus.barrier(timeout_s=self._timeout_s)
         answers = await self._cluster.ask_all()
@@ -83,8 +82,8 @@ class GarbageCollector:
 
 
 class HoldKeeper:
-    """Turns the holds of all members (``revision_holds``) into snapshots, and deletes those that no member needs. Only
-    the leader prunes, and it does this first, so a read that ends before the next pruning costs no write."""
+    """Publishes the members' revision holds (``revision_holds``) as snapshots, and deletes those no longer needed. The
+    leader does this just before it prunes, so a read that ends before the next pruning costs no write."""
 
     def __init__(self, context: Context, proposer: Proposer, cluster: Cluster) -> None:
         self._reader, self._clock, self._space = context.reader, context.clock, context.space
@@ -92,28 +91,27 @@ class HoldKeeper:
         self._silent_since_s: dict[tuple[int, str], float] = {}  # by term and member
 
     async def update(self, *, will_prune: bool) -> None:
-        """Raises the errors of proposals."""
         present = self._reader.held_snapshots()
         if not (present or will_prune) or self._reader.applied().version < HOLDS_SINCE:
             return
         answers = await self._cluster.ask_all()
         now_s = self._clock.monotonic()
         silent = [(self._consensus.term, member) for member, answer in answers.items() if answer is None]
-        known = self._silent_since_s if present else {}  # without snapshots, there may have been no rounds for long
+        known = self._silent_since_s if present else {}  # without snapshots, the last round may be long ago
         self._silent_since_s = {key: known.get(key, now_s) for key in silent}
         wanted = {f"{HELD}{one}": one for answer in answers.values() if answer for one in answer.held_revisions}
-        if self._is_cluster_full(answers):  # no reader may keep it from freeing space
+        if self._is_cluster_full(answers):  # readers must not prevent it from freeing space
             wanted = {}
         elif any(now_s - since_s < limits.HOLD_GRACE_S for since_s in self._silent_since_s.values()):
-            present &= wanted.keys()  # the others may be those of a silent member
+            present &= wanted.keys()  # the rest may belong to an unreachable member
         for name in sorted(wanted.keys() - present) if will_prune else ():
-            with suppress(Pruned, InvalidRequest):  # it is too late for that read; the others still count
+            with suppress(Pruned, InvalidRequest):  # too late for that read; the other holds still count
                 await self._proposer.propose(SnapshotCreate(name, wanted[name], None))
         for name in sorted(present - wanted.keys()):
             await self._proposer.propose(SnapshotDelete(name))
 
     def _is_cluster_full(self, answers: Mapping[str, NodeStatus | None]) -> bool:
-        """Return True if this leader's disk is full, or so many others that large files are rejected."""
+        """Return True if the leader's disk is full, or if so many disks are full that large files are rejected."""
         voters = self._consensus.configuration.voters
         full = [answer.full for name, answer in answers.items() if answer is not None and name in voters]
         needed = max(len(voters) // 2 + 1, self._reader.placement().copies_min)
@@ -121,8 +119,7 @@ class HoldKeeper:
 
 
 class Expiry:
-    """Ends uploads and history that are past their time. Works on the leader, and only while the cluster's time is
-    reliable."""
+    """Expires uploads and prunes history, on the leader, and only while the cluster time is reliable."""
 
     def __init__(self, context: Context, proposer: Proposer, cluster: Cluster) -> None:
         self._proposer, self._reader, self._cluster = proposer, context.reader, cluster
@@ -135,18 +132,15 @@ class Expiry:
         return self._consensus.is_leader and self._clocks.is_proved and not self._cluster.time_ahead_ms
 
     async def end_uploads(self) -> None:
-        """End the uploads that have expired."""
         if self._may_end and self._reader.has_expired_uploads(self._clocks.time_ms()):
             await self._proposer.propose(UploadExpire())
 
     async def prune_history(self) -> None:
-        """Delete the history that the settings do not keep: all that is due now, in bounded steps with pauses, in which
-        other requests go on."""
+        """Delete all history that is past its retention, in bounded steps with pauses for other requests."""
         async with self._pruning:
             await self._prune()
 
     async def prune_early(self, capacity: DiskCapacity) -> None:
-        """Prune history without waiting for the next period if a member's disk is full."""
         if self._consensus.is_leader and capacity.has_full_member:
             await self.prune_history()
 

@@ -1,9 +1,9 @@
-"""Makes space for a state snapshot by deleting this member's packs.
+"""Frees space for a state snapshot by deleting this member's packs.
 
-A member whose reserve is exhausted cannot apply the log, and so never reaches the entries that delete files. A snapshot
-skips them, but does not fit beside the old state. The packs are replicas: they may be deleted when a majority without
-this member is ahead of it, and the leader has a verified snapshot ready. Log, term and vote are kept. After a crash,
-the missing packs are repaired like other damage.
+A member that has exhausted its reserve cannot apply the log, so it never reaches the entries that delete files. A state
+snapshot skips those entries, but does not fit beside the old state. The packs are replicas, so they may be deleted once
+a majority without this member is ahead of it and the leader has a verified snapshot ready. The log, term and vote are
+retained. After a crash, the missing packs are repaired like any other corruption.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _log = logging.getLogger(__name__)
 
 
 class _StateSize(NamedTuple):
-    """The response to ``snapshot.size``: an estimate for a snapshot, which costs much less than making one."""
+    """The response to ``snapshot.size``: a size estimate, which is much cheaper than creating a state snapshot."""
 
     applied_index: int
     size: int
@@ -36,7 +36,7 @@ _decode = msgspec.msgpack.Decoder(_StateSize).decode
 
 
 def serve_sizes(context: Context) -> None:
-    """Answer the request ``snapshot.size``."""
+    """Register the handler for the peer request ``snapshot.size``."""
 
     async def on_size(_peer: str, _payload: memoryview) -> bytes:
         if context.consensus.rejoining is not None:
@@ -49,13 +49,13 @@ def serve_sizes(context: Context) -> None:
 
 
 class PackEviction:
-    """Decides whether a snapshot can fit on this member's disk, and deletes the packs for it."""
+    """Decides whether a state snapshot can fit on this member's disk, and deletes the packs to free space for it."""
 
     def __init__(self, context: Context) -> None:
         self._me, self._database = context.config.id, context.config.data_dir / "state.db"
         self._consensus, self._transport, self._space = context.consensus, context.transport, context.space
         self._workers, self._timeout_s = context.workers, context.config.request_deadline_s
-        self._ratio = 1.0  # of the size of the last snapshot to its estimate
+        self._ratio = 1.0  # actual size of the last snapshot / its estimate
         self.has_evicted = False
 
     async def may_fit(self, leader: str) -> bool:
@@ -65,7 +65,7 @@ class PackEviction:
         return size <= self._space.free_bytes or await self._would_help(size)
 
     async def would_help(self, leader: str) -> bool:
-        """Return True if the leader's snapshot would fit in place of the packs, and restore the reserve."""
+        """Return True if the leader's snapshot would fit in place of the packs, and would restore the reserve."""
         estimate = await self._request(leader)
         return estimate is not None and await self._would_help(round(estimate.size * self._ratio))
 
@@ -80,8 +80,8 @@ class PackEviction:
         return sum(one is not None and one.applied_index >= needed for one in responses) > len(voters) // 2
 
     async def make_space(self, leader: str, size: int) -> None:
-        """Delete the packs for the leader's snapshot of ``size`` bytes, which is ready. From then on, this member
-        serves no reads until it has restarted on a snapshot. Raises StorageFull if that is useless or unsafe."""
+        """Delete the packs to fit the leader's prepared snapshot of ``size`` bytes. This member then serves no reads
+        until it has restarted from a snapshot. Raises StorageFull if the eviction would be useless or unsafe."""
         if not await self._would_help(size):
             if (estimate := await self._request(leader)) is not None:
                 self._ratio = size / max(estimate.size, 1)
@@ -93,7 +93,7 @@ class PackEviction:
         await self._workers.run(self._space.measure)
 
     def _delete_packs(self, machine: StateMachine) -> None:
-        machine.empty_log()  # so that the next start does not take the missing bytes for a power cut
+        machine.empty_log()  # so that the next start does not mistake the missing bytes for a power failure
         for path in self._packs():
             delete_pack(path)
         with machine.local_transaction() as (_, packs):
@@ -108,5 +108,5 @@ class PackEviction:
     async def _request(self, peer: str) -> _StateSize | None:
         try:
             return _decode(await self._transport.request(peer, "snapshot.size", b"", timeout_s=self._timeout_s))
-        except (RaftfsError, *UNDECODABLE):  # InvalidRequest from a release that lacks the request
+        except (RaftfsError, *UNDECODABLE):  # an older release responds with InvalidRequest
             return None

@@ -1,7 +1,7 @@
-"""Garbage collection on a member that cannot apply the log, as its disk is full.
+"""Garbage collection on a member whose disk is too full to apply the log.
 
-Such a member never learns from its own state that files were deleted, so it asks the leader which chunks are
-referenced (``chunk.referenced``). The leader responds after a barrier, so the rules of ``GarbageCollector`` hold.
+Its own state never shows that files were deleted, so it queries the leader for the referenced chunks
+(``chunk.referenced``). The leader responds after a read barrier, so the rules of ``GarbageCollector`` still hold.
 """
 
 from __future__ import annotations
@@ -15,18 +15,17 @@ from raftfs.server.service.context import Context
 
 
 class RemoteCollector:
-    """Deletes the chunks that the leader's state does not refer to, and answers that request of other members."""
+    """Deletes the chunks that the leader's state does not reference, and serves ``chunk.referenced`` to peers."""
 
     def __init__(self, context: Context, store: ChunkStore, cluster: Cluster) -> None:
         self._consensus, self._transport, self._space = context.consensus, context.transport, context.space
         self._thread, self._store, self._cluster = context.housekeeping, store, cluster
         self._workers, self._timeout_s = context.workers, context.config.request_deadline_s
-        self._leader_index = 0  # what the leader had applied in the previous round
+        self._leader_index = 0  # the leader's applied index in the previous round
         self._transport.handle("chunk.referenced", self._on_referenced)
 
     async def round(self) -> None:
-        """Run one collection if the disk is full and the state is a whole round behind. Raises the errors of
-        requests."""
+        """Run one collection if the disk is full and the local state lags the leader by a whole round."""
         leader = self._consensus.leader_id
         if not self._space.full or leader is None or self._consensus.is_leader:
             return
@@ -38,7 +37,7 @@ class RemoteCollector:
             return
         unneeded = await self._find_unneeded(leader)
         due_s = began_s - max(one.chunk_grace_s for one in statuses.values() if one is not None)
-        await self._thread.call(  # in the thread of the other collections, as they must not overlap
+        await self._thread.call(  # in the thread of the regular collections, which must not overlap with this one
             lambda _: self._store.collect(
                 lambda first: self._store.names(first) - unneeded, lambda digest: digest not in unneeded, due_s
             )
@@ -54,7 +53,7 @@ class RemoteCollector:
         return unneeded
 
     async def _on_referenced(self, _peer: str, payload: memoryview) -> bytes:
-        """Return the referenced digests that begin with the given byte."""
+        """Return the referenced digests that start with the given byte."""
         if len(payload) != 1:
             raise InvalidRequest(
                 "cannot list referenced chunks: the request must contain the first byte of the digests"

@@ -1,5 +1,4 @@
-"""Space reclamation on this member: repacking, shrinking the database, and shortening the log. It depends only on the
-member's own disk, so it needs no leader and no entry in the log."""
+"""Local space reclamation: repacks, shrinks the database and truncates the log, without a leader or a log entry."""
 
 from __future__ import annotations
 
@@ -12,7 +11,7 @@ from raftfs.server.state.storage.repacking import Pressure
 
 
 class Reclaimer:
-    """Runs the steps of ``StateMachine.reclaim``, with pauses in which entries are applied."""
+    """Runs the steps of ``StateMachine.reclaim``, pausing between them so that log entries are applied."""
 
     def __init__(self, context: Context) -> None:
         self._consensus, self._space, self._clock = context.consensus, context.space, context.clock
@@ -25,7 +24,7 @@ class Reclaimer:
         return Pressure.LOW if space.free_bytes < 2 * space.reserve_bytes + limits.ROOM_BYTES_MIN else Pressure.NONE
 
     async def round(self) -> None:
-        """Reclaim all that can be reclaimed now. Raises StorageFull if a step does not even fit into the reserve."""
+        """Reclaim as much space as possible. Raises StorageFull if a step does not fit even with the reserve."""
         backoff_s = limits.RECLAIM_RETRY_S
         while self._consensus.rejoining is None and backoff_s < limits.SPACE_POLL_S:
             began_s = self._clock.monotonic()
