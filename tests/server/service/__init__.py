@@ -1,1 +1,1 @@
-"""The use cases on three services in one process: real chunk stores and state machines, faked log and network."""
+"""Tests of the service layer: three in-process services with real chunk stores and states, a fake log and network."""

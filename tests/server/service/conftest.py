@@ -1,4 +1,4 @@
-"""A trio for each test."""
+"""Provides an in-process cluster of three nodes for each test."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chunks on some of the members of a ``Trio``: tables of holders, and files whose chunks are where a test says."""
+"""Helpers that set the placement table of an in-process cluster, and store chunks on chosen members."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ HALF = FOLDERS // 2
 
 
 def data_in(half: int, number: int = 0) -> bytes:
-    """Some bytes whose chunk is in the lower (0) or the upper (1) half of the slots."""
+    """Return bytes whose chunk falls in the lower (0) or the upper (1) half of the slots."""
     found = (b"%d %d" % (number, n) * 1000 for n in count())
     return next(data for data in found if hash_chunk(data)[0] // HALF == half)
 
 
 async def place(cluster: Trio, lower: str, upper: str, *, copies: int = 3, leaving: str = "") -> None:
-    """Set a table: who holds the lower half of the slots, and who the upper one."""
+    """Set a placement table with these replica owners for the lower and the upper half of the slots."""
     present = cluster.leader.reader.placement().number
     slots = [lower.split()] * HALF + [upper.split()] * HALF
     await cluster.leader.proposer.propose(Place(present, copies, slots, leaving.split()))
 
 
 async def store_on(cluster: Trio, members: Iterable[str], path: str, data: bytes) -> bytes:
-    """Store a file of one chunk, which only these members have. Returns its digest."""
+    """Store a one-chunk file on only these members, and return the chunk's digest."""
     digest, propose = hash_chunk(data), cluster.leader.proposer.propose
     for name in members:
         cluster.stores[name].put(digest, data)

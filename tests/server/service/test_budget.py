@@ -1,4 +1,4 @@
-"""Budgets: never over the limit, first come first served, and nothing lost to cancellation."""
+"""``WeightedSemaphore`` and ``Throttle``: limits hold, waiters are served in order, and cancellation leaks nothing."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def test_first_come_first_served() -> None:
     await budget.acquire(8)
     tasks = [asyncio.create_task(take(name, amount)) for name, amount in (("big", 9), ("small", 1), ("huge", 99))]
     await turns()
-    assert not budget.try_acquire(1)  # there is room, but others wait
+    assert not budget.try_acquire(1)  # capacity is available, but others are queued
     assert order == []
     budget.release(8)
     await turns()
@@ -96,5 +96,5 @@ async def test_a_pace_is_an_average_that_all_share() -> None:
 
     await asyncio.gather(*(take(amount) for amount in (30, 10, 20, 5)))
     assert [amount for amount, _ in order] == [30, 10, 20, 5]
-    slack_s = 0.001  # of the loop's own clock
+    slack_s = 0.001  # resolution of the event loop's clock
     assert all(at_s >= due_s - slack_s for (_, at_s), due_s in zip(order, (0, 0.03, 0.04, 0.06), strict=True))

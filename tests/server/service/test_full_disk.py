@@ -1,4 +1,4 @@
-"""Members whose disks are full, on file systems that are really that small."""
+"""Members with full disks, on small real file systems and on simulated volumes."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from tests.server.service.placed_chunks import place
 from tests.support.host_resources import fill_disk, not_shown
 from tests.support.three_services import Trio, trio, until
 
-BIG = b"a" + os.urandom(limits.CHUNK_BYTES - 1) + b"z"  # has no chunk in common with itself read backwards
+BIG = b"a" + os.urandom(limits.CHUNK_BYTES - 1) + b"z"  # shares no chunk with its own reversal
 GIB = 1024**3
 
 
@@ -87,7 +87,7 @@ async def test_a_full_follower_is_survived(tmp_path: Path) -> None:
     async with with_full_disks(tmp_path, {"n3"}) as three:
         await three.put("/f", BIG)
         assert await three.read("n2", "/f") == BIG
-        assert await three.read("n3", "/f") == BIG  # fetched, although it cannot be kept
+        assert await three.read("n3", "/f") == BIG  # fetched, although it cannot be stored
 
 
 async def test_small_contents_that_come_together_meet_full_disks(tmp_path: Path) -> None:
@@ -129,11 +129,11 @@ async def test_a_full_follower_knows_what_it_lacks_and_fetches_it_when_there_is_
         assert three.digests("n3") == three.digests("n1")
 
 
-# What the cluster makes of full disks, on disks in memory.
+# The cluster's reaction to full disks, on simulated volumes.
 
 
 def fill(three: Trio, *names: str) -> None:
-    """Other programs leave 100 MiB of the disk, which is less than the reserve."""
+    """Leave 100 MiB free, which is less than the reserve."""
     for name in names:
         three.volumes[name].free_bytes = 100 * 2**20
         three.spaces[name].measure()
@@ -231,7 +231,7 @@ async def test_a_full_member_takes_small_files_on_half_of_its_reserve_while_anot
 async def test_a_member_that_is_behind_gets_its_snapshot_on_the_reserve(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Nothing else brings it on. What is no use is not left on its disk, nor on that of a leader without room."""
+    """The member cannot catch up otherwise. Failed transfers leave no files on its disk or on a full leader's."""
     disk, mib = tmp_path / "behind", 2**20
     with small_disks(disk, size="24m"):
         async with trio(tmp_path) as three:
@@ -286,7 +286,7 @@ async def test_an_upload_whose_bytes_are_there_is_finished_on_a_full_cluster(tmp
 
 
 def test_every_command_is_known_to_need_room_or_not() -> None:
-    """A new one is refused on full disks, unless it is in FITS_ALWAYS: that is to be decided, and noted here."""
+    """A new command is rejected on full disks unless it is in ALLOWED_WHEN_FULL. Decide, and record it here."""
     needing = {MakeDirectory, Rename, Copy, SetMetadata, UploadBegin, CommitFile, Append, Undelete, Transaction}
     needing.add(PatchFile)
     assert needing | set(FITS_ALWAYS) == set(get_args(Command))

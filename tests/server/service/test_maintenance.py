@@ -1,4 +1,4 @@
-"""Backfill, collection, and what the cluster says about itself."""
+"""Backfill, garbage collection and cluster status."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def test_a_node_that_was_away_backfills(three: Trio) -> None:
     for _ in range(2):
         await back.backfill.round()
         seen.append(three.missing("n3"))
-    assert seen == [None, 0, 3, 0]  # not looked yet; not told yet; seen to be missing; fetched
+    assert seen == [None, 0, 3, 0]  # not checked yet; entry not applied yet; found missing; fetched
     assert three.digests("n3") == three.digests("n1")
 
 
@@ -44,10 +44,10 @@ async def test_backfill_goes_on_when_the_peers_are_back(three: Trio) -> None:
 
 
 async def test_a_chunk_that_no_member_has_any_more_holds_up_nothing(three: Trio) -> None:
-    """After a recovery that lost chunks, say: new members could never have them, and would never vote."""
+    """Otherwise, after a recovery that lost chunks, new members could never catch up and would never become voters."""
     await three.put("/f", BIG)
     lost = hash_chunk(BIG[-1:])
-    await until(lambda: all(three.chunk_file(name, lost).exists() for name in three.names))  # a put waits for two
+    await until(lambda: all(three.chunk_file(name, lost).exists() for name in three.names))  # a put waits for only two
     for name in three.names[:2]:
         three.chunk_file(name, lost).unlink()
     back = three.services["n1"].backfill
@@ -78,7 +78,7 @@ async def test_the_newest_chunks_come_first(tmp_path: Path) -> None:
         assert isinstance(store, Diary)
         came = [store.came.index(hash_chunk(data)) for data in files]
         assert sorted(came) == list(range(len(files)))
-        # As some are fetched at once, a slow one may come much later than its turn, but none much earlier.
+        # Transfers run concurrently, so a slow chunk may arrive much later than its position, but none much earlier.
         assert all(at - place < limits.CHUNK_TRANSFERS_AT_ONCE_MAX for at, place in enumerate(reversed(came)))
 
 
@@ -89,14 +89,14 @@ async def test_a_read_does_not_wait_for_the_backfill(tmp_path: Path) -> None:
         three.log.catch_up("n3")
         await three.services["n3"].backfill.round()
         slow = asyncio.create_task(three.services["n3"].backfill.round())
-        await until(lambda: three.services["n3"].replicas.counters.fetched == 1)  # the next one would come in weeks
+        await until(lambda: three.services["n3"].replicas.counters.fetched == 1)  # the next chunk would take weeks
         assert await three.read("n3", "/f") == BIG
         assert not slow.done()
         slow.cancel()
 
 
 async def test_a_read_finds_a_holder_that_the_backfill_did_not_know(three: Trio) -> None:
-    """Both share one transfer. The member that was thought to have the chunk has lost it."""
+    """Reads and backfill share one transfer. The member that was expected to have the chunk has lost it."""
     async with three.without("n3"):
         await three.put("/f", BIG)
     three.log.catch_up("n3")
@@ -154,7 +154,7 @@ async def test_damage_to_what_nobody_needs_any_more_is_over(three: Trio) -> None
 
 
 async def test_what_others_rightly_deleted_is_not_lost(three: Trio) -> None:
-    """A member that lags still has the upload in its state whose chunks the others have collected."""
+    """A lagging member's state still has an upload whose chunks the other members have collected."""
     begun = await three.leader.proposer.propose(UploadBegin("/f", 10**9))
     assert begun.upload is not None
     data = os.urandom(1000)
@@ -264,7 +264,7 @@ async def test_garbage_on_the_peer_port_is_refused(tmp_path: Path, kind: str, pa
 async def test_moved_files_need_no_bytes(three: Trio) -> None:
     await three.put("/f", BIG)
     copies = 2 * len(three.digests("n1"))
-    await until(lambda: three.leader.replicas.counters.sent == copies)  # the third copy trails behind the answer
+    await until(lambda: three.leader.replicas.counters.sent == copies)  # the third replica follows the response
     sent = three.leader.replicas.counters.sent
     await three.leader.proposer.propose(Copy("/f", "/g"))
     assert three.leader.replicas.counters.sent == sent

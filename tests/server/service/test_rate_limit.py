@@ -1,4 +1,4 @@
-"""The exact number of requests that a client may send."""
+"""The per-token request rate limit."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ async def test_a_second_s_worth_at_once_then_evenly(tmp_path: Path) -> None:
         access, waits_s = one.leader.access, []
 
         def sent(token: int, many: int) -> int:
-            """How many of so many are taken."""
             taken = 0
             for _ in range(many):
                 try:

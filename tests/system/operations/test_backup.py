@@ -1,7 +1,6 @@
-"""Backups of real processes: under writes, through the death of leaders, into full disks, interrupted and continued.
+"""Backups of real clusters: under concurrent writes, across leader failures, onto full disks, interrupted and resumed.
 
-The tests of what a backup holds, of damage and of what a restore refuses are in ``tests/backup``; these are about what
-only real clusters, processes and disks can do to one.
+``tests/backup`` covers backup contents, corruption and rejected restores. These tests need real processes and disks.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ from tests.support.host_resources import not_shown
 
 MIB = 1024 * 1024
 WRITERS = 3
-PAUSE_S = 0.02  # between the rounds of a writer: the cores are for what is tested, too
+PAUSE_S = 0.02  # between a writer's rounds, to leave CPU time for the code under test
 
 
 def fill(client: Client, *, large: int, small: int) -> None:
@@ -42,7 +41,7 @@ def fill(client: Client, *, large: int, small: int) -> None:
 
 
 def tree(client: Client, revision: int | None = None) -> dict[str, Any]:
-    """All that a restore brings back."""
+    """Return everything that a restore must reproduce, by path."""
     found: dict[str, Any] = {}
     for entry in client.list("/", recursive=True, revision=revision):
         data = client.read(entry.path, revision=revision) if entry.type == "file" else None
@@ -73,7 +72,7 @@ def _environment(cluster: LocalCluster) -> dict[str, str]:
 
 
 def restored(source: Path, expected: dict[str, Any]) -> None:
-    """Restore into a new cluster, which then has to hold exactly what is expected."""
+    """Restore into a new cluster, and assert that it contains exactly ``expected``."""
     with running() as other, closing(other.client()) as client:
         said = json.loads(command(other, "restore", source, "--json").stdout)
         assert tree(client) == expected
@@ -87,10 +86,10 @@ def whole(source: Path) -> None:
 
 
 class Writers:
-    """Clients that write until they are stopped, and keep some things equal at every revision.
+    """Clients that write until they are stopped, and maintain invariants at every revision.
 
-    ``/pair/x/0`` and ``/pair/x/1`` always have the same bytes: both are written aside, and the directory is renamed
-    over the old one. Counters only grow. Some directories are renamed to and fro with all that is in them.
+    ``/pair/x/0`` and ``/pair/x/1`` always have the same bytes: both are written to a temporary directory, which is then
+    renamed over the old one. Counters only grow. Some non-empty directories are renamed back and forth.
     """
 
     def __init__(self, cluster: LocalCluster) -> None:
@@ -124,7 +123,7 @@ class Writers:
 
     def _round(self, client: Client, number: int) -> None:
         count = self.rounds[number]
-        # Above and below what is kept within the database.
+        # Alternate between sizes below and above the inline limit.
         body = f"{number} {count} ".encode() * (10 if count % 2 else 5_000)
         for half in (0, 1):
             client.write(f"/new/{number}/{half}", body, parents=True)
@@ -167,7 +166,7 @@ def test_a_backup_during_writes_is_of_exactly_one_revision(tmp_path: Path) -> No
 
 
 class KillsTheLeader:
-    """A report that kills the leader when so many bytes are done. Its node is started again at the end."""
+    """A progress callback that kills the leader after ``at_bytes``. ``revive`` restarts it."""
 
     def __init__(self, cluster: LocalCluster, at_bytes: int) -> None:
         self._cluster, self._at = cluster, at_bytes
@@ -204,7 +203,7 @@ def session(cluster: LocalCluster, work: Callable[[AsyncClient], Any]) -> Any:
 def test_leaders_die_during_a_backup_and_during_a_restore(tmp_path: Path) -> None:
     with running() as cluster, closing(cluster.client()) as client:
         fill(client, large=4, small=0)
-        # A page for the large ones and pages behind it, so that the leader dies between them.
+        # One page of large files and more pages after it, so that the leader is killed between pages.
         dice = random.Random(2)
         for number in range(200):
             client.write(f"/many/{number:03}", dice.randbytes(32 * 1024), parents=True)
@@ -222,7 +221,7 @@ def test_leaders_die_during_a_backup_and_during_a_restore(tmp_path: Path) -> Non
 
 @contextmanager
 def interrupted(cluster: LocalCluster, *arguments: object, when: Callable[[], object]) -> Iterator[None]:
-    """A command that is killed (SIGKILL) when something is so; if it ended before, the test says so."""
+    """Run a command and kill it (SIGKILL) once ``when`` is true. Fail if it has already exited."""
     process = subprocess.Popen(
         _words(arguments), env=_environment(cluster), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     )
@@ -288,7 +287,7 @@ def test_a_stream_through_a_pipe(tmp_path: Path) -> None:
         (tmp_path / "unpacked").mkdir()
         subprocess.run(["tar", "-xC", tmp_path / "unpacked", "-f", tmp_path / "stream.tar"], check=True)
         command(cluster, "verify", tmp_path / "unpacked")
-        # A stream that breaks off is no backup.
+        # A truncated stream is not a valid backup.
         half = tmp_path / "half.tar"
         half.write_bytes((tmp_path / "stream.tar").read_bytes()[:-20_000])
         assert command(cluster, "verify", half, check=False).returncode == 1
@@ -339,8 +338,8 @@ def test_paths_come_back_while_others_write(tmp_path: Path) -> None:
 
 @pytest.mark.deep
 def test_memory_does_not_grow_with_the_number_of_files(tmp_path: Path) -> None:
-    """Peak memory of ``create`` and ``verify`` for few and for many files; what differs must be far less than the
-    files' own metadata would take."""
+    """Compare the peak memory of ``create`` and ``verify`` for few and for many files. The difference must be far
+    smaller than the files' metadata."""
     peaks = {}
     with running() as cluster, closing(cluster.client()) as client:
         client.write("/t/0/seed", b"a small file", metadata={"note": "x" * 1000}, parents=True)
@@ -355,13 +354,12 @@ def test_memory_does_not_grow_with_the_number_of_files(tmp_path: Path) -> None:
         files = backup.list_backups(tmp_path / "many")[0].files
     print(f"peak memory in MiB: {peaks}, for {files} files")
     assert files > 12_000
-    # 12,000 entries of over 1 KiB, each many times that as Python objects, are more than this; two pages are less.
+    # 12,000 entries of over 1 KiB, several times larger as Python objects, exceed this limit; two pages do not.
     assert peaks["create"][1] - peaks["create"][0] < 60
     assert peaks["verify"][1] - peaks["verify"][0] < 25
 
 
 def _peak(cluster: LocalCluster, *arguments: object) -> float:
-    """Peak resident memory of a command, in MiB."""
     code = (
         "import resource, sys; from raftfs_cli.main import run; code = run(sys.argv[1:]);"
         "print(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024, file=sys.stderr); sys.exit(code)"

@@ -1,4 +1,4 @@
-"""On a quiet cluster of real processes, forgotten bytes leave all data directories, the Raft log included."""
+"""On an idle cluster of real processes, forgotten bytes are erased from all data directories, including the log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A leader that is stopped in order (SIGTERM) lets another one lead first, and no write is lost by that."""
+"""A leader that is stopped gracefully (SIGTERM) transfers leadership first, and no write is lost."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ _LEADS = re.compile(r"term \d+: (\w+) is the leader")
 
 
 def test_a_leader_that_is_stopped_hands_over_first() -> None:
-    """It says who leads after it, which it could not know if it had been missed only when it was gone. On a machine
-    that is very busy the others may not take over in the time that a stopping node has; they do not so each time."""
+    """The stopping leader logs its successor, which it could not know if the election came after its exit. On a busy
+    machine the transfer may not finish within the shutdown timeout, so the test allows several attempts."""
     ledger, successors = Ledger(), list[tuple[str, str | None]]()
     with running() as cluster:
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4, large=False):
@@ -44,6 +44,6 @@ def _handed_over(successors: list[tuple[str, str | None]]) -> bool:
 
 
 def _last_leader(cluster: LocalCluster, node: str) -> str | None:
-    """The one that ``node`` followed last, by its log."""
+    """Return the last leader that ``node`` logged."""
     told = _LEADS.findall(cluster.log_tail(node, 1000))
     return told[-1] if told else None

@@ -1,4 +1,4 @@
-"""History on real disks: old versions are deleted on all of them alike, and those that a snapshot holds stay."""
+"""History retention on real disks: old versions are deleted from every node, unless a snapshot pins them."""
 
 from __future__ import annotations
 
@@ -20,13 +20,12 @@ pytestmark = pytest.mark.cluster
 
 
 def chunks(cluster: LocalCluster, node: str) -> int:
-    """How many chunks lie on the disk of a node."""
     folder: Path = cluster.data_dir(node) / "chunks"
     return sum(path.stat().st_size == CHUNK_BYTES for path in folder.rglob("*") if path.is_file())
 
 
 class Holding(threading.Thread):
-    """A backup that takes its time."""
+    """Pins a revision like a long-running backup, until ``may_end`` is set."""
 
     def __init__(self, url: str) -> None:
         super().__init__()
@@ -56,7 +55,7 @@ def test_old_versions_leave_every_disk_unless_somebody_reads_them() -> None:
         fs.cluster_configure({"history_age_s": 0})
         wait_until("two of four versions to go", lambda: {chunks(cluster, node) for node in cluster.nodes} == {1})
         assert fs.read("/d/f", revision=backup.revision) == bodies[2]
-        cluster.kill(cluster.leader())  # whoever leads then goes on with it
+        cluster.kill(cluster.leader())  # the next leader continues the pruning
         backup.may_end.set()
         backup.join()
         for node in cluster.nodes:

@@ -1,4 +1,4 @@
-"""Much and many: a gigabyte through every door in bounded memory, and a tree of real files with the real command."""
+"""Large data: a gigabyte through every server in bounded memory, and a tree of real files through the CLI."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def _raftfs(*arguments: str) -> str:
 
 
 def _copy_of_the_standard_library(target: Path) -> int:
-    """Its sources, without what Python compiles while the test runs. The number of files."""
+    """Copy the standard library's sources, without bytecode that may change during the test. Return the file count."""
     source = sysconfig.get_path("stdlib")
     excluded = [
         "--exclude=__pycache__",
@@ -77,7 +77,7 @@ def _copy_of_the_standard_library(target: Path) -> int:
     assert tar.returncode == 0
     for folder, subfolders, files in os.walk(target, topdown=False):
         if not files and not any((Path(folder) / sub).exists() for sub in subfolders):
-            Path(folder).rmdir()  # directories that hold no file are no matter of this test
+            Path(folder).rmdir()  # empty directories are irrelevant to this test
     return sum(len(files) for _, _, files in os.walk(target))
 
 

@@ -1,4 +1,4 @@
-"""Members come and go under traffic: growth, removal, replacement of a lost disk, and nodes that must stay outside."""
+"""Membership changes under load: adding and removing members, replacing a lost disk, and rejecting non-members."""
 
 from __future__ import annotations
 
@@ -44,7 +44,6 @@ def check(cluster: LocalCluster, ledger: Ledger, nodes: list[str]) -> None:
 
 
 def wipe(cluster: LocalCluster, node: str) -> None:
-    """The machine's disk is lost."""
     if cluster.pid(node) is not None:
         cluster.kill(node)
     shutil.rmtree(cluster.data_dir(node))
@@ -69,7 +68,7 @@ def test_three_become_five_and_three_again_under_traffic() -> None:
         assert len(left) == 3
         assert {"n4", "n5"} < set(left)
         term = status_of(cluster.url)["term"]
-        for node in set(cluster.nodes) - set(left):  # who was removed runs on, and is not heard
+        for node in set(cluster.nodes) - set(left):  # a removed node keeps running, but is ignored
             wait_until(f"{node} to be refused", lambda node=node: "is not a member" in cluster.log_tail(node, 200))
         check(cluster, ledger, left)
         assert status_of(cluster.url)["term"] == term
@@ -96,8 +95,8 @@ def test_a_member_with_an_emptied_disk_is_refused_until_it_is_replaced() -> None
 
 @pytest.mark.deep
 def test_an_emptied_member_cannot_elect_one_that_lacks_what_was_acknowledged() -> None:
-    """Two of three hold an acknowledged write; one of them loses its disk, the other one is down. The third must not
-    lead with the help of the emptied one."""
+    """Two of three members have an acknowledged write; one loses its disk and the other is down. The third member must
+    not become leader with the wiped member's vote."""
     with running() as cluster, cluster.client(deadline_s=10) as client:
         leader = cluster.leader()
         emptied, behind = (node for node in cluster.nodes if node != leader)
@@ -110,7 +109,7 @@ def test_an_emptied_member_cannot_elect_one_that_lacks_what_was_acknowledged() -
         wait_until("the refusal", lambda: f"raftfs cluster replace {emptied}" in cluster.log_tail(emptied, 200))
         wait_until("the third to be without a leader", lambda: not status_of(cluster.node_urls[behind])["quorum"])
         term = status_of(cluster.node_urls[behind])["term"]
-        with pytest.raises(Unavailable):  # ten seconds are many election timeouts
+        with pytest.raises(Unavailable):  # ten seconds span many election timeouts
             client.write("/precious", b"by a leader that must not be", if_match=1)
         assert not status_of(cluster.node_urls[behind])["quorum"]
         assert status_of(cluster.node_urls[behind])["term"] == term
@@ -134,9 +133,9 @@ def test_changes_that_may_not_be_are_refused() -> None:
             client.cluster_add("n4", "nowhere", "http://127.0.0.1:2")
         client.cluster_transfer(follower)
         wait_until(f"{follower} to lead", lambda: cluster.leader() == follower)
-        client.cluster_remove(follower)  # hands over first
+        client.cluster_remove(follower)  # transfers leadership first
         wait_until(f"{follower} to be no member", lambda: role(cluster, follower) is None)
-        # A command that waits for a node that never comes ends with its --timeout.
+        # A command that waits for a node that never starts fails after its --timeout.
         words = ["cluster", "add", "n4", "--peer", "127.0.0.1:1", "--url", "http://127.0.0.1:2", "--timeout", "2"]
         done = subprocess.run(
             [sys.executable, "-m", "raftfs_cli", "--endpoint", cluster.url, *words],
@@ -147,7 +146,7 @@ def test_changes_that_may_not_be_are_refused() -> None:
 
 
 def test_members_with_new_addresses_keep_their_data() -> None:
-    """First one of them, then all at once, as after a move to another network."""
+    """Move one member, then all members at once, as after a migration to another network."""
     with running() as cluster, cluster.client(*running_at(cluster)) as client:
         client.write("/before", b"kept")
         moved = next(node for node in cluster.nodes if node != cluster.leader())
@@ -156,7 +155,7 @@ def test_members_with_new_addresses_keep_their_data() -> None:
         old = next(member for member in client.cluster_status().members if member.id == moved)
         new = renumber(cluster, [moved])
         client.write("/meanwhile", b"by the others")
-        cluster._spawn(moved)  # start() would write the configuration anew
+        cluster._spawn(moved)  # start() would regenerate the configuration
         member = client.cluster_move(moved, new[moved])
         assert (member.peer, member.url, member.uuid) == (new[moved], old.url, old.uuid)
         client.cluster_wait(timeout=60)
@@ -178,7 +177,7 @@ def running_at(cluster: LocalCluster) -> list[str]:
 
 
 def renumber(cluster: LocalCluster, nodes: Sequence[str]) -> dict[str, str]:
-    """Stop these nodes, and give them other peer ports in the configurations of all of them."""
+    """Stop these nodes, and assign them new peer ports in each of their configuration files."""
     for node in nodes:
         cluster.stop(node)
     new = dict(zip(nodes, (f"127.0.0.1:{port}" for port in free_ports(len(nodes))), strict=True))

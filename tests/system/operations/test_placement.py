@@ -1,4 +1,4 @@
-"""Large files on three of five machines: written, moved, served by every node, and kept through losses."""
+"""Large files with a replication factor of 3 on five nodes: writes, rebalancing, reads and node losses."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ def cluster() -> Iterator[LocalCluster]:
 
 
 def copies(cluster: LocalCluster) -> dict[str, int]:
-    """The number of chunk files on each node's disk."""
+    """Return the number of chunk files on each node's disk."""
     return {node: len([*(cluster.data_dir(node) / "chunks").glob("[0-9a-f][0-9a-f]/*")]) for node in cluster.nodes}
 
 
 def lacking(cluster: LocalCluster, node: str) -> list[str]:
-    """The chunks that a stopped node should have and does not have whole."""
+    """Return the chunks that a stopped node should store but that are missing or corrupt."""
     data_dir = cluster.data_dir(node)
     with closing(Reader(data_dir / "state.db")) as reader:
         due = [ref for ref in reader.chunks(b"", 1000) if reader.placement().is_due(node, ref.digest[0])]

@@ -1,4 +1,4 @@
-"""Two of three machines are gone for good: what the third one says of that, and how it becomes a cluster again."""
+"""Recovery after two of three nodes are lost for good: the survivor's report, and rebuilding the cluster from it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.clusters import running, settle, wait_until
 from tests.support.host_resources import MIB, chunk_files
 from tests.support.http_requests import ask, fetch, get, leader_of, put, sha256, status_of
 
-# A leader without a quorum goes on for some seconds, so that an entry gets into its log that nobody else has.
+# A leader without a quorum stays in office for a few seconds, so its log gets an entry that no other node has.
 TIMES = {"heartbeat_ms": 100, "election_timeout_ms_min": 3000, "election_timeout_ms_max": 4000}
 NO_MEMBER = "not a member of this cluster"
 SMALL = {f"/small/{number}": random.randbytes(number * 100) for number in range(20)}
@@ -27,7 +27,7 @@ FILES = SMALL | LARGE
 
 
 def command(*words: str, stdin: str = "", code: int = 0) -> str:
-    """``raftfs recover``: its output, and if it fails its error."""
+    """Run ``raftfs recover`` and return its output, including stderr if it is expected to fail."""
     done = subprocess.run(
         [*raftfs_command(), "recover", *words], input=stdin, env=raftfs_environment(), capture_output=True, text=True,
         timeout=120, check=False,
@@ -37,7 +37,7 @@ def command(*words: str, stdin: str = "", code: int = 0) -> str:
 
 
 class Disaster:
-    """A cluster with files, of which the leader alone is left, with an entry in its log that was never acknowledged."""
+    """A cluster with files that loses all nodes but its leader, whose log has an unacknowledged entry."""
 
     def __init__(self, cluster: LocalCluster, aside: Path) -> None:
         self.cluster, self.aside = cluster, aside
@@ -60,7 +60,7 @@ class Disaster:
         self.put_aside("old")
 
     def put_aside(self, name: str) -> None:
-        """The others lose their disks; what was on them is kept elsewhere."""
+        """Move the other nodes' data directories away, and keep them under ``name``."""
         for node in self.others:
             shutil.move(self.cluster.data_dir(node), self.aside / f"{name}-{node}")
 
@@ -81,7 +81,7 @@ class Disaster:
         return found
 
     def check_files(self) -> None:
-        """Everything that was acknowledged is there, byte for byte, and what was in the log besides."""
+        """Assert that all acknowledged writes and the unacknowledged log entry are present, byte for byte."""
         for path, data in (FILES | {"/small/3": b"second version", "/tail": b"never acknowledged"}).items():
             answer = fetch(self.url, path)
             assert (answer.status, answer.sha256) == (200, sha256(data)), f"{path}: {answer}"
@@ -117,7 +117,7 @@ def check_dry_run(disaster: Disaster) -> None:
 
 
 def check_dry_run_without_a_chunk(disaster: Disaster) -> None:
-    """A chunk that is not there, or damaged, is named by the file that needs it."""
+    """The report names the file that needs a missing or corrupt chunk."""
     data_dir = disaster.cluster.data_dir(disaster.survivor)
     victim = max(chunk_files(data_dir).values(), key=lambda path: path.stat().st_size)
     good = victim.read_bytes()
@@ -135,7 +135,7 @@ def check_dry_run_without_a_chunk(disaster: Disaster) -> None:
 
 
 def check_comparison(disaster: Disaster, tmp_path: Path) -> None:
-    """With the disk of one more member, two of three are left: no recovery is needed."""
+    """With one more member's disk, two of three nodes remain, so no recovery is needed."""
     other = disaster.others[0]
     text = command("--data-dir", str(disaster.aside / f"old-{other}"), "--dry-run", "--json")
     (tmp_path / "other.json").write_text(text)
@@ -156,15 +156,15 @@ def recover(disaster: Disaster) -> None:
 
 
 def _takes_writes(url: str) -> bool:
-    """Whether this node itself leads, and does not send the write on to another one."""
+    """Return True if this node accepts a write as leader, without forwarding it."""
     try:
         return ask(url, "PUT", "/v1/files/old?forward=never", body=b"of the old members").status in (200, 201)
     except (OSError, http.client.HTTPException):
-        return False  # it is only starting
+        return False  # it is still starting
 
 
 def check_split(disaster: Disaster) -> None:
-    """The old members are a majority of the old cluster, and go on as that. Nothing passes between the two."""
+    """The old members still form a majority of the old cluster and keep running it. The two clusters share nothing."""
     disaster.start_others()
     urls = [disaster.cluster.node_urls[node] for node in disaster.others]
     wait_until("the old members to lead each other", lambda: any(map(_takes_writes, urls)))
@@ -178,12 +178,12 @@ def check_split(disaster: Disaster) -> None:
         (link,) = [member for member in status_of(url)["members"] if member["id"] == disaster.survivor]
         assert not link["reachable"]
         assert get(url, "/tail").status == 404
-    disaster.check_writes("split")  # through a frontend that knows all three: it follows the newer leader
+    disaster.check_writes("split")  # through a frontend that knows all three nodes and follows the newer leader
     disaster.stop_others()
 
 
 def grow(disaster: Disaster) -> None:
-    """Empty machines in the places of those that are gone, under their names."""
+    """Add empty nodes under the names of the lost ones."""
     for node in disaster.others:
         add(disaster, node)
     settle(disaster.cluster)
@@ -204,8 +204,8 @@ def _votes(url: str, node: str) -> bool:
 
 
 def check_impostors(disaster: Disaster) -> None:
-    """The machines of the new members are started with the old members' disks. The recovered node dials them, and is as
-    alone as if they were off; with the right disks, all goes on."""
+    """Start the new members with the old members' disks. The recovered node connects to them, but treats them as down.
+    With the correct disks, the cluster works again."""
     disaster.stop_others()
     disaster.put_aside("new")
     disaster.bring_back("old")
@@ -259,7 +259,7 @@ def test_the_last_of_three_becomes_a_cluster_of_three_again(tmp_path: Path) -> N
 
 @pytest.mark.deep
 def test_lost_chunks_keep_no_new_member_from_voting(tmp_path: Path) -> None:
-    """Nobody can ever have them, so nobody waits for them; what lacks them fails, and nothing else."""
+    """No member waits for chunks that are lost for good. Only reads of the affected file fail."""
     (tmp_path / "aside").mkdir()
     with running(tmp_path / "cluster", times=TIMES) as cluster:
         disaster = Disaster(cluster, tmp_path / "aside")

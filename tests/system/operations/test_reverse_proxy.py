@@ -1,5 +1,4 @@
-"""The configurations of docs/operations/reverse-proxy.md in the real nginx and Caddy, before a frontend and
-before a node."""
+"""Runs the configurations of docs/operations/reverse-proxy.md in real nginx and Caddy, before a frontend or a node."""
 
 from __future__ import annotations
 
@@ -31,11 +30,11 @@ from tests.system.tls.invalid_certificates import issued
 PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
 MIB = 1024 * 1024
 FAR = "127.0.0.2"
-"""An address of this machine that is no proxy's."""
+"""A local address that is not a trusted proxy."""
 
 
 def block(language: str, folder: Path, port: int, server: str) -> str:
-    """A configuration as the page has it, for other addresses and files."""
+    """Return a configuration from the manual, with its addresses and file names replaced for the test."""
     found = next(each.text for each in blocks(PAGE.read_text()) if each.language == language)
     files = issued(folder / "ca", "proxy")
     changes = {
@@ -98,7 +97,7 @@ def cluster(url: str) -> Iterator[LocalCluster]:
 
 @pytest.fixture(params=["nginx frontend", "nginx n1", "caddy frontend"])
 def proxy(request: pytest.FixtureRequest, cluster: LocalCluster, url: str, tmp_path: Path) -> Iterator[str]:
-    """Which server stands behind which proxy."""
+    """Run a proxy in front of a server, and yield the server's name."""
     program, server = request.param.split()
     port = URL(url).port or 0
     command = {"nginx": nginx, "caddy": caddy}[program](tmp_path, port, cluster.url_of(server))
@@ -113,7 +112,7 @@ def token(cluster: LocalCluster) -> str:
 
 @pytest.fixture
 async def page(proxy: str, cluster: LocalCluster, url: str, tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
-    """Asks as a page of the store does."""
+    """A session that sends requests as the dashboard does."""
     context = ssl.create_default_context(cafile=tmp_path / "ca" / "ca.crt")
     headers = {"Authorization": f"Bearer {token(cluster)}", "Origin": str(URL(url).origin())}
     connector = aiohttp.TCPConnector(ssl=context, local_addr=(FAR, 0))
@@ -150,14 +149,12 @@ async def test_what_a_proxy_could_spoil(
 
 
 async def test_what_comes_goes_on_at_once(page: aiohttp.ClientSession) -> None:
-    """A body of any size, and events."""
-
     async def body() -> AsyncIterator[bytes]:
         yield bytes(MIB)
-        while True:  # until the server behind the proxy has the request, and not all of its body
+        while True:  # until the server behind the proxy has the request, but not yet its whole body
             async with page.get("metrics") as answer:
                 found = re.search(r"^raftfs_http_requests_in_flight (\d)", await answer.text(), re.MULTILINE)
-            if found is not None and int(found[1]) >= 3:  # this one, the watch, and the body's
+            if found is not None and int(found[1]) >= 3:  # this request, the watch and the upload
                 break
             await asyncio.sleep(0.02)
         yield bytes(4 * MIB)
@@ -171,7 +168,7 @@ async def test_what_comes_goes_on_at_once(page: aiohttp.ClientSession) -> None:
             pass
         assert events.connection is not None
         assert events.connection.transport is not None
-        events.connection.transport.abort()  # else it waits for the proxy to say goodbye
+        events.connection.transport.abort()  # otherwise it waits for the proxy to close the connection
 
 
 @pytest.mark.parametrize("proxy", ["nginx frontend"], indirect=True)

@@ -1,4 +1,4 @@
-"""What was deleted gives its room back, on every node: the live files are written and deleted fifty times over."""
+"""Every node reclaims the space of deleted files: the live data is written and deleted fifty times."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tests.support.clusters import CALM, running, settle, wait_until
 from tests.support.host_resources import chunk_files
 
 ROUNDS = 50
-SIZES = [200_000] * 3 + [30_000] * 5  # chunks, and files that live in the database
+SIZES = [200_000] * 3 + [30_000] * 5  # chunks, and files that are stored in the database
 IN_DATABASE = sum(size for size in SIZES if size == 30_000)
 
 
 async def _write_again_and_again(url: str) -> list[bytes]:
-    """Each round writes all files and removes those of the round before. Returns the last ones."""
+    """In each round, write all files and remove those of the previous round. Return the final contents."""
     async with AsyncClient(url, deadline_s=120.0) as client:
         await client.cluster_configure({"history_age_s": 0})
         for number in range(ROUNDS):

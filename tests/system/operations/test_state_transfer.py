@@ -1,4 +1,4 @@
-"""A member that was away for longer than the log reaches back: it gets the leader's database, then the rest."""
+"""A member that lags beyond the start of the log receives a state snapshot, and then the remaining entries."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SHORT_LOG: dict[str, Any] = {"journal_segment_bytes": 128 * 1024, "journal_segme
 
 
 def leave_behind(cluster: LocalCluster, ledger: Ledger) -> str:
-    """Kill a follower, and write until the others have cut off what it needs."""
+    """Kill a follower, and write until the other members have truncated the log entries that it needs."""
     away = next(node for node in cluster.nodes if node != cluster.leader())
     with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4):
         wait_until("the first writes", lambda: ledger.acknowledged >= 20)

@@ -1,4 +1,4 @@
-"""Two releases on the same log: processes that apply entries, one with this code, one with the next."""
+"""The current release and a simulated next release apply the same log in separate processes."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
 
 
 def apply(state: Path, entries: Entries, release: Release | None = None) -> subprocess.CompletedProcess[str]:
-    """Apply what the state has not applied yet, with this code or with that of ``release``, from undecided on."""
+    """Apply the entries that the state lacks, with this code or ``release``. A new state's format is undecided."""
     file = state.with_suffix(".entries")
     file.write_bytes(msgspec.msgpack.encode(entries))
     return subprocess.run(
@@ -57,7 +57,7 @@ def state_hash(done: subprocess.CompletedProcess[str]) -> str:
 
 
 def plain_entries(seed: int, count: int) -> Entries:
-    """What both releases know, with many refusals among it: their words differ."""
+    """Return entries that both releases understand, including many rejected ones, whose messages differ by release."""
     dice = random.Random(seed)
 
     def path() -> str:
@@ -87,7 +87,7 @@ def switch(present: int, version: int) -> bytes:
 
 
 def copies(number: int) -> list[bytes]:
-    """A directory that is copied twice: once with as much in it as the next format allows, and once with more."""
+    """Return commands that copy a directory twice: once at the next format's entry limit, and once above it."""
     top = f"/copies-{number}"
     return [
         encode(Envelope(command, 1))
@@ -101,7 +101,7 @@ def copies(number: int) -> list[bytes]:
 
 
 def of_the_next_format(time_ms: int) -> list[bytes]:
-    """As the next release encodes them: a command and a field that this one does not know."""
+    """Return a command and a field that this release does not know, encoded as the next release would."""
     return [
         msgspec.msgpack.encode([command, time_ms, key, b"f", NEXT_FORMAT])
         for command, key in (
@@ -118,7 +118,7 @@ def test_two_releases_come_to_the_same_state_before_and_after_the_switch(release
     before += plain_entries(seed + 1, 20)
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"
     assert state_hash(apply(ours, before)) == state_hash(apply(theirs, before, release))
-    # Judged by the new format from within the entry on; then this state is upgraded in its place.
+    # The new format takes effect in the middle of an entry. Then the old release's state is upgraded in place.
     early, late = of_the_next_format(6_000), of_the_next_format(7_000)
     whole = [*before, [*early, *copies(2), switch(FORMAT_VERSION, NEXT_FORMAT), *late, *copies(3)]]
     whole += plain_entries(seed + 2, 20)
@@ -133,7 +133,7 @@ def test_code_that_does_not_understand_the_switch_stops_before_it(release: Relea
     assert stopped.returncode != 0
     assert f"install a release that supports format {NEXT_FORMAT}" in stopped.stderr
     assert stopped.stdout.splitlines()[-1] == str(len(before)), "nothing from the switch on is applied"
-    # It goes on with the next release as if it had never stopped; then it is lost to the old one.
+    # The next release resumes as if it had never stopped. After that, the old release rejects the state.
     right = state_hash(apply(tmp_path / "new", whole, release))
     assert state_hash(apply(tmp_path / "ours", whole, release)) == right
     refused = apply(tmp_path / "ours", whole)
@@ -151,7 +151,7 @@ def test_the_comparison_sees_a_release_that_acts_on_its_new_format_too_early(tmp
 
 
 def test_rules_count_from_the_switch_on(release: Release, tmp_path: Path) -> None:
-    """As the next release with this one's rules would have it: the same up to the switch, and not behind it."""
+    """A next release with unchanged rules has the same state up to the switch, and a different one after it."""
     same = make_release(tmp_path / "same", *NEXT, ("server/state/rules.py", f"copy_entries_max={COPIED_MAX}", ""))
     entries = [[switch(UNDECIDED, FORMAT_VERSION)], copies(1), [*copies(2), switch(FORMAT_VERSION, NEXT_FORMAT)]]
     assert state_hash(apply(tmp_path / "1", entries, release)) == state_hash(apply(tmp_path / "2", entries, same))
@@ -169,7 +169,7 @@ def test_the_comparison_sees_a_release_that_changes_a_limit_of_the_active_format
 
 @pytest.mark.deep
 def test_the_comparison_sees_results_whose_words_are_hashed(tmp_path: Path) -> None:
-    """Why the hash leaves out ``detail``: with it, two releases that word an error differently would differ."""
+    """This is why the state hash omits ``detail``: two releases may word an error differently."""
     hashing = ("server/state/commands.py", "            result.replayed,\n", "            result.detail,\n")
     old, new = make_release(tmp_path / "old", hashing), make_release(tmp_path / "next", *NEXT, hashing)
     entries = [[switch(UNDECIDED, FORMAT_VERSION)], [encode(Envelope(Remove("/a"), 1))]]

@@ -1,4 +1,4 @@
-"""What older releases stored is whole in this one, through a rolling upgrade of their real code."""
+"""Data stored by the real code of older releases survives a rolling upgrade to this release."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ RELEASES = {
     3: "2a198ea695885f1d39478e0cccd27ca224adb22b",
     4: "5e4957e3406281f49005d45f9c5a28b36c7179a9",
 }
-"""Data format to a commit that has it, and nothing newer; the first one is the first release."""
+"""Data format → a commit for which it is the newest format. The first commit is the first release."""
 SHORT = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s": 5}
 
 
 def code_of(format: int, folder: Path) -> Release:
-    """From the history of this repository."""
+    """Extract the release with this data format from the repository's history."""
     commit = RELEASES[format]
     archive = subprocess.run(
         ["git", "-C", str(ROOT), "archive", commit, "raftfs", "cli"], capture_output=True, check=False
@@ -101,7 +101,7 @@ def test_what_an_older_release_stored_opens_whole(format: int, tmp_path: Path) -
             assert fs.read("/d/large") == large
             check_token(cluster, token)
             level(cluster)
-            assert fs.cluster_place(copies=2).copies == 0  # until now, an upgrade has changed nothing
+            assert fs.cluster_place(copies=2).copies == 0  # so far, the upgrade has not changed the placement
             fs.cluster_wait(timeout=60)
             assert (fs.read("/d/large"), fs.read("/copied/large"), fs.read("/grown")) == (large, large, grown)
             assert fs.cluster_status().slots_short == 0
@@ -118,7 +118,7 @@ def check_token(cluster: LocalCluster, token: str) -> None:
 
 
 def test_a_full_cluster_of_the_first_release_gets_room(tmp_path: Path) -> None:
-    """Its disks are full. After the upgrade, each large file needs two of them instead of all three."""
+    """After the upgrade, each large file needs only two of the three full disks."""
     old, files = code_of(1, tmp_path / "old"), dict[str, bytes]()
     with ExitStack() as stack:
         for node in ("n1", "n2", "n3"):
@@ -133,7 +133,6 @@ def test_a_full_cluster_of_the_first_release_gets_room(tmp_path: Path) -> None:
         fs = stack.enter_context(cluster.client())
 
         def is_written() -> bool:
-            """Whether one more large file fits."""
             path, data = f"/{len(files)}", secrets.token_bytes(4_000_000)
             with suppress(StorageFull):
                 fs.write(path, data)
@@ -156,7 +155,7 @@ def test_a_full_cluster_of_the_first_release_gets_room(tmp_path: Path) -> None:
         fs.cluster_place(copies=2)
 
         def has_grown() -> bool:
-            time.sleep(2)  # a write that is refused may leave a chunk for the grace period
+            time.sleep(2)  # a rejected write may leave a chunk behind for the grace period
             return fill() >= 1.1 * before
 
         wait_until("much more fits", has_grown, 180)

@@ -1,5 +1,5 @@
-"""Two releases in one cluster of real processes: the rolling upgrade under traffic, the way back before the switch, the
-old release refused after it, and what happens if a leader switches too early."""
+"""Two releases in one real cluster: a rolling upgrade under load, rollback before the format switch, rejection of the
+old release after it, and a leader that switches too early."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
 
 
 class LibraryClients:
-    """Clients of the library beside the raw writers: each file is created once, under a name of its own, with
-    ``if_absent``. A repetition that the cluster took for a new request would be answered with a refusal."""
+    """Writers that use the client library, in addition to the raw HTTP writers. Each file has a unique name and is
+    created with ``if_absent``, so a retry that the cluster mistook for a new request would be rejected."""
 
     def __init__(self, cluster: LocalCluster, ledger: Ledger, clients: int = 2) -> None:
         self._cluster, self._ledger = cluster, ledger
@@ -75,7 +75,7 @@ class LibraryClients:
 
 @contextmanager
 def traffic(cluster: LocalCluster, ledger: Ledger) -> Iterator[Callable[[], None]]:
-    """Writes without pause; the function that is given waits for many more to be acknowledged."""
+    """Write continuously, and yield a function that waits for many more acknowledged writes."""
 
     def more() -> None:
         goal = ledger.acknowledged + 60
@@ -92,7 +92,7 @@ def traffic(cluster: LocalCluster, ledger: Ledger) -> Iterator[Callable[[], None
 
 
 def formats(cluster: LocalCluster) -> dict[str, int | None]:
-    """The format that is active on each node; None for one that does not answer."""
+    """Return the active format of each node; None for a node that does not respond."""
     found: dict[str, int | None] = {}
     for node, url in cluster.node_urls.items():
         try:
@@ -103,7 +103,7 @@ def formats(cluster: LocalCluster) -> dict[str, int | None]:
 
 
 def newest_formats(url: str) -> dict[str, int | None]:
-    """The newest format of each member, as this node knows it; None for one that it is not connected with."""
+    """Return each member's newest supported format as this node knows it; None for a disconnected member."""
     members = status_of(url)["members"]
     return {member["id"]: member["formats"] and member["formats"]["max"] for member in members}
 
@@ -113,13 +113,13 @@ def everywhere(cluster: LocalCluster, number: int) -> dict[str, int | None]:
 
 
 def replace(cluster: LocalCluster, node: str, release: Release | None) -> None:
-    """Stop a node in order, and start it with the code of ``release``, or with this one."""
+    """Stop a node gracefully, and start it with ``release``, or with this code if that is None."""
     cluster.stop(node)
     cluster.start(node, program=release and release.program)
 
 
 def run_old(cluster: LocalCluster, node: str) -> subprocess.CompletedProcess[str]:
-    """Run a node's server with this code until it ends by itself."""
+    """Run a node with this code until it exits."""
     command = [*raftfs_command(), "node", "run", "--config", str(cluster.dir / node / "raftfs.toml")]
     return subprocess.run(
         command,
@@ -157,7 +157,7 @@ def test_a_rolling_upgrade_under_traffic(release: Release) -> None:
             wait_until("the leader to have heard of all", lambda: newest_formats(cluster.node_urls[leader]) == known)
             _check_that_the_new_leads_the_old(cluster, first, more)
             more()
-            replace(cluster, first, None)  # the way back is open
+            replace(cluster, first, None)  # rollback is still possible
             more()
             leader = cluster.leader()
             first, second = (node for node in cluster.nodes if node != leader)
@@ -167,7 +167,7 @@ def test_a_rolling_upgrade_under_traffic(release: Release) -> None:
             assert formats(cluster) == everywhere(cluster, FORMAT_VERSION), "switched before the last one ran it"
             cluster.stop(leader)
             more()
-            # One of the new ones leads. The last one is away, and might come back with either code.
+            # An upgraded node leads. The last node is down, and could return with either release.
             assert formats(cluster) == {**everywhere(cluster, FORMAT_VERSION), leader: None}
             early = make_directory(cluster, "/early-labelled")
             assert (early.status, early.code, early.outcome) == (409, "upgrade_unfinished", "not_applied"), str(early)
@@ -186,7 +186,7 @@ def test_a_rolling_upgrade_under_traffic(release: Release) -> None:
 
 
 def _check_that_the_new_leads_the_old(cluster: LocalCluster, new: str, more: Callable[[], None]) -> None:
-    """What it writes into the log, the others understand; what they would not, it refuses."""
+    """The new leader writes only entries that the old members understand, and rejects all other commands."""
     _hand_over_to(cluster, new)
     more()
     early = make_directory(cluster, "/early-labelled")
@@ -228,7 +228,7 @@ def test_a_new_cluster_of_two_releases_begins_with_the_older_format(release: Rel
 
 @pytest.mark.deep
 def test_a_leader_that_switches_too_early_stops_the_others_and_loses_nothing(release: Release, tmp_path: Path) -> None:
-    """The planted bug: the new release's leader does not wait for the members that run the old one."""
+    """Injected bug: the new release's leader does not wait for the members that run the old release."""
     hasty = make_release(tmp_path / "hasty", *NEXT, HASTY)
     ledger = Ledger()
     with running(**CALM) as cluster:
@@ -237,7 +237,7 @@ def test_a_leader_that_switches_too_early_stops_the_others_and_loses_nothing(rel
         with traffic(cluster, ledger):
             replace(cluster, upgraded, hasty)
             _hand_over_to(cluster, upgraded)
-            # One that has not heard yet that the switch is committed may be turned away before it would stop.
+            # A node that has not yet learned that the switch is committed may be rejected before it stops.
             for node in old:
                 wait_until(f"{node} to say why it stops", lambda node=node: _stopped_or_refused(cluster, node))
         for node in old:
@@ -245,7 +245,7 @@ def test_a_leader_that_switches_too_early_stops_the_others_and_loses_nothing(rel
                 assert f"is switching to data format {NEXT_FORMAT}, but this release supports" in _log(cluster, node)
             else:
                 cluster.stop(node)
-            # However often it is started: it stops again, or is refused, and never goes on as if nothing had been.
+            # On every restart it stops again or is rejected; it never continues as if nothing had happened.
             cluster.start(node, wait=False)
         for node in old:
             wait_until(f"{node} to say why it does not go on", lambda node=node: _stopped_or_refused(cluster, node))
@@ -258,7 +258,7 @@ def test_a_leader_that_switches_too_early_stops_the_others_and_loses_nothing(rel
 
 
 def _hand_over_to(cluster: LocalCluster, wanted: str) -> None:
-    """A member that is behind does not take over in time; then it is asked again."""
+    """Transfer leadership, retrying because a lagging member may not take over in time."""
     with cluster.client() as client:
 
         def leads() -> bool:

@@ -1,5 +1,5 @@
-"""After a forget, the bytes leave every file of every member, wherever they were stored. The Raft log is not on a disk
-here: see tests/system/operations/test_erasure.py."""
+"""Forgotten bytes are erased from every file of every member, wherever they were stored. The Raft log is in memory
+here; tests/system/operations/test_erasure.py covers it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from tests.support.byte_search import files_with
 from tests.support.three_services import GRACE_S, Trio, pieces, trio, until
 
 SECRET = secrets.token_hex(16).encode()
-LARGE = 100_000  # more than fits into the log
+LARGE = 100_000  # too large to be stored inline
 
 
 @pytest_asyncio.fixture
@@ -43,7 +43,7 @@ async def three(tmp_path: Path) -> AsyncIterator[Trio]:
 
 
 async def let_time_pass(three: Trio, names: list[str] | None = None) -> None:
-    """Run the periodic work until the members have nothing left to wait for."""
+    """Advance the clock and run the periodic work until the members have nothing left to wait for."""
     for _ in range(3):
         three.clock.advance(max(limits.HISTORY_READ_S, GRACE_S) + 1)
         await three.leader.expiry.prune_history()
@@ -82,7 +82,7 @@ async def fold(three: Trio) -> None:
 
 
 Scene = Callable[[Trio], Awaitable[list[int]]]
-"""Stores the secret in versions of /f, and returns their revisions."""
+"""A function that stores the secret in versions of /f and returns their revisions."""
 
 
 def replaced(size: int) -> Scene:
@@ -123,7 +123,7 @@ async def large_appends(three: Trio) -> list[int]:
 
 
 async def compacted_append(three: Trio) -> list[int]:
-    """The secret shares a chunk with bytes that stay."""
+    """The secret shares a chunk with bytes that are retained."""
     await put(three, os.urandom(5000))
     wrong = [await append(three, SECRET), await append(three, os.urandom(LARGE))]
     await until(lambda: all(len(three.digests(name)) == 2 for name in three.names))
@@ -161,7 +161,7 @@ async def overwritten_patch(three: Trio) -> list[int]:
 
 
 async def folded_patch(three: Trio) -> list[int]:
-    """An older version keeps the series alive, which the forgotten one has left."""
+    """An older version keeps the patch series alive after the forgotten version has been compacted."""
     await put(three, os.urandom(LARGE))
     await overwrite(three, 5000, b"harmless")
     wrong = await overwrite(three, 100, SECRET)

@@ -1,4 +1,4 @@
-"""What becomes of small appends: a chunk, as soon as there are enough of them."""
+"""Small appends are compacted into a chunk once there are enough of them."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def test_appends_do_not_wait_for_a_chunk(three: Trio) -> None:
 
 
 async def test_an_old_version_can_be_exported_with_digests(three: Trio) -> None:
-    """It may end in the middle of a chunk that was made since."""
+    """An old version may end in the middle of a chunk that was created later."""
     line = os.urandom(INLINE_BYTES_MAX)
     stats = [await append(three, line) for _ in range(SEALED_BYTES_MIN // len(line))]
     await until(lambda: len(three.digests("n1")) == 1)

@@ -1,4 +1,4 @@
-"""Files that are made of parts of others: compared with the bytes that a reader of plain data would join."""
+"""Files composed from parts of other files must equal the concatenation of those parts."""
 
 from __future__ import annotations
 
@@ -20,14 +20,13 @@ NAME = "n" * 32
 
 
 async def compose(three: Trio, *parts: Part, path: str = "/made", key: str | None = None) -> int:
-    """The size of what came of it."""
+    """Compose a file and return its size."""
     result = await three.leader.composer.compose(CommitFile(path, 0), parts, WriteOptions(key=key))
     assert result.stat is not None
     return result.stat.size
 
 
 def lengths(three: Trio, path: str) -> list[int]:
-    """Of the chunks of a file."""
     reader = three.leader.reader
     found = reader.open(path)
     assert found is not None

@@ -1,4 +1,4 @@
-"""Requests about the locks of a file that are delegated: they wait, and the delegate hears of them at every node."""
+"""Lock requests for a delegated file wait for the recall, which the delegate can see on every node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Long reads work in bounded steps, stop when they are cancelled, and keep their revision."""
+"""Long reads work in bounded steps, stop when cancelled, and protect their revision from pruning."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Tr
     chunks = limits.EXPORT_HASHED_BYTES_MAX // CHUNK + 3
     data, parts = bytearray(chunks * CHUNK), list[Slice | bytes]()
     await three.put("/f", bytes(data))
-    for number in range(chunks):  # over equal chunks, patches that are equal, or differ only in place or in content
+    for number in range(chunks):  # identical chunks, with patches that are equal or differ in offset or content
         start, at, new = number * CHUNK, number * CHUNK + 1 + number % 2, bytes([1 + number % 3])
         data[at : at + 1] = new
         parts += [Slice("/f", start, at - start), new, Slice("/f", at + 1, start + CHUNK - at - 1)]

@@ -1,4 +1,4 @@
-"""Small overwrites become patches at once, and chunks when there are enough of them or time has passed."""
+"""Small overwrites are stored as patches, which are compacted into chunks when they accumulate or age."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ BIG = os.urandom(3 * CHUNK + 1000)
 
 
 async def overwrite(three: Trio, data: bytearray, at: int, new: bytes, path: str = "/f", **write) -> int:
-    """Both the file and ``data``. Returns the revision."""
+    """Overwrite bytes in both the file and ``data``, and return the revision."""
     parts = [Slice(path, 0, at), new, Slice(path, min(len(data), at + len(new)))]
     done = await three.leader.composer.compose(CommitFile(path, 0), parts, WriteOptions(**write))
     data[at : at + len(new)] = new
@@ -86,7 +86,7 @@ async def test_a_few_patches_are_folded_in_the_second_round(three: Trio, data) -
 async def test_patches_go_on_during_a_fold_and_wait_when_there_are_too_many(three: Trio, data) -> None:
     for peer in ("n2", "n3"):
         three.network.block(peer, "chunk.put")
-    for _ in range(2):  # the fold begins after the first of them
+    for _ in range(2):  # compaction starts after the first iteration
         patches = [Patch(2 * number, os.urandom(1)) for number in range(limits.FOLD_PATCHES_MAX - 1)]
         file = CommitFile("/f", len(data), sources=[Source("/f", three.leader.reader.stat("/f").revision)])
         await three.leader.proposer.propose(PatchFile(file, patches))

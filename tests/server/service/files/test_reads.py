@@ -1,4 +1,4 @@
-"""Reading: how current, and whole in spite of missing, damaged and replaced chunks."""
+"""Reads: consistency levels, and correct data despite missing, corrupt or replaced chunks."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ async def test_without_a_quorum_only_stale_reads_are_answered(three: Trio) -> No
 
 
 async def test_a_node_that_catches_up_is_as_old_as_what_it_has(three: Trio) -> None:
-    """It hears the leader all the time."""
+    """The node is in contact with the leader throughout."""
     behind = three.services["n3"].files
     await behind.stat("/", STALE)
     three.log.slow.add("n3")
@@ -231,7 +231,7 @@ async def test_stopping_early_gives_the_read_ahead_back(three: Trio) -> None:
 
 
 async def test_chunks_held_for_slow_clients_are_bounded(three: Trio) -> None:
-    """Each paused download holds its chunk; when there is no room for one more, it waits, and then is refused."""
+    """Each paused download holds a chunk. When memory is exhausted, the next download waits and is then rejected."""
     await three.put("/f", BIG)
     files = three.leader.files
     files._read_memory.wait_s = 0.05

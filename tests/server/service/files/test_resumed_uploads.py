@@ -1,4 +1,4 @@
-"""Uploads that take several requests: named puts that are gone on with, and uploads that are begun, fed and ended."""
+"""Uploads that span several requests: resumed puts, and planned uploads that are created, appended to and committed."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ WRITE = WriteOptions()
 
 
 async def broken(data: bytes, length: int) -> AsyncIterator[bytes]:
-    """A body that breaks off after so many bytes."""
+    """Yield the first ``length`` bytes, then fail like a broken connection."""
     async for piece in pieces(data[:length]):
         yield piece
     raise errors.IncompleteBody("the connection broke", outcome="not_applied")
@@ -47,7 +47,7 @@ async def chunks_of(three: Trio, path: str) -> list[bytes]:
     return [piece.digest for piece in reader.read_pieces(version.content, 0, version.stat.size)]
 
 
-# Uploads in requests of their own
+# Planned uploads.
 
 
 async def test_an_upload_in_three_requests_at_three_leaders(three: Trio) -> None:
@@ -68,7 +68,7 @@ async def test_an_upload_in_three_requests_at_three_leaders(three: Trio) -> None
 
 @pytest.mark.parametrize("sizes", [[1], [100_000], [70_000, 3_000_000, 1], [limits.CHUNK_BYTES - 1, 2]])
 async def test_a_file_has_the_same_chunks_however_it_came(three: Trio, sizes: list[int]) -> None:
-    """And few pieces are left on the way."""
+    """The upload also has only a few small chunks at any time."""
     data = BIG if sizes != [1] else BIG[:100]
     await create(three, len(data))
     offset, number = 0, 0
@@ -129,7 +129,7 @@ async def test_what_does_not_fit_the_upload_is_refused(three: Trio) -> None:
 
 async def test_the_end_is_decided_once_and_remembered(three: Trio) -> None:
     await create(three, 5, if_absent=True)
-    three.log.forget_answers = 2  # of the last chunk, and then of the commit
+    three.log.forget_answers = 2  # the results of the last chunk and of the commit
     with pytest.raises(errors.Unavailable):
         await append(three, b"12345", 0)
     with pytest.raises(errors.UnknownOutcome):
@@ -215,7 +215,7 @@ async def test_an_upload_expires_a_day_after_its_last_byte(three: Trio) -> None:
 
 
 async def test_the_newest_request_takes_over(three: Trio) -> None:
-    """A client that comes again has lost its old connection, whatever the server thinks of that one."""
+    """A client that sends a new request has lost its old connection, even if the server has not noticed."""
     await create(three)
     stuck = asyncio.Event()
 
@@ -235,7 +235,7 @@ async def test_the_newest_request_takes_over(three: Trio) -> None:
     assert await three.read("n3", "/f") == BIG
 
 
-# Puts that are gone on with
+# Resumed puts.
 
 
 async def go_on(three: Trio, offset: int, body: AsyncIterator[bytes], **options: Any) -> tuple[Stat, bool]:
@@ -291,7 +291,7 @@ async def test_a_put_whose_leader_lost_its_office_goes_on(three: Trio) -> None:
 
 
 async def begin_and_lose_a_chunk(three: Trio, *members: str) -> None:
-    """Begin to replace /f, delete the upload's first chunk on these members, and let another process lead."""
+    """Start replacing /f, delete the upload's first chunk on these members, and elect another leader."""
     await three.put("/f", b"readable")
     await three.leader.uploads.stage(NAME, "/f", Body(pieces(BIG[:5_000_000]), 5_000_000), WriteOptions(ack="all"))
     digest = hash_chunk(BIG[: limits.CHUNK_BYTES])

@@ -1,4 +1,4 @@
-"""Transactions on the leader: with the bytes of uploads, repeated, and refused."""
+"""Transactions on the leader: staged uploads, retries and rejections."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def hold(three: Trio, data: bytes, offset: int = 0, length: int | None = N
 
 
 async def test_an_upload_waits_for_its_transaction(three: Trio) -> None:
-    """It breaks off, and another request brings the rest."""
+    """The first body is interrupted, and a second request sends the rest."""
     with pytest.raises(errors.IncompleteBody):
         await hold(three, BIG[:100_000], length=len(BIG))
     assert await hold(three, BIG[100_000:], 100_000) == len(BIG)
@@ -37,7 +37,7 @@ async def test_an_upload_waits_for_its_transaction(three: Trio) -> None:
     write = WriteOptions(key="k")
     first = await three.leader.transactions.run(command, {1: NAME}, write)
     assert await three.read("n2", "/d/big") == BIG
-    # The upload is gone by now; what was answered is known all the same.
+    # The upload no longer exists, but the result is still known.
     again = await three.leader.transactions.run(command, {1: NAME}, write)
     assert (again.replayed, again.done) == (True, first.done)
     with pytest.raises(errors.KeyReused):
@@ -66,7 +66,7 @@ async def test_small_contents_come_together(three: Trio) -> None:
         await hold_many(contents)
     assert caught.value.outcome == "not_applied", "what goes ahead may be sent again"
     three.log.lead("n2")
-    for _ in range(2):  # whatever an earlier try has left
+    for _ in range(2):  # regardless of what an earlier attempt left behind
         await hold_many(contents)
     with pytest.raises(errors.Conflict):
         await hold_many([b"22"])

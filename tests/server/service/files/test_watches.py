@@ -1,4 +1,4 @@
-"""Watchers share what is read of the changes."""
+"""Watches share their reads of the change events."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.support.three_services import Trio
 
 
 async def test_what_was_read_is_not_given_to_who_comes_later(three: Trio) -> None:
-    """It may lack what came since: who is given that again and again never waits, and holds up the node."""
+    """A completed read may lack newer events. A watch that kept receiving it would spin and block the node."""
     watches = three.leader.watches
     await three.put("/f", b"1")
     reading = asyncio.create_task(watches._read(0))

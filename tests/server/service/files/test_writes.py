@@ -1,4 +1,4 @@
-"""Writing files: small, large, and all the ways in which it breaks off."""
+"""Writes of small and large files, and every way in which they can be interrupted."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ PUTS = ("chunk.put", "chunk.add")
 
 
 def block_puts(three: Trio, *peers: str) -> None:
-    """Let these take chunks, and answer nothing."""
+    """Make these peers hang on requests to store chunks."""
     for peer in peers:
         for kind in PUTS:
             three.network.block(peer, kind)
@@ -122,7 +122,7 @@ async def test_chunks_without_a_majority_are_not_proposed(tmp_path: Path) -> Non
 
 
 async def assert_all_collected(three: Trio) -> None:
-    """Nothing is visible and, once the abort is through and the grace is over, nothing is stored."""
+    """Assert that nothing is visible and that, after the abort and the grace period, nothing is stored."""
     with pytest.raises(errors.NotFound):
         await three.leader.files.stat("/f", LINEAR)
     machine = three.machines["n1"]
@@ -134,7 +134,7 @@ async def assert_all_collected(three: Trio) -> None:
 
 
 async def all_collected(three: Trio) -> None:
-    """Collect until nothing is left: a transfer that was under way may still bring a chunk, with its own grace."""
+    """Collect until no chunk is left. A transfer in flight may still deliver one, with its own grace period."""
     while any(three.digests(name) for name in three.names):
         await three.collect_everything()
         await asyncio.sleep(0)
@@ -221,13 +221,13 @@ async def test_a_commit_that_would_be_refused_is_refused_before_its_bytes(three:
     assert read < limits.CHUNK_BYTES
     assert three.digests("n1") == set()
     await three.leader.proposer.propose(Remove("/f"))
-    if key is not None:  # a delayed duplicate must not succeed after its client was told of the refusal
+    if key is not None:  # a delayed duplicate must not succeed after the client has seen the rejection
         with pytest.raises(errors.PreconditionFailed):
             await three.put("/f", BIG, if_absent=True, write=write)
 
 
 async def test_the_hint_of_a_leader_that_lags_refuses_nothing(three: Trio) -> None:
-    """A new leader has not applied the removal yet; the log knows better."""
+    """The new leader has not applied the removal yet, so its early check is wrong; the log decides."""
     await three.put("/f", b"old")
     three.network.down.add("n2")
     await three.leader.proposer.propose(Remove("/f"))
@@ -247,7 +247,7 @@ async def test_deduplicated_chunks_survive_the_end_of_the_other_upload(three: Tr
 
 
 async def test_a_chunk_is_not_collected_between_its_put_and_its_proposal(three: Trio) -> None:
-    """The body stalls, time passes, every node collects: the upload still becomes a whole file."""
+    """The body stalls, time passes and every node collects garbage, but the upload still yields a complete file."""
     stalled, go_on = asyncio.Event(), asyncio.Event()
 
     async def body() -> AsyncIterator[bytes]:
@@ -266,7 +266,7 @@ async def test_a_chunk_is_not_collected_between_its_put_and_its_proposal(three: 
 
 
 async def test_old_acknowledgements_are_not_used(three: Trio) -> None:
-    """The peers' answers come when half the grace is over: they may soon be collected, so all are asked again."""
+    """The peers respond after half the grace period. The chunks may soon be collected, so they are sent again."""
 
     def asked(peer: str) -> int:
         return sum(three.network.requests[peer, kind] for kind in PUTS)
@@ -275,7 +275,7 @@ async def test_old_acknowledgements_are_not_used(three: Trio) -> None:
     upload = asyncio.create_task(three.put("/f", BIG))
     await until(lambda: asked("n2") >= 2)
     before = asked("n2")
-    three.clock.advance(60.0)  # over half of the grace
+    three.clock.advance(60.0)  # more than half the grace period
     unblock_puts(three, "n2", "n3")
     await upload
     assert asked("n2") > before
@@ -287,7 +287,7 @@ async def test_a_slow_peer_does_not_slow_the_quorum_and_its_bytes_are_bounded(th
     body = os.urandom(limits.PEER_BYTES_TRAILING_MAX + 2 * limits.CHUNK_BYTES)
     await three.put("/f", body)
     assert await three.read("n2", "/f") == body
-    assert three.network.most_in_flight["n3"] <= limits.PEER_CHUNK_BYTES_IN_FLIGHT_MAX + 1000  # their digests
+    assert three.network.most_in_flight["n3"] <= limits.PEER_CHUNK_BYTES_IN_FLIGHT_MAX + 1000  # plus the digests
     assert three.leader.replicas.counters.skipped > 0
     unblock_puts(three, "n3")
     await until(lambda: three.network.in_flight["n3"] == 0)
@@ -297,7 +297,7 @@ async def test_a_slow_peer_does_not_slow_the_quorum_and_its_bytes_are_bounded(th
 
 
 async def test_bytes_of_an_upload_in_flight_are_bounded(three: Trio) -> None:
-    """Peers that take nothing: the body is read only as far as the budget goes."""
+    """While the peers accept nothing, the body is read only up to the memory limit."""
     block_puts(three, "n2", "n3")
     taken = 0
 
@@ -319,7 +319,7 @@ async def test_bytes_of_an_upload_in_flight_are_bounded(three: Trio) -> None:
 
 
 async def test_slow_uploads_do_not_keep_others_out(three: Trio) -> None:
-    """A tree of large files is sent eight at a time; the file of another client must not wait for all of it."""
+    """A client sends a tree of large files eight at a time. Another client's file must not wait for the whole tree."""
     go_on = asyncio.Event()
 
     async def stalled() -> AsyncIterator[bytes]:
@@ -419,7 +419,7 @@ async def test_a_lost_answer_is_unknown_and_its_retry_finds_out(three: Trio) -> 
 
 
 async def test_an_unknown_step_before_the_commit_is_not_applied(three: Trio) -> None:
-    three.log.forget_answers = 1  # the beginning of the upload
+    three.log.forget_answers = 1  # the result of starting the upload
     with pytest.raises(errors.Unavailable) as caught:
         await three.put("/f", BIG)
     assert caught.value.outcome == "not_applied"

@@ -1,4 +1,4 @@
-"""Unneeded chunks are deleted; those that an upload has just put, or that a client still reads, stay."""
+"""Unreferenced chunks are deleted, except those that an upload has just stored or that a client is still reading."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ EPOCHS = 10
 
 
 class Forgetful(ChunkStore):
-    """A planted fault: what was known to be unneeded counts as such although it was put again."""
+    """An injected fault: storing an unreferenced chunk again does not restart its grace period."""
 
     def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:
         noted = self._unreferenced[digest[0]].copy()
@@ -31,13 +31,12 @@ class Forgetful(ChunkStore):
 
 
 async def _break_off(three: Trio, data: bytes) -> None:
-    """An upload that leaves its chunks behind."""
     with suppress(errors.DigestMismatch):
         await three.put("/never", data, sha256=bytes(32))
 
 
 async def _pass_time(three: Trio, seconds: float, rng: random.Random) -> None:
-    """Every node collects now and then meanwhile."""
+    """Advance the clock, running garbage collection on random nodes along the way."""
     while seconds > 0:
         await three.services[rng.choice(three.names)].collector.round()
         step_s = min(seconds, GRACE_S * rng.random() / 3)
@@ -46,8 +45,8 @@ async def _pass_time(three: Trio, seconds: float, rng: random.Random) -> None:
 
 
 async def _race(three: Trio, path: str, rng: random.Random) -> bytes:
-    """Upload what was uploaded before and is about to be deleted; the peers have it again, and their answers are on
-    their way for almost half the grace. Returns the digest."""
+    """Upload a chunk that is about to be collected, and return its digest. The peers store it again, but their
+    responses are delayed for almost half the grace period."""
     data = rng.randbytes(limits.INLINE_BYTES_MAX + 1)
     await _break_off(three, data)
     await _pass_time(three, GRACE_S * rng.uniform(0.5, 1.5), rng)
@@ -69,7 +68,7 @@ def _copies(three: Trio, digest: bytes) -> int:
 
 
 async def test_small_contents_that_come_together_are_spared(three: Trio) -> None:
-    """They were about to be deleted, and the answers of the peers are on their way for almost half the grace."""
+    """The chunks were about to be collected, and the peers' responses are delayed for almost half the grace period."""
     contents = [b"1", b"2", b"3"]
     name = "a-name-that-nobody-can-guess"
     await three.leader.uploads.stage_many(name, "/f", contents, WriteOptions())
@@ -94,7 +93,7 @@ async def test_small_contents_that_come_together_are_spared(three: Trio) -> None
 
 
 async def test_the_longest_grace_period_counts_for_all(three: Trio) -> None:
-    """The leader relies on its own, and its peers have to keep what it counts on."""
+    """The leader relies on its own grace period, so its peers must retain chunks for that long."""
     three.settings["chunk_grace_s"] = 1.0
     collector = (await three.restart("n2")).collector
     await _break_off(three, os.urandom(limits.INLINE_BYTES_MAX + 1))
@@ -147,7 +146,7 @@ async def test_a_slow_reader_keeps_its_chunks_when_history_lets_go_of_them(three
 
 
 async def test_nothing_is_collected_by_a_node_that_may_lag(three: Trio) -> None:
-    """It acknowledged a chunk, was cut off before it learned of the file, and stays so for longer than the grace."""
+    """The node acknowledged a chunk, then was cut off for longer than the grace period before learning of the file."""
     await three.put("/f", os.urandom(limits.INLINE_BYTES_MAX + 1))
     data = os.urandom(1000)
     three.stores["n3"].put(hash_chunk(data), data)

@@ -1,4 +1,4 @@
-"""Each member frees space by its own need, also when it cannot apply the log any more."""
+"""Each member reclaims space as it needs to, even when it can no longer apply the log."""
 
 from __future__ import annotations
 
