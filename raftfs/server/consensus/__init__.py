@@ -1,12 +1,9 @@
-"""Raft consensus: puts commands into one order, the same on every member, and makes reads linearizable.
+"""Raft consensus: orders commands identically on every member and makes reads linearizable.
 
-Commands come in as bytes (``Consensus.propose``), are batched into entries, and are replicated by the Raft engine of
-PySyncObj. The engine uses no sockets and no files: ``journal`` stores the log, ``peers`` is the network, and ``raft``
-checks and corrects each message to and from the engine, which breaks some rules of Raft. Committed entries go in order
-to an ``Applier``, the state machine, whose results answer the proposals; ``Consensus.barrier`` makes reads
-linearizable. The code of this package must never acknowledge, count or apply an entry before it is durable on this
-node, remove an entry that equals the leader's, report an unknown outcome as a known one, or unpickle bytes from the
-network or the disk.
+``Consensus`` batches commands into log entries, replicates them with PySyncObj and passes committed entries to an
+``Applier``. This package must never acknowledge, count or apply an entry before it is durable on this node, remove an
+entry that matches the leader's, report an unknown outcome as known, or unpickle bytes from the network or the disk.
+Start reading at ``member``, then ``core.raft``.
 """
 
 from raftfs.server.consensus.cluster_time import Clocks, wall_ms

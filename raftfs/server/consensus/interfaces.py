@@ -1,4 +1,4 @@
-"""Types around ``Consensus``: the state machine that it drives, its replaceable parts, and its status."""
+"""The interfaces of ``Consensus``: the state machine that it drives, its replaceable components, and its status."""
 
 from __future__ import annotations
 
@@ -21,39 +21,37 @@ T = TypeVar("T")
 
 
 class Applier(Protocol):
-    """The state machine. It is called in a thread of its own, with each entry once, in the order of their indexes."""
+    """The state machine. It is called in a dedicated thread, once for each entry, in index order."""
 
     @property
     def applied_index(self) -> int:
-        """Index of the last entry that it has applied."""
+        """Index of the last applied entry."""
 
     @property
     def time_ms(self) -> int:
-        """Time of the newest command that it has applied."""
+        """Timestamp of the newest applied command."""
 
     def apply(self, entries: Sequence[Entry]) -> list[list[Any]]:
-        """Apply all entries or only the first of them. Return, for each entry that was applied, the results of its
-        commands. Raises StorageFull if the disk has no room for the first one; the call is repeated later. After any
-        other exception the node stops, as its state could differ from that of the others."""
+        """Apply all entries or a prefix of them, and return the command results of each applied entry. Raises
+        StorageFull if there is no space for the first entry; the call is retried later. Any other exception stops the
+        node, because its state could have diverged from the other members'."""
 
     @property
     def is_untidy(self) -> bool:
-        """True if ``tidy`` has something to do."""
+        """Whether ``run_maintenance`` has work to do."""
 
     def tidy(self) -> None:
-        """Clear up after entries whose results are on their way. Called in the same thread as ``apply``."""
+        """Do the maintenance that ``apply`` deferred until its results were delivered. Called in the apply thread."""
 
     def run_local(self, work: Callable[[Any], T]) -> T:
-        """Return the result of ``work`` for the state machine itself. Called in the same thread as ``apply``."""
+        """Call ``work`` with the state machine and return its result. Called in the apply thread."""
 
     def checkpoint(self) -> None:
-        """Make all applied entries durable in the state, so that they may be cut off the log. Called in the same thread
-        as ``apply``."""
+        """Make all applied entries durable, so that the log can be compacted. Called in the apply thread."""
 
 
 class Environment(msgspec.Struct, frozen=True):
-    """The clocks, the random numbers and the threads of a member: a monotonic clock in seconds, and the wall clock in
-    milliseconds."""
+    """A member's monotonic clock (seconds), wall clock (milliseconds), random numbers and worker threads."""
 
     clock: Callable[[], float] = time.monotonic
     wall_ms: Callable[[], int] = wall_ms
@@ -62,16 +60,14 @@ class Environment(msgspec.Struct, frozen=True):
 
 
 class LogSizes(msgspec.Struct, frozen=True):
-    """The length of the log on disk: it is cut to ``segments_kept`` segments when it has more than one and a half times
-    as many."""
+    """Size limits of the on-disk log. It is compacted to ``segments_kept`` segments when it exceeds 1.5 times that."""
 
     segment_bytes: int = JOURNAL_SEGMENT_BYTES
     segments_kept: int = JOURNAL_SEGMENTS_KEPT
 
 
 class Components(msgspec.Struct, frozen=True):
-    """The classes that a member is made of. The simulator replaces one by a class that breaks a rule, to prove that its
-    checks notice this."""
+    """The classes that make up a member. The simulator substitutes faulty ones to prove that its checks catch them."""
 
     journal: Callable[..., Journal] = Journal
     raft: Callable[..., Raft] = Raft
@@ -83,32 +79,32 @@ class PeerStatus(msgspec.Struct, frozen=True):
     """Another member, as this node sees it."""
 
     connected: bool
-    """whether this node can send it Raft messages"""
+    """whether this node can send Raft messages to the peer"""
     match_index: int | None
-    """the index up to which its durable log equals the leader's; None if this node does not lead or is not connected"""
+    """the index up to which its durable log matches the leader's; None unless this node leads and is connected to it"""
     refused: str | None
-    """why there is no connection, if that member refuses this node or this node refuses it"""
+    """the reason, if either side rejects the connection"""
     clone_host: str | None = None
-    """the host of a second process that connects with a copy of the member's data directory, and is rejected"""
+    """the host of a rejected second process that uses a copy of the member's data directory"""
     outage: str | None = None
-    """why this node lacks a connection to it, whatever the cause; None if it is connected"""
+    """why this node has no connection to the peer, whatever the cause; None if it is connected"""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True):
-    """The state of this node's consensus at one moment."""
+    """This node's view of the Raft group at one moment."""
 
     term: int
     leader_id: str | None
-    """the last known leader of ``term``, even if it has fallen silent"""
+    """the last known leader of ``term``, even if it has become silent"""
     is_leader: bool
     commit_index: int
     applied_index: int
     """last entry that the state machine has applied; ``applied_index <= commit_index``"""
     quorum: bool
-    """whether this node leads, or has heard the leader within the longest election timeout"""
+    """whether this node leads, or has heard from the leader within the maximum election timeout"""
     peers: dict[str, PeerStatus]
     """the other members by id"""
     outdated: str | None = None
-    """the problem and its remedy, if the members have changed while this node was away and it cannot find them"""
+    """the problem and its remedy, if this node cannot find the members because they changed while it was offline"""
     rollback_ms: int = 0
-    """when this node last found that it runs on an older copy of its data directory, in ms since 1970; 0 if never"""
+    """when this node last detected that it runs on an older copy of its data directory, in Unix ms; 0 if never"""

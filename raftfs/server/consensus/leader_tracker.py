@@ -1,4 +1,4 @@
-"""The leader as this member sees it, the time without one, and waiting for the next one."""
+"""Tracks the current leader and the time spent without one, and lets tasks wait for a new leader."""
 
 from __future__ import annotations
 
@@ -10,18 +10,17 @@ from typing import Final
 
 log = logging.getLogger(__name__)
 
-LEADERLESS_S_MAX: Final = 3.0  # after so long without a leader, reads and open writes fail before their deadlines
-_AGAIN_S: Final = 0.01  # pause before a leader that could not answer yet is asked again
+LEADERLESS_S_MAX: Final = 3.0  # after this long without a leader, reads and pending writes fail early
+_AGAIN_S: Final = 0.01  # before a request is repeated to a leader that was not ready
 
 
 class LeaderWatch:
-    """Follows which member leads. ``seen`` is the leader that this member leads with or has heard lately, None if there
-    is none. ``note`` updates it. ``clock``: monotonic seconds."""
+    """Tracks ``leader``: this member if it leads, else the leader that it has recently heard from, else None."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._lost_s = clock()  # since when there is no leader, if there is none
-        self._change = asyncio.Event()  # set, and replaced, when ``seen`` changes
+        self._lost_s = clock()
+        self._change = asyncio.Event()  # set and replaced on each change
         self.seen: str | None = None
 
     def note(self, leader: str | None, term: int) -> None:
@@ -35,12 +34,11 @@ class LeaderWatch:
         log.info("term %d: %s", term, f"{leader} is the leader" if leader else "no leader")
 
     def leaderless_s(self) -> float:
-        """Seconds since the last leader was lost; 0 while there is one."""
+        """Return the seconds since the last leader was lost; 0 while there is a leader."""
         return 0.0 if self.seen is not None else self._clock() - self._lost_s
 
     async def wait(self) -> None:
-        """Wait until a request to the leader is worth another try: a moment if there is a leader, otherwise until there
-        is one or ``LEADERLESS_S_MAX`` has passed without one."""
+        """Wait briefly if there is a leader; otherwise until one is elected or ``LEADERLESS_S_MAX`` has passed."""
         if self.seen is not None:
             return await asyncio.sleep(_AGAIN_S)
         with suppress(TimeoutError):
@@ -49,7 +47,7 @@ class LeaderWatch:
         return None
 
     async def successor(self, of: str, patience_s: float) -> None:
-        """Wait until the leader ``of`` has been replaced, or has been gone for ``patience_s`` without a successor."""
+        """Wait until ``leader`` has been replaced, or has been gone for ``grace_s`` without a successor."""
         while True:
             await self._change.wait()
             if self.seen is None:

@@ -1,11 +1,11 @@
-"""The Raft messages between members, as msgspec structures, and their encoding (MessagePack).
+"""The Raft messages between members, and their MessagePack encoding.
 
-Field names follow the Raft paper (figure 2). ``seq`` numbers the appends of a process; a reset that answers an append
-older than the last reset is stale. Entries carry their term; their index follows from ``prev_index``.
+Field names follow figure 2 of the Raft paper. ``seq`` numbers a process's appends; a reset in response to an append
+older than the last reset is stale. Entries carry their term, and their index follows from ``prev_index``.
 
-A message is encoded as an array that begins with its tag, which never changes. New fields go at the end, with a
-default, as older releases skip them. A new message needs a higher ``PROTOCOL_VERSION``, and may be sent only to members
-whose greeting names that version.
+A message is encoded as an array that starts with its tag, which never changes. New fields go at the end and need a
+default; older releases skip them. A new message needs a higher ``PROTOCOL_VERSION``, and may be sent only to members
+that announce that protocol version in the handshake.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from typing import Annotated, Final
 import msgspec
 
 COUNT_MAX: Final = 2**62
-"""Upper limit of terms, indexes and numbers in messages. No real one comes near it. A forged one is refused before the
-numbers that follow it grow too large for the fields on disk."""
+"""Upper limit of terms, indexes and numbers in messages. Real values never approach it; it rejects a forged value
+before its successors overflow the fields on disk."""
 
 Count = Annotated[int, msgspec.Meta(ge=0, le=COUNT_MAX)]
 
 
 class ProtocolViolation(Exception):
-    """A peer sent a message that no correct member sends. Its connection is closed, and the message is not used."""
+    """A peer sent a message that no correct member sends. The message is dropped and the connection closed."""
 
 
 class _Message(msgspec.Struct, frozen=True, array_like=True):
-    """Base class of the messages. ``term``: the sender's, unless the message says otherwise."""
+    """Base class of Raft messages. ``term`` is the sender's term unless the subclass says otherwise."""
 
     term: Count
 
@@ -39,8 +39,8 @@ class WireEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
-    """What the data directory with the UUID ``directory`` has durably stored: the term ``term``, that term's entry
-    ``index`` (0: none is known), and all committed entries up to ``committed``."""
+    """The progress that the data directory with the UUID ``directory`` has durably stored: the term ``term``, that
+    term's entry ``index`` (0 if none is known), and all committed entries up to ``committed``."""
 
     directory: Annotated[str, msgspec.Meta(max_length=64)]
     term: Count
@@ -49,8 +49,8 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Append(_Message, frozen=True, tag="Append"):
-    """AppendEntries, also the heartbeat if it has no entries. The first entry has index ``prev_index + 1``.
-    ``time_ms``: the cluster's time in ms since 1970. ``positions``: those of all members, if they have advanced."""
+    """AppendEntries, or a heartbeat if it has no entries. The first entry has index ``prev_index + 1``. ``time_ms`` is
+    the cluster time in Unix ms. ``positions`` holds all members' log positions if any has advanced."""
 
     seq: Count
     prev_index: Count
@@ -62,19 +62,17 @@ class Append(_Message, frozen=True, tag="Append"):
 
 
 class SnapshotRequired(_Message, frozen=True, tag="Behind"):
-    """The leader's log begins at ``first_index``, and the follower's log ends before that, so the follower has to fetch
-    a state snapshot."""
+    """Tells a follower to fetch a state snapshot, because its log ends before the leader's ``first_index``."""
 
     first_index: Count
 
 
 class AppendAck(_Message, frozen=True, tag="AppendAck"):
-    """Answer to ``Append``: up to ``match_index``, the sender's log is durable and equals that of the leader of
-    ``term``.
+    """Response to ``Append``: the sender's log is durable and matches the leader's up to ``match_index``.
 
-    With ``reset``, the append did not fit the sender's log, and the leader should go on from ``match_index + 1``: a
-    hint, nothing is verified. Without ``counts``, the sender rejoins: the leader may send more, but counts the
-    acknowledgement for no majority. ``clock_ms``: the sender's wall clock.
+    With ``reset``, the append did not match, and ``match_index + 1`` is only an unverified hint of where to resume.
+    ``counts`` is False while the sender is rejoining: the leader may send more entries, but must not count the
+    acknowledgement towards a majority. ``clock_ms`` is the sender's wall clock.
     """
 
     seq: Count
@@ -85,7 +83,7 @@ class AppendAck(_Message, frozen=True, tag="AppendAck"):
 
 
 class VoteRequest(_Message, frozen=True, tag="VoteRequest"):
-    """RequestVote. ``transfer``: the leader itself asked for this election, so members that hear it may grant it."""
+    """RequestVote. With ``transfer``, the leader requested this election, so its followers may grant the vote."""
 
     last_log_index: Count
     last_log_term: Count
@@ -93,68 +91,65 @@ class VoteRequest(_Message, frozen=True, tag="VoteRequest"):
 
 
 class PreVote(_Message, frozen=True, tag="PreVote"):
-    """Asks if the receiver would vote for a member with this log in ``term``, which is one above the sender's. It
-    changes neither side's term or vote."""
+    """Asks whether the receiver would vote for the sender in its next term, ``term``. Changes no term or vote."""
 
     last_log_index: Count
     last_log_term: Count
 
 
 class PreVoteGrant(_Message, frozen=True, tag="PreVoteGrant"):
-    """The sender would vote for the receiver in ``term``, the term that was asked for."""
+    """The sender would vote for the receiver in the requested ``term``."""
 
 
 class TimeoutNow(_Message, frozen=True, tag="TimeoutNow"):
-    """The leader of ``term`` hands its leadership over: the receiver is to begin an election at once (Raft
-    dissertation, section 3.10)."""
+    """Leadership transfer: tells the receiver to start an election immediately (Raft dissertation, section 3.10)."""
 
 
 class VoteGrant(_Message, frozen=True, tag="VoteGrant"):
-    """The sender votes for the receiver in ``term``. ``clock_ms``: the sender's wall clock."""
+    """The sender votes for the receiver in ``term``. ``clock_ms`` is the sender's wall clock."""
 
     clock_ms: Count | None = None
 
 
 class StaleTerm(_Message, frozen=True, tag="StaleTerm"):
-    """Answer to a message of an older term. ``term`` is the sender's current one, which the receiver adopts."""
+    """Response to a message from an older term. The receiver adopts ``term``, the sender's current term."""
 
 
 class Probe(_Message, frozen=True, tag="Probe"):
-    """ReadIndex: the leader of ``term`` asks if the receiver knows of no newer term. ``number`` comes back in the
-    answer."""
+    """ReadIndex: the leader asks for confirmation that there is no newer term. The response echoes ``number``."""
 
     number: Count
 
 
 class ProbeAck(_Message, frozen=True, tag="ProbeAck"):
-    """Answer to ``Probe``: the sender knows of no term newer than ``term``."""
+    """Response to ``Probe``: the sender knows no term newer than ``term``."""
 
     number: Count
 
 
 class ReadIndexRequest(_Message, frozen=True, tag="ReadIndexRequest"):
-    """A follower asks the leader for a read index. ``number`` comes back in the answer."""
+    """A follower's request for a read index. The response echoes ``number``."""
 
     number: Count
 
 
 class ReadIndexAnswer(_Message, frozen=True, tag="ReadIndexAnswer"):
-    """The answer to ``ReadIndexRequest``. ``index``: reads that wait until this entry is applied are linearizable. None
-    if the sender does not lead (any more)."""
+    """Response to ``ReadIndexRequest``. A read is linearizable once the entry ``index`` is applied. ``index`` is None
+    if the sender is not the leader."""
 
     number: Count
     index: Count | None
 
 
 class RejoinQuestion(_Message, frozen=True, tag="RejoinQuestion"):
-    """A member that rejoins asks for the receiver's term and, if the receiver leads, for the end of its log."""
+    """A rejoining member's request for the receiver's term and, if the receiver leads, its last log index."""
 
     number: Count
 
 
 class LogSummary(msgspec.Struct, frozen=True, array_like=True):
-    """A member's log: its last entry, and the ``voters`` of its newest configuration, which is at
-    ``configuration_index``. ``rolled_back``: the log is undamaged, but older than the member had reported."""
+    """A member's last log entry, and the ``voters`` of its newest configuration at ``configuration_index``.
+    ``rolled_back`` means that the log is intact, but older than the member once reported."""
 
     last_term: Count
     last_index: Count
@@ -165,9 +160,9 @@ class LogSummary(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RejoinAnswer(_Message, frozen=True, tag="RejoinAnswer"):
-    """Answer to ``RejoinQuestion``. ``term`` is the sender's current one; with ``sure``, the sender has never voted in
-    a later one. ``last_index``: the end of the leader's log, None if the sender does not lead. ``commit_index``: the
-    leader's, None as long as it has committed no entry of its own term, as it may be out of date until then."""
+    """Response to ``RejoinQuestion``, with the sender's current ``term``. With ``term_is_certain``, the sender has
+    never voted in a later term. ``last_index`` and ``commit_index`` are None unless the sender leads. ``commit_index``
+    is also None until the leader has committed an entry of its own term, because it may be out of date until then."""
 
     number: Count
     sure: bool
@@ -182,7 +177,7 @@ Message = (
 )  # fmt: skip
 
 READS: Final = (Probe, ProbeAck, ReadIndexRequest, ReadIndexAnswer)
-"""The messages of linearizable reads: they change neither terms nor logs."""
+"""These messages change neither terms nor logs."""
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
@@ -193,5 +188,5 @@ def encode(message: Message) -> bytes:
 
 
 def decode(raw: bytes | memoryview) -> Message:
-    """Decode a message. Raises msgspec.MsgspecError for anything else (wrong shape or types)."""
+    """Decode a message. Raises msgspec.MsgspecError if its shape or types are wrong."""
     return _decoder.decode(raw)

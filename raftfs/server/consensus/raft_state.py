@@ -1,5 +1,4 @@
-"""A member's Raft state, named as in figure 2 of the Raft paper. It is read from the engine after each of the engine's
-steps, and all parts of the member decide by it."""
+"""The Raft state that all components of a member share, named as in figure 2 of the Raft paper."""
 
 from __future__ import annotations
 
@@ -17,44 +16,45 @@ _PATIENCE_HEARTBEATS: Final = 4
 
 
 class RaftState(msgspec.Struct):
-    """The state of this member that all parts of its Raft protocol read. ``commit_index <= last_index`` always holds;
-    ``last_index`` may be ahead of what is durable."""
+    """This member's Raft state, refreshed from the engine after each of the engine's steps. ``commit_index <=
+    last_index`` always holds. ``last_index`` may exceed the durable index."""
 
     me: str
     """id of this member"""
     peers: frozenset[str]
-    """the other voting members, by the newest configuration in this member's log"""
+    """the other voters in the newest configuration in this member's log"""
     term: int = 0
     is_leader: bool = False
     leader_id: str | None = None
-    """the leader of ``term``; stays if that leader falls silent. None if it is not known"""
+    """the leader of ``term``, even if it has become silent; None if unknown"""
     commit_index: int = 0
     last_term: int = 0
-    """term of the last entry of the log"""
+    """term of the last log entry"""
     last_index: int = 0
     leads_with_committed_term: bool = False
-    """whether this node leads and an entry of its own term is committed: only then is its commit index known to be
-    current (Raft dissertation, section 6.4)"""
+    """whether this node leads and has committed an entry of its own term; only then is its commit index known to be up
+    to date (Raft dissertation, section 6.4)"""
     leader_heard_s: float = float("-inf")
-    """when this node last heard the leader of its term"""
+    """when this node last heard from the leader of its term"""
     takes_part: bool = True
-    """whether this member votes, leads, confirms reads and counts for majorities; False in the first two stages of a
-    rejoin"""
+    """whether this member votes, leads, confirms reads and counts in majorities; False in the first two rejoin
+    stages"""
 
     @property
     def last_entry(self) -> tuple[int, int]:
-        """Term and index of the last log entry: logs are compared in this order."""
+        """(term, index) of the last log entry, in the order in which Raft compares logs."""
         return self.last_term, self.last_index
 
     @property
     def majority(self) -> int:
-        """Number of voting members that make a majority, this one included."""
+        """Number of voters that form a majority, including this member."""
         return (len(self.peers) + 1) // 2 + 1
 
 
 class Context(NamedTuple):
-    """The objects that all sans-IO parts of a member share. ``emit(peer, message)`` sends a message, or drops it if
-    there is no connection; it never blocks. ``clock``: monotonic seconds. ``lateness``: of the leader's messages."""
+    """The dependencies shared by all sans-IO components of a member. ``emit(peer, message)`` sends a message without
+    blocking, or drops it if there is no connection. ``clock`` returns monotonic seconds. ``adaptive_timeout`` tracks
+    how late the leader's messages arrive."""
 
     state: RaftState
     times: RaftTimes
@@ -65,11 +65,11 @@ class Context(NamedTuple):
 
     @property
     def longest_s(self) -> float:
-        """Seconds without a message after which a leader has lost its quorum, or a follower its leader: the longest
-        election timeout, and more on a busy machine."""
+        """Seconds of silence after which a leader has lost its quorum, or a follower its leader: the maximum election
+        timeout, extended under load."""
         return self.lateness.allow(self.times.election_timeout_ms_max / 1000)
 
     @property
     def patience_s(self) -> float:
-        """Seconds after which a question to another member is repeated if no answer has come."""
+        """Seconds after which a request to another member is repeated if there is no response."""
         return _PATIENCE_HEARTBEATS * self.times.heartbeat_ms / 1000

@@ -1,4 +1,4 @@
-"""Linearizable reads: a read waits for a leader, for a read index from it, and until this node has applied it."""
+"""Linearizable reads: a read waits for a leader, obtains a read index, and waits until this node has applied it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftfs.server.consensus.leader_tracker import LEADERLESS_S_MAX, LeaderWatch
 
 
 class Reads:
-    """The reads that wait on this node. ``in_touch()``: whether this node leads or heard the leader lately."""
+    """Holds linearizable reads until this node has applied their read index."""
 
     def __init__(
         self, read_index: ReadIndex, watch: LeaderWatch, *, ask_turn: Callable[[], None],
@@ -22,24 +22,21 @@ class Reads:
         self._index, self._watch = read_index, watch
         self._ask_turn, self._applied_index, self._in_touch = ask_turn, applied_index, in_touch
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []  # heap of (read index, number, waiter)
-        self._numbers = itertools.count()  # tell reads with equal read indexes apart in the heap
+        self._numbers = itertools.count()  # orders reads with equal read indexes in the heap
 
     def __repr__(self) -> str:
         return f"<Reads, {len(self._waiting)} waiting>"
 
     def applied(self, index: int) -> None:
-        """Wake the reads that wait for an index up to ``index``; those with the same one in the order in which they
-        came."""
+        """Wake the reads whose read index is at most ``index``; reads with equal indexes wake in arrival order."""
         while self._waiting and self._waiting[0][0] <= index:
             waiter = heapq.heappop(self._waiting)[2]
             if not waiter.done():
                 waiter.set_result(None)
 
     async def barrier(self, *, timeout_s: float) -> int:
-        """Wait until every change that was acknowledged before the call is applied here.
-
-        Returns the read index. Raises Unavailable (no leader with a quorum) or DeadlineExceeded.
-        """
+        """Wait until every change acknowledged before the call is applied here, and return the read index. Raises
+        Unavailable (no leader with a quorum) or DeadlineExceeded."""
         try:
             async with asyncio.timeout(timeout_s):
                 index = await self._read_index()
@@ -54,7 +51,7 @@ class Reads:
             raise DeadlineExceeded(f"this node did not catch up with the leader within {timeout_s:g} s") from None
 
     async def _read_index(self) -> int:
-        """Ask for a read index until a leader gives one."""
+        """Request a read index, retrying until a leader provides one."""
         while True:
             if self._watch.leaderless_s() > LEADERLESS_S_MAX:
                 raise _no_quorum()

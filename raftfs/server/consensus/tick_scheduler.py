@@ -1,5 +1,4 @@
-"""Schedules the turns of a member: one at the end of each iteration of the event loop in which something happened, and
-one whenever a deadline is reached. An idle node sleeps until its next deadline."""
+"""Schedules a member's ticks: after each loop iteration with events, and at deadlines. An idle node sleeps."""
 
 from __future__ import annotations
 
@@ -7,13 +6,13 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-_WAIT_S_MIN: Final = 0.001  # so that a deadline which a tick does not clear costs little
+_WAIT_S_MIN: Final = 0.001  # prevents a busy loop if a tick does not clear its deadline
 
 
 class TickScheduler:
-    """Schedules the turns of a member. ``turn`` is called on the running loop, once for all events of an iteration that
-    ask for it. ``work`` is a small part of a turn, called instead if no event asked for more. ``clock``: seconds, as
-    fast as the loop's clock. ``on_late`` gets the seconds by which the turn of a deadline comes too late."""
+    """Calls ``tick`` on the running loop, once for all events of an iteration. If the events requested only ``work``, a
+    cheap subset of a tick, that is called instead. ``clock`` returns seconds and runs at the rate of the loop's clock.
+    ``on_late`` receives the seconds by which a timer fired late."""
 
     def __init__(
         self, turn: Callable[[], None], clock: Callable[[], float], work: Callable[[], None] = lambda: None,
@@ -21,27 +20,26 @@ class TickScheduler:
     ) -> None:  # fmt: skip
         self._turn, self._work, self._clock, self._on_late = turn, work, clock, on_late
         self.is_asked = False
-        """whether a call of ``turn`` or ``work`` is scheduled for the end of this iteration"""
-        self._needs_turn = False  # that call will be ``turn``
+        """whether ``tick`` or ``work`` will be called at the end of this iteration"""
+        self._needs_turn = False  # that call will be ``tick``
         self._stopped = False
-        # Schedules the next call, at the time ``_timer_due_s`` of ``clock``; None without one.
+        # Fires at ``_timer_due_s`` on ``clock``.
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_s = float("inf")
 
     def request_turn(self) -> None:
-        """Ask for a turn at the end of this iteration."""
+        """Request a tick at the end of this iteration."""
         self._needs_turn = True
         self.request_work()
 
     def request_work(self) -> None:
-        """Ask for ``work`` at the end of this iteration, if no turn comes anyway."""
+        """Request ``work`` at the end of this iteration, unless a tick runs anyway."""
         if not self.is_asked:
             self.is_asked = True
             asyncio.get_running_loop().call_soon(self._run)
 
     def schedule(self, due_s: float) -> None:
-        """Schedule a turn for the time ``due_s`` at the latest. Every turn calls this again, so only the earliest
-        deadline has a timer."""
+        """Schedule a tick for ``due_s`` at the latest. Every tick calls this, so one timer is enough."""
         now_s = self._clock()
         due_s = max(due_s, now_s + _WAIT_S_MIN)
         if self._timer is not None:

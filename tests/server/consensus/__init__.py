@@ -1,1 +1,1 @@
-"""What PySyncObj does when nobody guards it, and what raftfs does in the same schedules: one file for each rule."""
+"""Tests of consensus. Each ``core/test_rule*`` file compares unmodified PySyncObj with raftfs on one Raft rule."""

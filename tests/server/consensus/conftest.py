@@ -1,4 +1,4 @@
-"""Makes clusters of plain PySyncObj and of ours, and takes them down again."""
+"""Fixtures that create and close clusters of unmodified PySyncObj and of raftfs members."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.server.consensus.harness.plain_cluster import PlainCluster, PlainMake
 
 @pytest.fixture
 def plain() -> Iterator[PlainMaker]:
-    """``plain("abc", **configuration)``: a cluster of plain PySyncObj, one node for each letter, all connected."""
+    """``plain("abc", **configuration)`` creates a connected cluster of unmodified PySyncObj, one node per letter."""
     clusters: list[PlainCluster] = []
     with virtual_engine() as clock:
 
@@ -29,7 +29,7 @@ def plain() -> Iterator[PlainMaker]:
 
 @pytest.fixture
 def guarded(tmp_path: Path) -> Iterator[GuardedMaker]:
-    """``guarded("abc", **options)``: the same, of ours."""
+    """``guarded("abc", **options)`` creates a connected cluster of raftfs members, one node per letter."""
     clusters: list[GuardedCluster] = []
     with virtual_engine() as clock:
 

@@ -1,4 +1,4 @@
-"""The cluster's time: no single wrong clock moves it, and it goes on whatever the clocks do."""
+"""No single wrong clock moves the cluster time, and it keeps advancing whatever the clocks do."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DAY_MS = 86_400_000
 
 
 class Member:
-    """One member's clocks: its monotonic clock and its wall clock move when told."""
+    """A member whose monotonic clock and wall clock are controlled by the test."""
 
     def __init__(self, others: str = "", *, ahead_ms: int = 0, time_ms: int = 0, leads: bool = True) -> None:
         self.state = RaftState("a", frozenset(others), term=1, is_leader=leads, leader_id="a" if leads else None)
@@ -32,14 +32,15 @@ class Member:
         return self.true_ms() + self.ahead_ms
 
     def hears(self, **ahead_ms: int | None) -> None:
-        """Acknowledgements with clocks that are so far ahead; None: of a release that tells none."""
+        """Receive acknowledgements with clocks that are ``ahead_ms`` ahead; None stands for a release that sends
+        none."""
         for peer, ahead in ahead_ms.items():
             told = None if ahead is None else self.true_ms() + ahead
             self.clocks.hear(peer, m.AppendAck(1, 1, 1, False, clock_ms=told))
 
     @property
     def error_ms(self) -> int:
-        """How far the cluster's time is ahead of the true one."""
+        """How far the cluster time is ahead of the true time."""
         return self.clocks.time_ms() - self.true_ms()
 
 
@@ -109,10 +110,10 @@ def test_the_others_go_by_what_the_leader_tells() -> None:
     follower = Member("bc", ahead_ms=60 * DAY_MS, leads=False)
     follower.state.leader_id = "b"
     follower.clocks.hear("b", m.Append(1, 1, 0, 0, 0, [], time_ms=follower.true_ms()))
-    follower.clocks.hear("c", m.Append(0, 1, 0, 0, 0, [], time_ms=5))  # of an older term
+    follower.clocks.hear("c", m.Append(0, 1, 0, 0, 0, [], time_ms=5))  # from an older term
     follower.now_s += 100
     assert follower.error_ms == 0
-    follower.clocks.hear("b", m.Append(1, 2, 0, 0, 0, []))  # an older release: as it was with that
+    follower.clocks.hear("b", m.Append(1, 2, 0, 0, 0, []))  # an older release sends no time: use the local clock
     assert follower.error_ms == 60 * DAY_MS
 
 
@@ -142,7 +143,7 @@ def test_ages_are_not_told_by_a_time_that_has_just_jumped() -> None:
     assert not alone.clocks.is_proved
     alone.now_s += CLOCK_PROVED_S
     assert alone.clocks.is_proved
-    alone.ahead_ms = 20_000  # as long as the jump was
+    alone.ahead_ms = 20_000  # distrusted for as long as the step was
     alone.clocks.time_ms()
     assert not alone.clocks.is_proved
     alone.now_s += 20
@@ -170,7 +171,7 @@ def test_a_new_cluster_and_a_short_rest_are_no_jumps() -> None:
 
 
 async def test_the_first_message_of_a_new_leader_tells_the_right_time(tmp_path: Path) -> None:
-    """The vote that makes it the leader also brings the clock by which it knows the time."""
+    """The vote that elects the leader also brings the clock that it needs to determine the time."""
     async with members(tmp_path) as group:
         await group.propose(b"x")
         for node in group.nodes.values():

@@ -1,4 +1,4 @@
-"""A leader whose disk hangs, and fails nothing, must not hold up the cluster: it hands over to one whose disk works."""
+"""A leader whose disk stalls without an error transfers the leadership instead of blocking the cluster."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_a_leader_stays_where_the_others_are_no_majority_without_it(guarded: Gua
 
 
 def test_disks_that_are_equally_slow_change_nothing(guarded: GuardedMaker) -> None:
-    """The leader's is the last one to finish, each time, and each write takes longer than a hanging one may."""
+    """The leader's disk always finishes last, and each write takes longer than the stall timeout."""
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.2, STEP_S)
@@ -97,7 +97,7 @@ def test_a_node_whose_disk_hangs_does_not_stand(guarded: GuardedMaker) -> None:
     write = cluster.put("a", "b has it")
     cluster.run(2 * patience_s(cluster), STEP_S)
     assert write.acknowledged
-    cluster.network.reset("a", "c")  # it sees the death first, and with a sound disk would be the next leader
+    cluster.network.reset("a", "c")  # c loses the leader first, and would be elected if its disk were healthy
     cluster.run(0.03, STEP_S)
     cluster.crash("a")
     cluster.run(0.5, STEP_S)

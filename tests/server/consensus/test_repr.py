@@ -1,4 +1,4 @@
-"""The texts that a debugger, or a failed test, shows for the long-lived objects."""
+"""The reprs of long-lived objects, as a debugger or a failed test shows them."""
 
 from __future__ import annotations
 

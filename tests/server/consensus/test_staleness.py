@@ -1,4 +1,4 @@
-"""How old a member takes its own state to be: never for newer than it is."""
+"""A member never underestimates the staleness of its state."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from raftfs.server.consensus.staleness import Staleness
 
 
 class Member:
-    """Its log, its state and its clock, as the test sets them."""
+    """A member whose log, applied index and clock are controlled by the test."""
 
     def __init__(self) -> None:
         self.now_s, self.applied = 100.0, 0
@@ -47,9 +47,7 @@ def test_a_new_leader_does_not_know_yet_what_was_acknowledged_before_it() -> Non
     member.applied = 1
     member.tell(1, 1)
     member.now_s += 7
-    member.tell(
-        2, 1
-    )  # its own first entry is still on its way, and so may be older ones that the last leader committed
+    member.tell(2, 1)  # its first entry is not committed yet, so its commit index may be out of date
     assert member.age_s == 7
     member.terms |= {2: 1, 3: 2}
     member.applied = 3

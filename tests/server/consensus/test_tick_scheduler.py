@@ -1,4 +1,4 @@
-"""When a member looks at everything: it sleeps until something happens or is due, and misses nothing by that."""
+"""A member sleeps until an event occurs or a deadline is due, and misses nothing by sleeping."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def test_a_lost_leader_makes_it_due_soon_and_a_leader_has_nothing_due() -> None:
 
 
 def run(turns_due_s: list[float], seconds: float) -> list[float]:
-    """When turns came, in seconds, if each one asks for the next of ``turns_due_s`` (in seconds from the beginning)."""
+    """Return the times of all ticks if each one schedules the next of ``ticks_due_s``, in seconds from the start."""
     loop = VirtualLoop()
     came: list[float] = []
     due = list(turns_due_s)
@@ -160,7 +160,7 @@ def test_who_asks_for_work_alone_gets_no_more_unless_somebody_else_does() -> Non
 
 
 def test_a_write_alone_is_a_message_to_each_follower_and_one_back(tmp_path: Path) -> None:
-    """What is committed goes with the next write. On virtual time, so that a slow machine adds no heartbeats."""
+    """The commit index is piggybacked on the next write. Virtual time keeps a slow machine from adding heartbeats."""
     loop, writes = VirtualLoop(), 50
     loop.stalls = 0.0
     process = Process(loop, "all three", random.Random(1), started_s=1.0, rate=1.0)
@@ -196,7 +196,7 @@ def test_a_deadline_that_moved_away_costs_a_turn_and_one_that_came_closer_is_kep
         scheduler.schedule(1000.9)
         scheduler.schedule(1000.2)
         await asyncio.sleep(1)
-        scheduler.schedule(loop.time() - 5)  # overdue: soon, and not in a circle
+        scheduler.schedule(loop.time() - 5)  # overdue: fires soon, but not in a busy loop
         await asyncio.sleep(1)
 
     try:

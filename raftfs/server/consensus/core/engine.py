@@ -1,7 +1,7 @@
 """Adapter for PySyncObj 0.3.17: the only module that creates its objects and uses its private names.
 
-PySyncObj counts votes, matches logs, counts replicas and computes the commit index. It applies nothing: commands are
-opaque entries to it. Its messages to and from other members pass through ``raft.py``, which corrects them.
+PySyncObj counts votes, matches logs, counts replicas and computes the commit index. It applies nothing and treats
+commands as opaque. Its messages to and from other members pass through ``raft``, which corrects them.
 """
 
 from __future__ import annotations
@@ -32,27 +32,27 @@ NAMES: Final = {
     "_poller": "waits for sockets at each tick: replaced, as there are none",
     "_SyncObj__raftLastApplied": "set to the commit index, or each tick would visit all entries again to apply them",
 }
-"""Private names of PySyncObj that this module uses → what for."""
+"""The private names of PySyncObj that this module uses, each with its purpose."""
 
 _OF_INSTANCES: Final = {
     "_poller",
     "_SyncObj__lastResponseTime",
     "_SyncObj__raftLastApplied",
-}  # set in its constructor, so not found in the class
+}  # set in PySyncObj's constructor, so not found on the class
 
 _FOREVER_S: Final = 3e8
-_building = threading.Lock()  # held while PySyncObj's journal factory is replaced
+_building = threading.Lock()
 
-# PySyncObj logs an error whenever a member needs a snapshot, as it has none; raft.py handles that case.
+# PySyncObj has no snapshots here, and logs an error whenever a member needs one. ``raft`` handles that case.
 logging.getLogger("pysyncobj.serializer").setLevel(logging.CRITICAL)
 
 
 class Engine(Transport):  # type: ignore[misc]  # PySyncObj has no types
-    """PySyncObj without its network, its timers and its files.
+    """PySyncObj without its network, timers and files.
 
-    After each call, the context's ``state`` has PySyncObj's present term, leader, log end and commit index.
-    ``send(peer, message)`` gets each message that PySyncObj wants to send, while a call is still under way. Raises
-    ConfigError if another version of PySyncObj is installed.
+    Every call copies PySyncObj's term, leader, last entry and commit index to ``context.state``. During a call,
+    ``send(peer, message)`` receives each outgoing message. Raises ConfigError if another PySyncObj release is
+    installed.
     """
 
     ready = True
@@ -64,10 +64,10 @@ class Engine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         with _journal_instead(journal):
             others, conf = [Node(peer) for peer in self._state.peers], _conf(context.times)
             self._raft = SyncObj(Node(self._state.me), others, conf=conf, transport=self)
-        self._conf = conf  # which PySyncObj goes on reading
-        conf.appendEntriesPeriod = _FOREVER_S  # raft.py sends entries and heartbeats
+        self._conf = conf  # PySyncObj keeps reading this object
+        conf.appendEntriesPeriod = _FOREVER_S  # ``raft`` sends entries and heartbeats
         self._raft._poller = _IdlePoller()
-        for peer in others:  # PySyncObj begins no election without a connection, so it is told that all are connected
+        for peer in others:  # PySyncObj starts no election without a connection, so report all as connected
             self._onNodeConnected(peer)
         self._read()
 
@@ -80,24 +80,24 @@ class Engine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         state.leads_with_committed_term = state.is_leader and journal.term(state.commit_index) == state.term
 
     def send(self, node: Any, message: dict[str, Any]) -> bool:
-        """Pass on a message that PySyncObj wants to send. PySyncObj calls it, as the interface ``Transport`` says."""
+        """Forward an outgoing message. PySyncObj calls this through its ``Transport`` interface."""
         self._send(node.id, message)
         return True
 
     def deliver(self, peer: str, **message: Any) -> None:
-        """Give PySyncObj a message from ``peer``; ``message`` has PySyncObj's own fields."""
+        """Deliver a message from ``peer``, given in PySyncObj's own fields."""
         self._onMessageReceived(Node(peer), message)
         self._read()
 
     def tick(self) -> None:
-        """Let PySyncObj compute the commit index, begin an election that is due, or step down without a quorum."""
+        """Let PySyncObj advance the commit index, start a due election, or step down if it has no quorum."""
         self._conf.leaderFallbackTimeout = self._context.longest_s
         self._raft._SyncObj__raftLastApplied = self._raft.raftCommitIndex
         self._raft.doTick(0.0)
         self._read()
 
     def slept(self, seconds: float) -> None:
-        """Do not count this time, in which the leader could not hear, as silence of the others."""
+        """Exclude ``seconds``, during which this process was stalled, from the time that followers have been silent."""
         answered_s, now_s = self._raft._SyncObj__lastResponseTime, self._context.clock()
         for node in answered_s:
             answered_s[node] = min(answered_s[node] + seconds, now_s)
@@ -109,19 +109,17 @@ class Engine(Transport):  # type: ignore[misc]  # PySyncObj has no types
             answered_s[Node(peer)] = self._context.clock()
 
     def append(self, data: bytes) -> int:
-        """As leader, append an entry to the log and return its index. PySyncObj's own queue for commands is not needed,
-        as it counts every entry of the log."""
+        """As leader, append an entry and return its index. PySyncObj's queue is not needed: it counts every entry."""
         self._journal.add(data, self._journal.last_index + 1, self._state.term)
         self._read()
         return self._state.last_index
 
     def begin_election(self) -> None:
-        """Let PySyncObj begin an election at its next tick. Its own timer never fires, so it gets a TimeoutNow in the
-        name of the leader that it knows."""
+        """Start an election at the next tick, by sending PySyncObj a TimeoutNow on behalf of its last known leader."""
         self._onMessageReceived(self._raft._getLeader(), {"type": "timeout_now", "term": self._state.term})
 
     def change_peers(self, peers: frozenset[str]) -> None:
-        """Make ``peers`` the other voting members."""
+        """Set the other voting members."""
         for gone in self._state.peers - peers:
             self._raft._SyncObj__doChangeCluster(("rem", gone, Node(gone)))
             self._onNodeDisconnected(Node(gone))
@@ -131,12 +129,12 @@ class Engine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         self._state.peers = peers
 
     def close(self) -> None:
-        """End PySyncObj, which also closes the journal."""
+        """Destroy PySyncObj, which also closes the journal."""
         self._raft.destroy()
 
 
 class _IdlePoller:
-    """Replaces PySyncObj's poller, which has no sockets here, and saves a system call in each tick."""
+    """A no-op replacement for PySyncObj's poller. There are no sockets to poll, so it saves a system call per tick."""
 
     def poll(self, timeout: float) -> None:
         pass
@@ -144,8 +142,7 @@ class _IdlePoller:
 
 @contextmanager
 def engine_time(clock: Callable[[], float]) -> Iterator[None]:
-    """Let PySyncObj use ``clock`` (monotonic seconds) in the whole process. It reads the time through a name of its
-    module ``syncobj``, which is replaced meanwhile."""
+    """Temporarily make PySyncObj use ``clock`` (monotonic seconds) throughout the process."""
     original: Any = syncobj.monotonicTime
     syncobj.monotonicTime = clock
     try:
@@ -157,14 +154,14 @@ def engine_time(clock: Callable[[], float]) -> Iterator[None]:
 def _conf(times: RaftTimes) -> SyncObjConf:
     return SyncObjConf(
         autoTick=False,
-        # These never run out: elections.py begins the elections.
+        # These never expire: ``elections`` starts all elections.
         raftMinTimeout=_FOREVER_S / 3,
         raftMaxTimeout=_FOREVER_S / 2,
         appendEntriesPeriod=times.heartbeat_ms / 1000,
-        # A leader without answers from a majority for this long steps down.
+        # A leader steps down after this long without responses from a majority.
         leaderFallbackTimeout=times.election_timeout_ms_max / 1000,
         connectionTimeout=_FOREVER_S,
-        # Its snapshots are never used: the state is a database already.
+        # PySyncObj's snapshots are never used: the state is already a database.
         logCompactionMinEntries=2**62,
         logCompactionMinTime=_FOREVER_S,
     )
@@ -172,8 +169,8 @@ def _conf(times: RaftTimes) -> SyncObjConf:
 
 @contextmanager
 def _journal_instead(journal: Journal) -> Iterator[None]:
-    """Replace PySyncObj's journal factory, which its constructor looks up in its module, by one that returns
-    ``journal``. The lock is needed as several nodes of one process may start in threads of their own."""
+    """Temporarily make PySyncObj's module-level journal factory, which its constructor calls, return ``journal``. The
+    lock is needed because several nodes in one process may start in separate threads."""
     with _building:
         original: Any = syncobj.createJournal
         syncobj.createJournal = lambda _file: journal

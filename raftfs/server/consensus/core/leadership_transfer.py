@@ -1,9 +1,8 @@
-"""Leadership transfer: the leader hands over to another voter, and writes pause for as short as possible.
+"""Leadership transfer with the shortest possible pause in writes. Sans-IO: driven by ``tick``.
 
-The leader accepts proposals until a successor has all that is committed. Then new proposals wait until the whole log is
-committed, the successor is asked to stand for election at once (Raft dissertation, section 3.10), and the proposals are
-sent to the new leader. If the successor does not take over in time, this leader goes on with proposals for a while
-before it asks another voter. Sans-IO: driven by ``tick``.
+The leader accepts proposals until a successor has all committed entries. It then pauses new proposals until the whole
+log is committed, and tells the successor to start an election (Raft dissertation, section 3.10). The paused proposals
+go to the new leader. If the successor is too slow, the leader resumes proposals for a while, then tries another voter.
 """
 
 from __future__ import annotations
@@ -14,11 +13,11 @@ from raftfs.server.consensus.raft_state import Context
 
 
 class HandOver:
-    """One attempt to hand the leadership over, which may ask several voters in turn.
+    """One leadership transfer, which may try several voters. Each attempt pauses proposals for at most the minimum
+    election timeout.
 
-    ``successors(index)`` returns the voters whose log is durable up to ``index``, the best successor first. ``ask``
-    asks a voter to stand for election at once. ``to``: the member that is to lead, None for the best successor.
-    Proposals wait for at most the shortest election timeout at a time.
+    ``successors(index)`` returns the voters whose log is durable up to ``index``, best first. ``notify`` tells a voter
+    to start an election immediately. ``to`` is the desired leader, or None for the best successor.
     """
 
     def __init__(
@@ -27,21 +26,19 @@ class HandOver:
         self._state, self._clock, self._successors = context.state, context.clock, successors
         self._ask, self._to = ask, to
         self._patience_s = context.times.election_timeout_ms_min / 1000
-        # Proposals wait until the first of these times, and no other try begins before the second.
         self._paused_until_s = self._next_try_s = float("-inf")
-        self._asked: set[str] = set()  # voters that were asked in any try
-        self._has_asked = False  # whether one was asked in this try
+        self._asked: set[str] = set()
+        self._has_asked = False  # whether a successor was notified in the current attempt
 
     def __repr__(self) -> str:
         return f"<HandOver to {self._to or 'any voter'}, asked {sorted(self._asked)}>"
 
     @property
     def pauses_proposals(self) -> bool:
-        """True if new proposals have to wait now."""
         return self._clock() < self._paused_until_s
 
     def tick(self) -> None:
-        """On the leader: begin a try if a successor is ready, and ask the successor once the log is committed."""
+        """As leader, start an attempt if a successor is ready, and notify the successor once the log is committed."""
         now_s, last = self._clock(), self._state.last_index
         if now_s >= self._next_try_s and self._choose_successor(self._state.commit_index) is not None:
             self._paused_until_s, self._next_try_s = now_s + self._patience_s, now_s + 2 * self._patience_s
@@ -53,7 +50,6 @@ class HandOver:
             self._ask(to)
 
     def _choose_successor(self, index: int) -> str | None:
-        """Return the best successor that holds the log up to ``index``, None if there is none. Voters that were asked
-        before, and did not take over, come last."""
+        """Return the best successor that has the log up to ``index``, preferring voters not tried before."""
         able = [name for name in self._successors(index) if self._to in (None, name)]
         return min(able, key=self._asked.__contains__, default=None)

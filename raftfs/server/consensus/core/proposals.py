@@ -1,10 +1,8 @@
-"""Proposals: commands that wait for the log or for their results. They are batched into entries, and each one is
-answered exactly once.
+"""The queue of proposed commands: batches them into log entries and resolves each proposal exactly once.
 
-Commands that arrive while entries are in flight go into the next entry together (group commit). An entry is identified
-by its index and term. When the entry at that index is applied with that term, the results of its commands are the
-answers. When an entry with another term is applied there, that of another leader has replaced it, and its commands were
-certainly not applied. A proposal whose entry is not applied by the deadline has an unknown outcome.
+Commands that arrive while entries are in flight share the next entry (group commit). If the entry applied at a
+proposal's index has the proposal's term, the proposal gets its result. If the term differs, another leader replaced the
+entry and the command was definitely not applied. The outcome is unknown if the entry is not applied by the deadline.
 """
 
 from __future__ import annotations
@@ -22,12 +20,12 @@ from raftfs.errors import NotLeader, Outcome, Overloaded, RaftfsError, Unavailab
 from raftfs.net.overload import Backlog
 from raftfs.server.consensus.log.entries import encode_batch
 
-_DEADLINE_PAUSE_S: Final = 0.01  # between two looks for proposals that are past their deadlines
+_DEADLINE_PAUSE_S: Final = 0.01  # minimum time between two scans for expired proposals
 
 
 class _Proposal(msgspec.Struct, eq=False):
-    """A command that waits for its result. ``future`` gets the result; ``since_s``: when it came, and ``ends_s``: its
-    deadline, both by the clock of the event loop; ``proposed``: the command is in the log."""
+    """A command that awaits its result. ``since_s`` is its arrival time and ``ends_s`` its deadline, both on the event
+    loop's clock. ``proposed`` is True once the command is in the log."""
 
     command: bytes
     future: asyncio.Future[Any]
@@ -37,21 +35,20 @@ class _Proposal(msgspec.Struct, eq=False):
 
 
 class Proposals:
-    """The proposals of this node. ``append(data)`` appends an entry to the log and returns its (index, term); it
-    returns None if this node does not lead."""
+    """This node's unresolved proposals. ``append(data)`` appends a log entry and returns its (index, term), or None if
+    this node is not the leader."""
 
     def __init__(self, append: Callable[[bytes], tuple[int, int] | None]) -> None:
         self._append = append
         self._waiting: deque[_Proposal] = deque()  # not in the log yet
-        self._waiting_bytes = 0  # the sum of their commands' sizes
-        # index → (term, proposals of that entry). An index has several entries if this node led, lost the leadership
-        # and led again: only when the index is applied is it known which of them is in the log.
+        self._waiting_bytes = 0  # total size of their commands
+        # index → [(term, proposals of that entry)]. An index has several entries if this node lost the leadership and
+        # regained it. Which of them is in the log is known only when the index is applied.
         self._open: dict[int, list[tuple[int, list[_Proposal]]]] = {}
-        self._open_count = 0  # number of proposals in ``_open``
+        self._open_count = 0  # number of proposals in ``_in_log``
         self._backlog = Backlog()
         self._loop: asyncio.AbstractEventLoop | None = None  # set by the first proposal
-        # Wakes ``_end_late`` at the first deadline. Most writes are answered long before theirs, so a timer for each
-        # would cost them much.
+        # One timer for the earliest deadline: most writes finish long before theirs, and a timer each would be costly.
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_s = float("inf")
 
@@ -60,21 +57,21 @@ class Proposals:
 
     @property
     def has_waiting(self) -> bool:
-        """True if there are proposals that are not in the log yet."""
+        """Whether any proposal has not been appended to the log yet."""
         return bool(self._waiting)
 
     async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
-        """Propose a command, wait until it is applied, and return its result. ``wake`` is called once the command
-        waits; it must lead to a call of ``append_waiting``.
+        """Propose a command and return its result once it is applied. ``wake`` is called when the command is queued and
+        must trigger ``append_waiting``.
 
-        Raises Overloaded, NotLeader or Unavailable if the command was not applied, UnknownOutcome if that is not known.
+        Raises Overloaded, NotLeader or Unavailable if the command was not applied, or UnknownOutcome.
         """
         return await self.begin(command, wake, timeout_s=timeout_s)
 
     def begin(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> asyncio.Future[Any]:
-        """Do the same as ``submit``, for a caller without a task: return a future for the result. Raises Overloaded."""
+        """Like ``submit``, but return a future for the result, so that the caller needs no task. Raises Overloaded."""
         if (loop := self._loop) is None:
-            loop = self._loop = asyncio.get_running_loop()  # costs a system call, as Python asks for the process id
+            loop = self._loop = asyncio.get_running_loop()  # cached: each call costs a getpid system call
         now_s = loop.time()
         if (
             len(self._waiting) + self._open_count >= limits.PROPOSALS_WAITING_MAX
@@ -97,10 +94,9 @@ class Proposals:
     async def submit_alone(
         self, place: Callable[[], tuple[int, int] | None], wake: Callable[[], None], *, timeout_s: float
     ) -> None:
-        """Let ``place`` append an entry of its own to the log, and wait until that entry is applied. ``place`` returns
-        the same as ``append``.
+        """Append a separate entry with ``append``, which returns (index, term) or None, and wait until it is applied.
 
-        Raises the errors of ``place``, NotLeader, Unavailable (another leader's entry replaced it) or UnknownOutcome.
+        Raises the errors of ``append``, NotLeader, Unavailable (another leader replaced the entry) or UnknownOutcome.
         """
         placed = place()
         if placed is None:
@@ -115,8 +111,8 @@ class Proposals:
         await proposal.future
 
     def append_waiting(self, in_flight: int) -> None:
-        """Append waiting commands to the log, unless it is better to gather more. ``in_flight``: number of entries in
-        the log that are not applied here yet."""
+        """Append waiting commands to the log, unless a larger batch is worth waiting for. ``in_flight`` is the number
+        of log entries that this node has not applied yet."""
         while self._waiting and self._should_propose(in_flight):
             batch = self._next_batch()
             if not batch:
@@ -130,7 +126,6 @@ class Proposals:
             in_flight += 1
 
     def _note_proposed(self, batch: list[_Proposal], place: tuple[int, int]) -> None:
-        """Note that the batch is in the log; ``place``: (index, term)."""
         index, term = place
         for proposal in batch:
             proposal.proposed = True
@@ -138,15 +133,15 @@ class Proposals:
         self._open_count += len(batch)
 
     def _should_propose(self, in_flight: int) -> bool:
-        """Return True if the next entry should be made now. Each entry costs every member an fsync, messages and a
-        transaction, however few commands it has. So while others are in flight, the next one waits until as many
-        commands wait as are in the log unapplied, or enough for a full entry."""
+        """Return True if the next entry should be created now. Every entry costs each member an fsync, messages and a
+        transaction, however few commands it holds. While entries are in flight, the next one is therefore delayed until
+        it is full or as many commands are waiting as are in flight."""
         if not 0 < in_flight < limits.ENTRIES_IN_FLIGHT_MAX:
             return in_flight == 0
         return len(self._waiting) >= self._open_count or self._waiting_bytes >= limits.ENTRY_BYTES_MAX
 
     def _next_batch(self) -> list[_Proposal]:
-        """Take the proposals for one entry from those that wait; empty if all of them are past their deadlines."""
+        """Dequeue the proposals for one entry. The batch is empty if all waiting proposals have expired."""
         batch: list[_Proposal] = []
         size = 0
         while self._waiting and len(batch) < limits.BATCH_COMMANDS_MAX and size < limits.ENTRY_BYTES_MAX:
@@ -158,7 +153,7 @@ class Proposals:
         return batch
 
     def applied(self, index: int, term: int, results: Sequence[Any]) -> None:
-        """The entry at ``index`` was applied, and has ``term``: answer the proposals for that index."""
+        """Resolve the proposals at ``index``, where an entry of ``term`` was applied."""
         for proposed_term, batch in self._open.pop(index, ()):
             self._open_count -= len(batch)
             if proposed_term != term:
@@ -175,23 +170,21 @@ class Proposals:
                     proposal.future.set_result(result)
 
     def refuse_waiting(self) -> None:
-        """Fail the proposals that are not in the log with NotLeader, so that their callers can send them to the
-        leader."""
+        """Fail the proposals that are not in the log with NotLeader, so that callers can forward them to the leader."""
         batch = list(self._waiting)
         self._waiting.clear()
         self._waiting_bytes = 0
         _fail(batch, NotLeader, "this node is not the leader", "not_applied")
 
     def close(self) -> None:
-        """Fail all proposals, as the node stops."""
+        """Fail all proposals because the node is stopping."""
         self.refuse_waiting()
         self.give_up("the node stopped")
         if self._timer is not None:
             self._timer.cancel()
 
     def give_up(self, why: str) -> None:
-        """Fail the proposals that are in the log with UnknownOutcome: this node will not learn soon if they are
-        committed."""
+        """Fail the proposals in the log with UnknownOutcome, because this node will not learn their outcome soon."""
         for entries in self._open.values():
             for _, batch in entries:
                 _fail(batch, UnknownOutcome, f"{why} before the outcome of the write was known", "unknown")
@@ -207,7 +200,7 @@ class Proposals:
         self._timer = asyncio.get_running_loop().call_at(due_s, self._end_late)
 
     def _end_late(self) -> None:
-        """Fail the proposals that are past their deadlines, and wait for the next deadline."""
+        """Fail the proposals that are past their deadlines, and set the timer for the next deadline."""
         now_s, next_s = max(asyncio.get_running_loop().time(), self._timer_due_s), float("inf")
         self._timer, self._timer_due_s = None, next_s
         in_log = (proposal for entries in self._open.values() for _, batch in entries for proposal in batch)

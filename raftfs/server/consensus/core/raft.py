@@ -1,16 +1,15 @@
-"""One Raft member, sans-IO: ``step`` processes a message, ``tick`` does what is due, ``propose`` appends an entry.
+"""One Raft member, sans-IO: ``step`` processes a message, ``tick`` runs due work, ``propose`` appends an entry.
 
-PySyncObj (``engine.py``) counts votes, matches logs and commits entries. It breaks some rules of Raft, so it never
-talks to other members itself: this module checks and corrects every message to and from it. The rules that are enforced
-here, with the numbers of docs/design/consensus.md:
+PySyncObj (``engine``) counts votes, matches logs and commits entries. It violates several rules of Raft, so this module
+checks and corrects every message to and from it. The rules enforced here, numbered as in docs/design/consensus.md:
 
 1. no entry is acknowledged or counted before it is durable here: ``_acknowledge``, ``_count_ack``, ``release_acks``
-2. entries are removed only where they conflict, never at or below the commit index: ``_skip_known``
-3. acknowledgements carry term, sequence and the verified index: ``_acknowledge``, ``_receive_ack``
-4. the commit index moves only over entries verified against this leader: ``_verified_commit``
-5. a live leader is not deposed, and a member with an older term is told so at once: ``step``, ``elections.py``
-8. bytes in flight are bounded, no entry is sent twice on one connection: ``_replicate``, ``progress.py``
-9. entries that no leader can have written are refused: ``entries.check_entries``
+2. entries are removed only where they conflict, never at or below the commit index: ``_skip_known_entries``
+3. acknowledgements carry term, sequence number and verified index: ``_acknowledge``, ``_receive_ack``
+4. the commit index advances only over entries verified against this leader: ``_verified_commit``
+5. a live leader is not deposed, and a member with a stale term is notified immediately: ``step``, ``elections``
+8. bytes in flight are bounded, and no entry is sent twice on one connection: ``_replicate``, ``progress``
+9. entries that no leader can have written are rejected: ``entries.check_entries``
 """
 
 from __future__ import annotations
@@ -41,38 +40,37 @@ from raftfs.settings import RaftTimes
 
 log = logging.getLogger(__name__)
 
-_SNAPSHOT_TOLD_AGAIN_S: Final = 1.0  # a follower that needs a snapshot is told so at most this often
-_COMMIT_TOLD_AFTER_S: Final = 0.01  # a commit index waits this long for entries to travel with
+_SNAPSHOT_TOLD_AGAIN_S: Final = 1.0  # minimum time between SnapshotRequired messages to a follower
+_COMMIT_TOLD_AFTER_S: Final = 0.01  # how long a new commit index waits for entries to be sent with
 
 
 class SafetyViolation(Exception):
-    """A state that Raft rules out. Going on could lose acknowledged writes, so the node stops."""
+    """A state that Raft rules out. The node stops, because continuing could lose acknowledged writes."""
 
 
 class Hooks(msgspec.Struct, frozen=True):
-    """The functions by which ``Raft`` informs and asks the other parts of its member."""
+    """Callbacks through which ``Raft`` notifies and queries the rest of the member."""
 
     new_configuration: Callable[[int, Configuration], None] = lambda _index, _configuration: None
-    """gets each new ``configuration_index`` and ``configuration``"""
+    """called with each new ``configuration_index`` and ``configuration``"""
     snapshot_required: Callable[[str], None] = lambda _leader: None
-    """gets the leader if this member needs a state snapshot from it"""
+    """called with the leader's id when this member needs a state snapshot"""
     commit_index_heard: Callable[[int, int], None] = lambda _term, _commit_index: None
-    """gets the term and the commit index in each append from the leader"""
+    """called with the term and commit index of each append from the leader"""
     known_voters: Callable[[], frozenset[str]] = frozenset
-    """returns the other voters that this member has heard of, also from other members: its own log may lack the newest
+    """returns the other known voters, including those reported by peers: the local log may lack the newest
     configuration"""
     entry_budget_bytes: Callable[[str], int] = lambda _peer: APPEND_MESSAGE_BYTES_MAX
-    """returns how many more bytes of entries the link to a peer can deliver soon"""
+    """returns how many more bytes of entries the connection to a peer can deliver soon"""
 
 
 class Raft:
-    """A member's part of the Raft protocol. Not thread-safe; ``tick`` is to be called after events and at ``due_s``.
+    """One member's side of the Raft protocol. Not thread-safe. Call ``tick`` after events and at ``next_deadline_s``.
 
-    ``base`` is the configuration in the state, or that of the bootstrap, and ``base_index`` its index in the log (0:
-    bootstrap); a newer one in the log replaces it. With ``bound_only``, learners get the log only once their UUID is
-    known. ``emit(peer, message)`` sends a message, or drops it if there is no connection; it never blocks. ``mark``:
-    says if this member rejoins. ``positions``: what the members are known to have stored. ``elections``, ``rejoin``,
-    ``reads`` and ``rollback``: replaced in tests of the rules.
+    ``base`` is the configuration in the state machine, from log index ``base_index`` (0 for the bootstrap
+    configuration); a newer one in the log replaces it. With ``require_uuids``, learners receive the log only once their
+    UUID is known. ``emit``: see ``RaftContext``. ``mark`` holds the rejoin stage, and ``positions`` the members' known
+    log positions. Tests of the rules replace ``elections``, ``rejoin``, ``reads`` and ``rollback``.
     """
 
     def __init__(
@@ -100,19 +98,19 @@ class Raft:
         self.journal, self._emit, self._clock = journal, emit, clock
         self._heartbeat_s = times.heartbeat_ms / 1000
         self._base, self._base_index, self._bound_only = base, base_index, bound_only
-        # The newest configuration, committed or not, and its index: majorities are counted by it.
+        # The newest configuration, committed or not, determines majorities.
         self.configuration, self.configuration_index = base, base_index
         self._known_entry: tuple[int, bytes] | None = None
         """the journal's newest configuration when ``update_configuration`` last ran"""
-        self._learners = frozenset[str]()  # those that get the log
+        self._learners = frozenset[str]()  # only those that receive the log
         self._connected: set[str] = set()  # connected peers, members or not
         self._progress: dict[str, Progress] = {}  # of the connected voters and learners
-        self._seq = 0  # number of the last append that this process sent, to any peer
+        self._seq = 0  # sequence number of the last append that this process sent to any peer
         self._pending_ack: tuple[str, int, int, int] | None = None
-        """(leader, term, seq, verified index) of an acknowledgement that waits until the entries are durable here"""
-        self._votes: tuple[int, set[str]] = (0, set())  # the term of this member's last election, and its voters
-        self._verified: tuple[int, int] = (0, 0)  # (term, index): this log equals that of the term's leader up to there
-        # Adopting: PySyncObj's vote is not to be sent. Transferring: the leader itself asked for the next election.
+        """(leader, term, seq, verified index) of an acknowledgement that is held until the entries are durable here"""
+        self._votes: tuple[int, set[str]] = (0, set())  # term of this member's last election, and who voted for it
+        self._verified: tuple[int, int] = (0, 0)  # (term, index up to which the log matches its leader's)
+        # Adopting a term: do not send PySyncObj's vote. Transferring: the leader requested the next election.
         self._adopting = self._transferring = False
         self.append_bytes_max, self.in_flight_bytes_max = APPEND_MESSAGE_BYTES_MAX, PEER_BYTES_IN_FLIGHT_MAX
         self.hooks = hooks
@@ -128,7 +126,7 @@ class Raft:
         )  # fmt: skip
         self.reads = reads(context._replace(emit=self._emit_read_message))
         self.disk = DiskWatch(context, journal)
-        self._handed_over_s = float("-inf")  # when this leader last asked another one to lead because of its disk
+        self._handed_over_s = float("-inf")  # when this leader last started a transfer because of its disk
         self._apply_configuration()
         self.update_configuration()
 
@@ -148,7 +146,7 @@ class Raft:
         """Process a message from another member; the order of the cases matters. Raises ProtocolViolation (close the
         connection) or SafetyViolation (stop this node)."""
         state = self.state
-        if isinstance(message, m.READS):  # they change neither term nor log, and do not show that a leader is alive
+        if isinstance(message, m.READS):  # they change neither term nor log, and prove no live leader
             return self.reads.step(peer, message)
         self.elections.heard(peer)
         if isinstance(message, m.Append) and message.positions:
@@ -160,7 +158,7 @@ class Raft:
                 self.rejoin.receive_question(peer, message)
             case m.RejoinAnswer():
                 self.rejoin.receive_answer(peer, message)
-            case m.PreVote():  # its term is one that has not begun, so the cases below do not apply
+            case m.PreVote():  # its term has not started yet, so the cases below do not apply
                 self.elections.receive_pre_vote(peer, message)
             case m.PreVoteGrant():
                 self.elections.receive_grant(peer, message)
@@ -190,8 +188,7 @@ class Raft:
         return self.update_configuration()
 
     def tick(self, applied_index: int) -> None:
-        """Do what is due by now: elections, heartbeats, repeated questions. ``applied_index``: the last entry that the
-        state has applied."""
+        """Run due elections, heartbeats and retries. ``applied_index`` is the state machine's last applied entry."""
         self._check_disk()
         if self.state.takes_part:
             self.elections.tick()
@@ -205,8 +202,7 @@ class Raft:
         self.reads.tick()
 
     def alive(self, peer: str) -> None:
-        """``peer`` runs, and messages between it and this member are moving over a slow link. That is as good as the
-        heartbeat or the acknowledgement that waits behind them."""
+        """Count traffic with ``peer`` on a slow network as the heartbeat or acknowledgement queued behind it."""
         if self.state.is_leader:
             if (progress := self._progress.get(peer)) is not None and progress.counts:
                 self._engine.heard(peer)
@@ -214,21 +210,20 @@ class Raft:
             self.elections.heard_leader(peer, self.state.term)
 
     def slept(self, seconds: float) -> None:
-        """This process got no processor for a while. That the others were not heard then does not mean that they were
-        silent."""
+        """Exclude ``seconds``, during which this process got no CPU time, from the time that peers have been silent."""
         if seconds >= LATE_S_MIN:
             self.state.leader_heard_s = min(self.state.leader_heard_s + seconds, self._clock())
             self._engine.slept(seconds)
 
     @property
     def due_s(self) -> float:
-        """The time at which ``tick`` must be called on a node that does not lead, even if no message comes."""
+        """The time at which a non-leader must call ``tick`` even if no message arrives."""
         due_s = min(self.rejoin.due_s, self.reads.due_s)
         return min(due_s, self.elections.due_s) if self.state.takes_part else due_s
 
     def propose(self, data: bytes) -> tuple[int, int] | None:
-        """Append an entry with a batch of commands, and send it. Return its index and term, or None if this node does
-        not lead. The entry may still be lost to that of another leader."""
+        """Append and send an entry with a batch of commands. Return its (index, term), or None if this node is not the
+        leader. Another leader may still replace the entry."""
         if not self.state.is_leader:
             return None
         index = self._engine.append(bytes([COMMANDS]) + data)
@@ -239,63 +234,60 @@ class Raft:
 
     @property
     def is_voter(self) -> bool:
-        """True if this node is a voter by the newest configuration in its log."""
+        """Whether this node is a voter in the newest configuration in its log."""
         return self.state.me in self.configuration.voters
 
     @property
     def safe_index(self) -> int:
-        """The last entry that may be applied: it is committed, and durable here, so that the state never has an entry
-        that the log loses in a crash."""
+        """The last index that may be applied: committed, and durable here, so that the state machine never contains an
+        entry that the log loses in a crash."""
         return min(self.state.commit_index, self.journal.durable_index)
 
     @property
     def verified_index(self) -> int:
-        """The index up to which this log is durable and equals that of the present term's leader; 0 if that is not
-        known."""
+        """The index up to which this log is durable and matches the current leader's; 0 if unknown."""
         term, index = self._verified
         return min(index, self.journal.durable_index) if term == self.state.term else 0
 
     def match_index(self, peer: str) -> int | None:
-        """On the leader, the index up to which ``peer``'s durable log is known to equal this one; None if ``peer`` is
-        not connected."""
+        """As leader, return how far the durable log of ``peer`` matches this log, or None if it is disconnected."""
         progress = self._progress.get(peer)
         return None if progress is None or progress.term != self.state.term else progress.match_index
 
     def counted_index(self, peer: str) -> int:
-        """As ``match_index``, but 0 if ``peer`` is not connected or does not count for majorities as it rejoins."""
+        """Like ``match_index``, but return 0 if ``peer`` is disconnected or excluded from majorities by a rejoin."""
         progress = self._progress.get(peer)
         return self.match_index(peer) or 0 if progress is not None and progress.counts else 0
 
     # --- members and connections ---------------------------------------------------------------------------------
 
     def connected(self, peer: str) -> None:
-        """Messages can be sent to ``peer`` from now on."""
         self._connected.add(peer)
         self._begin_replication(peer)
 
     def disconnected(self, peer: str) -> None:
-        """Messages can no longer be sent to ``peer``; those on their way may be lost."""
+        """Stop sending to ``peer``. Messages in flight may be lost."""
         self._connected.discard(peer)
         self._end_replication(peer)
 
     def change(self, new: Configuration) -> tuple[int, int] | None:
-        """Append an entry with the next configuration, as ``propose`` does for commands. Majorities are counted by it
-        at once, before it is committed. Raises ValueError with the reason if it may not follow the present one now."""
+        """Append a configuration entry, as ``propose`` does for commands. It determines majorities immediately, before
+        it is committed. Raises ValueError if the change is not allowed now."""
         if not self.state.is_leader:
             return None
         self.check_change(new)
         index = self._engine.append(encode_configuration(new))
-        # A member that is removed must not get this entry. It would no longer stand for election, and with its longer
-        # log refuse its vote to others, which is needed until the change is committed.
+        # A removed member must not receive this entry. It would stop campaigning, and with its longer log would deny
+        # other candidates its vote, which is needed until the change is committed.
         self.update_configuration()
         self._replicate_all()
         return index, self.state.term
 
     def check_change(self, new: Configuration) -> None:
-        """Raises ValueError if this leader may not propose ``new`` now.
+        """Raise ValueError if this leader may not propose ``new`` now.
 
-        An entry of this term must be committed first; otherwise two leaders could change one configuration into two
-        with disjoint majorities (Ongaro, raft-dev, July 2015). The last change must be committed, too.
+        The previous change and an entry of this term must be committed first. Otherwise two leaders could change one
+        configuration into two with disjoint majorities (Ongaro, raft-dev, July 2015).
         """
         check_step(self.configuration, new)
         if not self.state.leads_with_committed_term:
@@ -306,8 +298,7 @@ class Raft:
             raise ValueError("the leader cannot remove itself; transfer the leadership to another member first")
 
     def update_configuration(self) -> None:
-        """Switch to the newest configuration in the log, or to ``base`` if the log has none after it. To be called
-        after each change of the log."""
+        """Switch to the newest configuration in the log, or else to ``base``. Call after each change of the log."""
         newest = self.journal.configuration
         if newest is self._known_entry:
             return
@@ -329,8 +320,8 @@ class Raft:
         self.rollback.follow(self.configuration, bound_only=self._bound_only)
 
     def _change_peers(self, voters: frozenset[str], learners: frozenset[str]) -> None:
-        """Set the voters and learners to replicate to. The progress of a member that becomes or ceases to be one of
-        them begins anew: what a learner has acknowledged does not count for it as a voter."""
+        """Set the voters and learners to replicate to. A member whose role changes starts with fresh progress: its
+        acknowledgements as a learner do not count for it as a voter."""
         moved = (voters ^ self.state.peers) | (learners ^ self._learners)
         for peer in moved:
             self._end_replication(peer)
@@ -340,12 +331,10 @@ class Raft:
             self._begin_replication(peer)
 
     def _begin_replication(self, peer: str) -> None:
-        """Begin replication to ``peer``, if it is a member that gets the log."""
         if peer in self.state.peers or peer in self._learners:
             self._progress[peer] = Progress(self.state.term, self.state.last_index, self.in_flight_bytes_max)
 
     def _end_replication(self, peer: str) -> None:
-        """End replication to and from ``peer``."""
         self._note_position(peer)
         self.rollback.disconnected(peer)
         self._progress.pop(peer, None)
@@ -353,61 +342,59 @@ class Raft:
             self._pending_ack = None
 
     def _note_position(self, peer: str) -> None:
-        """As leader, record how much ``peer`` has acknowledged."""
+        """As leader, record the log position that ``peer`` has acknowledged."""
         if self.state.is_leader:
             self.rollback.note_match(peer, self.match_index(peer) or 0)
 
     # --- elections and leadership --------------------------------------------------------------------------------
 
     def begin_election(self) -> None:
-        """Begin an election at the next tick, unless there are other voters and none is connected."""
+        """Start an election at the next tick, unless there are other voters and none is connected."""
         if self._progress or not self.state.peers:
             self._engine.begin_election()
 
     def _step_down(self, peer: str, term: int) -> None:
-        """Adopt a newer term that ``peer`` has told. PySyncObj gets a vote request that it cannot grant, as that is its
-        only message that changes nothing else."""
+        """Adopt a newer term reported by ``peer``. PySyncObj is sent a vote request that it cannot grant, because no
+        other message changes only its term."""
         self._engine.deliver(peer, type="request_vote", term=term, last_log_index=-1, last_log_term=-1)
 
     def adopt_term(self, term: int) -> None:
-        """Make ``term`` the current one and give this node's vote in it to itself, so that no other member can get it.
-        PySyncObj gets a vote request from this node with the longest possible log, which it grants unless it has voted
-        in that term already."""
+        """Enter ``term`` and vote for this node, so that no other member can get the vote. PySyncObj is sent a vote
+        request from this node with the longest possible log, which it grants unless it has voted in that term."""
         self._adopting = True
         me, longest = self.state.me, 2**63
         self._engine.deliver(me, type="request_vote", term=term, last_log_index=longest, last_log_term=longest)
         self._adopting = False
 
     def _receive_vote(self, peer: str, message: m.VoteGrant) -> None:
-        """Pass a vote on to PySyncObj, but only one for each member and term: PySyncObj counts every message."""
+        """Forward at most one vote per member and term to PySyncObj, which would count duplicates."""
         term, voters = self._votes
         if message.term == term and peer in self.state.peers and peer not in voters:
             voters.add(peer)
             self.rollback.note_vote(peer)
             self._engine.deliver(peer, type="response_vote", term=term)
-            self._replicate_all()  # if that was enough
+            self._replicate_all()  # in case this vote won the election
 
     def successors(self, index: int) -> list[str]:
-        """On the leader, the voters that could take over: their logs are durable up to ``index``. The one with the
-        longest log comes first; of equal logs, the member heard last, as another may be frozen."""
+        """As leader, return the voters whose logs are durable up to ``index``, longest log first. Ties go to the member
+        that was heard from most recently, because the others may be frozen."""
         able = [peer for peer in sorted(self.state.peers) if self.counted_index(peer) >= index]
         heard_s = self.elections.heard_s
         return sorted(able, key=lambda peer: (self.counted_index(peer), heard_s.get(peer, 0.0)), reverse=True)
 
     def hand_over(self, to: str) -> None:
-        """As leader, ask the voter ``to`` to stand for election at once."""
+        """As leader, tell the voter ``to`` to start an election immediately."""
         self._emit(to, m.TimeoutNow(self.state.term))
 
     def _check_disk(self) -> None:
-        """Do not stand for election while this node's disk is full or hangs, and as leader ask another voter to take
-        over."""
+        """While this node's disk is full or stalled, do not campaign, and as leader transfer the leadership."""
         state = self.state
         self.disk.tick(self._durable_on_others() if state.is_leader else 0)
         self.elections.stands = self.elections.votes and self.is_voter and self.disk.may_lead and self.rejoin.may_stand
         due = self._clock() - self._handed_over_s >= self.disk.patience_s
         if state.is_leader and state.peers and due and (self.disk.full or self.disk.should_yield):
             self._handed_over_s = self._clock()
-            # Entries that wait for a disk that hangs may be on no other member, so the successor need not have them.
+            # Entries that wait for a stalled disk may exist on no other member, so the successor need not have them.
             if able := self.successors(state.commit_index if self.disk.should_yield else state.last_index):
                 log.warning(
                     "this node's disk is full, or slower than those of the other members: transferring the "
@@ -417,22 +404,22 @@ class Raft:
                 self.hand_over(able[0])
 
     def _durable_on_others(self) -> int:
-        """The index up to which a majority without this node holds the log durably; 0 if there is no such majority."""
+        """Return the index up to which the log is durable on a majority that excludes this node; 0 if there is none."""
         matches = sorted(map(self.counted_index, self.state.peers), reverse=True)
         return matches[self.state.majority - 1] if self.state.majority <= len(matches) else 0
 
     # --- PySyncObj's messages ------------------------------------------------------------------------------------
 
     def _send(self, peer: str, message: dict[str, Any]) -> None:
-        """Send PySyncObj's requests for votes and its votes; all its other messages are dropped, as this class sends
-        them itself. PySyncObj is still in the middle of a call, so ``state`` is out of date."""
+        """Send PySyncObj's vote requests and votes. Drop its other messages, which this class generates itself.
+        PySyncObj is in the middle of a call here, so ``state`` is out of date."""
         kind = message["type"]
         if kind == "request_vote":
             self._votes = (message["term"], set())
             last = message["last_log_index"], message["last_log_term"]
             self._emit(peer, m.VoteRequest(message["term"], *last, self._transferring))
         elif kind == "response_vote" and not self._adopting:
-            # PySyncObj wrote term and vote through the journal, which fsyncs them, before it came here.
+            # PySyncObj has already written term and vote through the journal, which fsyncs them.
             self._emit(peer, m.VoteGrant(message["term"]))
             self.elections.voted()
 
@@ -444,15 +431,14 @@ class Raft:
                 self._replicate(peer, progress, tell_after_s)
 
     def _replicate(self, peer: str, progress: Progress, tell_after_s: float = float("inf")) -> None:
-        """Send a follower the entries that it lacks, as far as there is room in flight. Send an append without entries
-        if a heartbeat is due, or if the commit index has risen and nothing was sent for ``tell_after_s``."""
+        """Send a follower the entries that it lacks, within the in-flight limits. Send an empty append if a heartbeat
+        is due, or if the commit index has advanced and nothing was sent for ``commit_wait_s``."""
         state, first = self.state, self.journal.first_index
         if progress.term != state.term:
             progress.enter_term(state.term, state.last_index - 1)  # the first new entry is the no-op of this term
         if progress.sent_index < first:
-            progress.become_probe(first)  # the log was cut while the follower was silent
-        # PySyncObj commits the entries of an only voter at once, even before they are durable. Its learners must not
-        # apply them before that (rule 1).
+            progress.become_probe(first)  # the log was compacted while the follower was silent
+        # PySyncObj commits a sole voter's entries before they are durable. Learners must not apply them yet (rule 1).
         commit = self._cap_at_durable(state.commit_index)
         while progress.has_room and progress.sent_index < state.last_index:
             prev, size_max = progress.sent_index, min(self.append_bytes_max, self.hooks.entry_budget_bytes(peer))
@@ -472,8 +458,7 @@ class Raft:
         self._emit(peer, m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken, None, known))
 
     def _take_entries(self, progress: Progress, size_max: int) -> list[m.WireEntry]:
-        """Return the next entries for one message, and count them as sent. They are few, as reading them from disk
-        blocks the event loop."""
+        """Return a few entries for the next message (disk reads block the loop), and count them as sent."""
         taken, size, first = list[m.WireEntry](), 0, progress.sent_index + 1
         for index in range(first, min(self.state.last_index + 1, first + PEER_ENTRIES_PART_MAX)):
             if not progress.has_room or size >= size_max:
@@ -485,8 +470,8 @@ class Raft:
         return taken
 
     def _emit_read_message(self, peer: str, message: m.Message) -> None:
-        """Send a message of the ReadIndex protocol. Before an answer with a read index, tell the follower the commit
-        index, as it can apply that entry only once it knows that it is committed."""
+        """Send a ReadIndex message. Precede a response with the commit index, because the follower cannot apply the
+        entry at the read index until it knows that the entry is committed."""
         if isinstance(message, m.ReadIndexAnswer) and self.state.is_leader and peer in self._progress:
             self._replicate(peer, self._progress[peer], tell_after_s=0.0)
         self._emit(peer, message)
@@ -501,7 +486,7 @@ class Raft:
         self.hooks.commit_index_heard(message.term, message.commit_index)
         prev, entries = message.prev_index, message.entries
         if prev < (first := self.journal.first_index):
-            # All entries up to our first one are applied, so they equal every leader's, and are skipped.
+            # All entries up to our first one are applied, so they match every leader's and can be skipped.
             prev, entries = first, entries[first - prev :]
         elif not self._matches(prev, message.prev_term):
             self._refuse_append(peer, message)
@@ -512,13 +497,12 @@ class Raft:
         self._acknowledge(peer, message, verified)
 
     def _check_entries(self, message: m.Append) -> None:
-        """Rule 9: refuse entries that no leader can have written. A method of its own, so that a test can leave the
-        rule out."""
+        """Rule 9: reject entries that no leader can have written. A separate method, so that tests can disable it."""
         check_entries(message)
 
     def _matches(self, index: int, term: int) -> bool:
-        """Return True if this log has the leader's entry at ``index``. Raises SafetyViolation if a committed entry
-        differs, as every leader has all committed entries (leader completeness)."""
+        """Return True if this log has an entry of ``term`` at ``index``. Raises SafetyViolation if a committed entry
+        differs, because every leader has all committed entries (leader completeness)."""
         if index > self.journal.last_index:
             return False
         if self.journal.term(index) == term:
@@ -531,19 +515,18 @@ class Raft:
         return False
 
     def _refuse_append(self, peer: str, message: m.Append) -> None:
-        """Answer an append that does not fit this log with a hint where the two logs may still be equal."""
+        """Reject an append that does not match this log, with a hint of where the two logs may still match."""
         last = self.journal.last_index
         if message.prev_index > last:
             hint = last
         else:
-            # All entries of that term may differ: skip them at once instead of one in each round trip.
+            # All entries of that term may differ: skip them together instead of one per round trip.
             hint = max(self.journal.first_index_of_term(message.prev_index) - 1, self.state.commit_index)
         self._follow_leader(peer, message, 0, [])
         self._emit_ack(peer, message.term, message.seq, max(1, hint), reset=True)
 
     def _skip_known(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
-        """Rule 2: leave out the entries that this log has already. The first that remains conflicts with one of this
-        log or follows its end."""
+        """Rule 2: skip the entries that this log already has, up to the first that conflicts or is new."""
         kept = 0
         for entry in entries:
             if not self._matches(prev + kept + 1, entry.term):
@@ -552,9 +535,8 @@ class Raft:
         return prev + kept, entries[kept:]
 
     def _follow_leader(self, peer: str, append: m.Append, verified: int, entries: list[m.WireEntry]) -> None:
-        """Let PySyncObj adopt the leader and its commit index, and write the new ``entries``, the last of which has the
-        index ``verified``. Without entries, the message names the end of this log: PySyncObj deletes every entry after
-        the one that an append names."""
+        """Let PySyncObj adopt the leader and its commit index and write ``entries``, which end at index ``verified``.
+        An empty append must name the end of this log, because PySyncObj deletes every entry after the one named."""
         prev = verified - len(entries) if entries else self.journal.last_index
         self._engine.deliver(
             peer,
@@ -567,7 +549,7 @@ class Raft:
         )
 
     def _verified_commit(self, append: m.Append, verified: int) -> int:
-        """Rule 4: the leader's commit index, but no further than this log is verified."""
+        """Rule 4: return the leader's commit index, capped at the index up to which this log is verified."""
         return min(append.commit_index, verified)
 
     def _acknowledge(self, peer: str, append: m.Append, verified: int) -> None:
@@ -580,7 +562,7 @@ class Raft:
         if durable < verified:
             self._pending_ack = peer, append.term, append.seq, verified
             if append.entries:
-                return  # they are being written: ``release_acks`` will acknowledge all of them
+                return  # they are being written, and ``release_acks`` will acknowledge them all
         self._emit_ack(peer, append.term, append.seq, durable)
 
     def _emit_ack(self, peer: str, term: int, seq: int, index: int, *, reset: bool = False) -> None:
@@ -592,7 +574,7 @@ class Raft:
     # --- the leader's side: acknowledgements ---------------------------------------------------------------------
 
     def _receive_ack(self, peer: str, message: m.AppendAck) -> None:
-        """Rule 3: accept an acknowledgement only of this term, and never beyond the end of this leader's log."""
+        """Rule 3: accept only acknowledgements of this term that do not exceed the end of this leader's log."""
         progress = self._progress.get(peer)
         if progress is None or not self.state.is_leader or progress.term != message.term:
             return
@@ -604,23 +586,23 @@ class Raft:
         else:
             progress.acknowledged(message.match_index)
         if message.counts:
-            # Of a member that rejoins PySyncObj hears nothing, so that it counts neither for commits nor for a quorum.
+            # A rejoining member's acknowledgements are hidden from PySyncObj: they count for neither commit nor quorum.
             self._count_ack(peer, progress)
         if self.state.is_leader:
             self._replicate(peer, progress)
 
     def _receive_reset(self, peer: str, progress: Progress, message: m.AppendAck) -> None:
-        """An append did not fit the peer's log: go back to where it may fit, or tell the peer to fetch a snapshot."""
+        """Handle a rejected append: back up to where the logs may match, or tell the peer to fetch a state snapshot."""
         if message.seq < progress.reset_floor:
             return
         first = self.journal.first_index
-        # A hint skips all entries of a term, and so may lie before entries that are verified already.
+        # A hint skips all entries of a term, so it may precede entries that are already verified.
         hint = max(message.match_index, progress.match_index)
         if hint >= first:
             progress.become_replicate(hint)
         elif message.seq != progress.first_seq:
             progress.become_probe(first)
-            progress.sent_at_s = float("-inf")  # ask at once
+            progress.sent_at_s = float("-inf")  # probe immediately
         else:
             # The peer lacks our first entry, which is committed, so none of its entries from there on is committed.
             progress.become_snapshot(first)
@@ -631,18 +613,17 @@ class Raft:
         progress.reset_floor = self._seq + 1
 
     def _count_ack(self, peer: str, progress: Progress) -> None:
-        """Rule 1: tell PySyncObj of a follower's copies only up to the entries that are durable here, as it counts this
-        node's own copies at once."""
+        """Rule 1: report a follower's progress to PySyncObj only up to this node's durable index, because PySyncObj
+        counts the leader's own entries immediately."""
         if peer in self.state.peers:
             durable = self._cap_at_durable(progress.match_index)
             progress.waits_for_leader = durable < progress.match_index
             self._engine.deliver(peer, type="next_node_idx", next_node_idx=durable + 1, reset=False, success=True)
             if durable > self.state.commit_index:
-                self._engine.tick()  # more may be committed
+                self._engine.tick()  # the commit index may advance
 
     def release_acks(self) -> None:
-        """Send and count the acknowledgements that waited for this node's disk. To be called when the journal's
-        ``durable_index`` has risen."""
+        """Send and count the acknowledgements that waited for the disk. Call when ``durable_index`` advances."""
         state = self.state
         if self._pending_ack is not None:
             leader, term, seq, verified = self._pending_ack

@@ -1,9 +1,8 @@
-"""ReadIndex, the protocol that makes reads linearizable (Raft dissertation, section 6.4).
+"""ReadIndex, the protocol that makes reads linearizable (Raft dissertation, section 6.4). Sans-IO.
 
-The leader notes its commit index, once an entry of its term is committed, and a majority confirms that there is no
-newer leader. A read that waits until that index is applied sees every change that was acknowledged before it began. A
-follower asks the leader for the index and waits for its own state. All reads that wait when a round begins share it; a
-read never joins a round that began before it came. Sans-IO: driven by ``tick`` and ``receive_*``.
+Once an entry of its term is committed, the leader records its commit index and has a majority confirm that there is no
+newer leader. A read that waits until this index is applied sees every change acknowledged before the read started. A
+follower requests the index from the leader. Waiting reads share a round, but never one that started before them.
 """
 
 from __future__ import annotations
@@ -16,11 +15,11 @@ from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.raft_state import Context
 
 Callback = Callable[[int | None], None]
-"""Gets the read index, or None if there is no leader that can say."""
+"""Receives the read index, or None if no leader could provide one."""
 
 
 class _Round(msgspec.Struct):
-    """On the leader: a commit index that waits until a majority has confirmed that there is no newer leader."""
+    """A commit index that the leader holds back until a majority has confirmed that there is no newer leader."""
 
     number: int
     term: int
@@ -31,7 +30,7 @@ class _Round(msgspec.Struct):
 
 
 class _Question(msgspec.Struct):
-    """On a follower: a request for a read index that the leader has not answered yet."""
+    """A follower's request for a read index that awaits the leader's response."""
 
     number: int
     leader: str
@@ -40,28 +39,26 @@ class _Question(msgspec.Struct):
 
 
 class ReadIndex:
-    """Both sides of the protocol. At most one round and one question are open at a time."""
+    """The leader's and the follower's side of ReadIndex. At most one round and one request are pending at a time."""
 
     def __init__(self, context: Context) -> None:
         self._state, _, self._emit, self._clock, _, _ = context
         self._patience_s = context.patience_s
-        # Numbers rise across restarts, so that a late answer to an earlier process is not taken for a present one.
+        # Numbers increase across restarts, so a late response to an earlier process never matches a current request.
         self._number = int(self._clock() * 1e9)
-        self._waiting: list[Callback] = []  # reads that came after the open round or question began
-        self._round: _Round | None = None  # only while this node leads
-        self._question: _Question | None = None  # only while it follows
+        self._waiting: list[Callback] = []  # reads that arrived after the pending round or request
+        self._round: _Round | None = None  # only on the leader
+        self._question: _Question | None = None  # only on a follower
 
     def __repr__(self) -> str:
         return f"<ReadIndex, {self._round or self._question}, {len(self._waiting)} reads after it>"
 
     def ask(self, callback: Callback) -> None:
-        """Ask for a read index, at least the present commit index, for ``callback``. The next ``tick`` sends the
-        messages for it."""
+        """Request a read index (at least the current commit index) for ``callback``, starting at the next ``tick``."""
         self._waiting.append(callback)
 
     def tick(self) -> None:
-        """Begin a round or a question if reads wait. End those that lost their leader, and repeat unanswered
-        ones."""
+        """Start a round or request for waiting reads. Fail it if its leader is gone; retry it if it is overdue."""
         self._end_or_repeat_round()
         self._end_or_repeat_question()
         if not self._waiting:
@@ -74,18 +71,18 @@ class ReadIndex:
 
     @property
     def due_s(self) -> float:
-        """The time at which ``tick`` must be called even if no answer comes."""
+        """The time at which ``tick`` must be called even if no response arrives."""
         asked = self._question if self._round is None else self._round
         return float("inf") if asked is None else asked.sent_at_s + self._patience_s
 
     def close(self) -> None:
-        """Call all callbacks that wait with None."""
+        """Complete all waiting callbacks with None."""
         for callbacks in (self._waiting, *(x.callbacks for x in (self._round, self._question) if x is not None)):
             _answer(callbacks, None)
         self._waiting, self._round, self._question = [], None, None
 
     def step(self, peer: str, message: m.Message) -> None:
-        """Process one of the four messages of the protocol."""
+        """Process one of the four ReadIndex messages."""
         match message:
             case m.Probe():
                 self.receive_probe(peer, message)
@@ -114,15 +111,15 @@ class ReadIndex:
             self._round = None
             _answer(current.callbacks, None)
         elif self._clock() - current.sent_at_s > self._patience_s:
-            # Probes may be lost with their connections. Answers to a repeated one prove the same.
+            # Probes can be lost with their connections. A response to a repeated probe is equally valid.
             current.sent_at_s = self._clock()
             for peer in self._state.peers - current.confirmed_by:
                 self._emit(peer, m.Probe(current.term, current.number))
-            self._finish_round()  # members that were removed since may have been the ones that were missing
+            self._finish_round()  # the missing confirmations may belong to members that have since been removed
 
     def receive_probe(self, peer: str, message: m.Probe) -> None:
-        """Confirm a leader's probe, unless this member knows of a newer term: then a majority may have elected another
-        leader. A member that rejoins does not answer, as it may have forgotten a newer term."""
+        """Confirm a leader's probe, unless this member knows a newer term, in which another leader may have been
+        elected. A rejoining member does not respond, because it may have forgotten a newer term."""
         if not self._state.takes_part:
             return
         if message.term >= self._state.term:
@@ -149,8 +146,7 @@ class ReadIndex:
         self.tick()
 
     def receive_request(self, peer: str, message: m.ReadIndexRequest) -> None:
-        """A follower asks for a read index: treat it like a read of this leader, or answer None if this node does not
-        lead."""
+        """Treat a follower's request like a local read, or respond with None if this node is not the leader."""
         if not self._state.is_leader:
             self._emit(peer, m.ReadIndexAnswer(self._state.term, message.number, None))
             return
@@ -174,7 +170,7 @@ class ReadIndex:
         if question is None or (self._state.leader_id == question.leader and question.sent_at_s >= late_s):
             return
         if self._state.leader_id == question.leader and self._state.leader_heard_s >= late_s:
-            # The leader is alive and may be far away. Under the same number, its answer to the first one still counts.
+            # The leader is alive but may be distant. Reuse the number, so that its first response still counts.
             question.sent_at_s = self._clock()
             self._emit(question.leader, m.ReadIndexRequest(self._state.term, question.number))
         else:

@@ -1,5 +1,4 @@
-"""Encoding and decoding of log entries. The first byte of an entry says what it holds: a batch of commands, a
-configuration of the members, or nothing (the no-op that begins a term)."""
+"""Encoding of log entries. The first byte gives the type: a command batch, a configuration, or a term's no-op."""
 
 from __future__ import annotations
 
@@ -15,18 +14,17 @@ from raftfs.server.consensus.log.membership import CONFIGURATION, decode_configu
 from raftfs.server.consensus.log.segments import DATA_BYTES_MAX
 
 NO_OP: Final = b"\x01"  # the entry that PySyncObj appends at the start of a term
-COMMANDS: Final = 0x10  # first byte of a batch of commands; a type that PySyncObj does not know and leaves alone
-_APPLY_ENTRIES_MAX: Final = 64  # at most so many entries, and about so many bytes, are applied in one transaction
+COMMANDS: Final = 0x10  # first byte of a command batch; PySyncObj does not know this type and ignores it
+_APPLY_ENTRIES_MAX: Final = 64  # per transaction; the byte limit below is approximate
 _APPLY_BYTES_MAX: Final = 4 * 1024 * 1024
 
 _COMMANDS: Final = bytes([COMMANDS])
 _batch_decoder = msgspec.msgpack.Decoder(list[bytes])
-_batch_checker = msgspec.msgpack.Decoder(list[memoryview])  # accepts the same, and copies nothing
+_batch_checker = msgspec.msgpack.Decoder(list[memoryview])  # validates the same format without copying
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """A committed entry: its commands in order (none for the no-op at the start of a term), or a configuration (as
-    ``membership.decode_configuration`` takes it)."""
+    """A decoded entry: its commands in order (none for a term's no-op), or an encoded configuration."""
 
     index: int
     term: int
@@ -35,7 +33,7 @@ class Entry(msgspec.Struct, frozen=True):
 
 
 def decode_entry(journal: Journal, index: int) -> Entry:
-    """Read and decode the entry at ``index``. Raises CorruptData if it is damaged on disk."""
+    """Read and decode the entry at ``index``. Raises CorruptData if it is corrupt on disk."""
     data = journal.data(index)
     if data[0] == CONFIGURATION:
         return Entry(index, journal.term(index), [], data)
@@ -43,8 +41,7 @@ def decode_entry(journal: Journal, index: int) -> Entry:
 
 
 def decode_entries(journal: Journal, first: int, last: int) -> list[Entry]:
-    """Return the entries from ``first`` to ``last``, or only the first of them if there are more than should be applied
-    at a time."""
+    """Return the entries from ``first`` to ``last``, or a prefix of them if they are too many for one transaction."""
     entries, size = list[Entry](), 0
     for index in range(first, min(last, first + _APPLY_ENTRIES_MAX - 1) + 1):
         entry = decode_entry(journal, index)
@@ -60,13 +57,13 @@ def encode_batch(commands: Sequence[bytes]) -> bytes:
 
 
 def decode_batch(data: bytes | memoryview) -> list[bytes]:
-    """Return the commands of a batch. Raises msgspec.MsgspecError if ``data`` is not one."""
+    """Return the commands of a batch. Raises msgspec.MsgspecError if ``data`` is not a batch."""
     return _batch_decoder.decode(data)
 
 
 def check_entries(message: m.Append) -> None:
-    """Check the entries of a received append: their terms must not fall nor exceed the leader's, and each must have a
-    type that raftfs writes. Raises ProtocolViolation."""
+    """Raise ProtocolViolation if the terms of an append's entries decrease or exceed the leader's term, or if an entry
+    has a type that raftfs does not write."""
     if message.prev_index < 1 or message.commit_index < 0:
         raise m.ProtocolViolation(
             f"invalid append request: previous index {message.prev_index}, commit index {message.commit_index}"

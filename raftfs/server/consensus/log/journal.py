@@ -1,15 +1,15 @@
-"""The durable log, with group commit. It has the interface that PySyncObj expects of its journal.
+"""The durable Raft log with group commit, behind PySyncObj's journal interface.
 
-``add`` keeps an entry in memory only. ``take`` returns all entries that wait to be written, ``write`` (in a worker
-thread) writes them and fsyncs once for all of them, and ``complete`` (back on the loop) raises ``durable_index``. This
-index alone says which entries are durable: none beyond it is acknowledged, counted or applied.
+``add`` buffers an entry in memory. ``take`` returns all buffered entries, ``write`` (in a worker thread) writes them
+with one fsync, and ``mark_durable`` (back on the loop) advances ``durable_index``. No entry beyond that index is
+acknowledged, counted or applied. Only ``write`` and ``delete_segments`` may run in other threads.
 
-Removing a conflicting suffix writes nothing: the next record has an index that is already in the log, and when the log
-is read, the later record counts. After a crash before that record is durable, the old suffix is back. That is harmless:
-the log was in that state before, and no entry of the new suffix was acknowledged.
+Truncating a conflicting suffix writes nothing: the next record repeats an index, and the later record wins on load. A
+crash before that record is durable restores the old suffix. This is harmless, because the log was in that state before
+and no entry of the new suffix was acknowledged.
 
-Memory: 4 bytes for each entry, and the newest entries themselves. Both together have a limit, of which at least a
-quarter is for the entries; older ones are read from disk. Only ``write`` and ``unlink`` may run in other threads.
+Memory holds a 4-byte offset per entry and a cache of the newest entries (the tail); older entries are read from disk.
+Offsets and tail share one limit, at least a quarter of which is reserved for the tail.
 """
 
 from __future__ import annotations
@@ -36,14 +36,14 @@ from raftfs.server.consensus.log.membership import CONFIGURATION
 from raftfs.server.consensus.log.term_file import TermFile
 
 BEGUN: Final = "begun"
-"""Name of the empty file that shows that the log once had a durable entry."""
+"""Name of the empty file that records that the log once had a durable entry."""
 
 _INDEX_ENTRY_BYTES: Final = 4  # memory for an entry's offset
-_TAIL_ENTRY_BYTES: Final = 56  # memory for an entry kept in the tail, in addition to its bytes
+_TAIL_ENTRY_BYTES: Final = 56  # memory for a cached entry in addition to its data
 
 
 class EntryData(msgspec.Struct, frozen=True):
-    """An entry's bytes for PySyncObj, which seldom looks at them: they are read only when it does."""
+    """An entry's bytes for PySyncObj, which rarely needs them. They are read only on access."""
 
     journal: Journal
     index: int
@@ -59,27 +59,26 @@ class EntryData(msgspec.Struct, frozen=True):
 
 
 PyEntry = tuple[EntryData, int, int]
-"""An entry in PySyncObj's form: (bytes, index, term)."""
+"""(data, index, term)"""
 
 
 class Flush(msgspec.Struct):
-    """One group commit: records that are written together."""
+    """Records that are written and fsynced together."""
 
     parts: list[tuple[int, int, list[bytes]]] = msgspec.field(default_factory=list)
-    """(number of the segment, offset in it, buffers to write there), in the order of the log"""
+    """(segment number, offset, buffers to write there), in log order"""
     last_index: int = 0
-    """the index up to which the log is durable once the parts are; lowered if entries are removed meanwhile"""
+    """the durable index once all parts are written; lowered if the log is truncated meanwhile"""
 
 
 class Journal:
-    """The log in ``directory``. Raises CorruptData (file and offset) if it is damaged, OSError if it cannot be read.
+    """The Raft log in ``directory``. Raises CorruptData with file and offset, or OSError if it cannot be read.
 
-    ``commit_floor``: the last index that the state machine has applied, which ``getRaftCommitIndex`` returns. The
-    commit index itself is not stored, as after a crash it could lie beyond the end of the log. With None, the log is
-    not compared with the state. ``read_only``: only read the segments, change nothing, and leave out term and vote.
+    ``commit_floor`` is the state machine's applied index, or None to skip checking the log against it. It stands in for
+    the commit index, which is not stored because after a crash it could point beyond the end of the log. ``read_only``
+    only reads the segments and ignores term and vote.
 
-    The empty file ``begun`` is written after the first durable entry. If it exists and the log has no entry, the log
-    was lost.
+    The empty file ``begun`` is created after the first durable entry. If it exists but no entry does, the log was lost.
     """
 
     def __init__(
@@ -94,15 +93,15 @@ class Journal:
     ) -> None:
         self._read_only = read_only
         if not read_only and not (directory / "term").exists():
-            fsync.make_directory(directory)  # a power failure could take its files with it until its name is durable
+            fsync.make_directory(directory)  # a power failure could lose its files until its name is durable
         self._directory = directory
         self.find_room = find_room
-        """called when the disk has no room for a vote; returns True if it has freed some"""
+        """called when the disk has no space for a vote; returns True if it freed some"""
         self._has_begun = (directory / BEGUN).exists()
         self._segment_bytes = segment_bytes
         self._tail_bytes_max = tail_bytes_max
         self._commit_floor = commit_floor
-        self._first = 1  # index of the first entry
+        self._first = 1
         self.last_index = 0
         """index of the last entry; 0 if the log is empty"""
         self._offsets = array("I")  # for each entry, the offset of its record in its segment
@@ -110,21 +109,21 @@ class Journal:
         self._segments: list[int] = []  # numbers of the segments that hold entries, ascending
         self._term_starts: list[int] = []  # the index of the first entry with each term of ``_terms``
         self._terms: list[int] = []  # ascending
-        self._configurations: list[tuple[int, bytes]] = []  # (index, data) of the entries with configurations
+        self._configurations: list[tuple[int, bytes]] = []  # (index, data) of each configuration entry
         self._tail: deque[bytes] = deque()  # data of the newest entries, from index ``_tail_first`` to the end
         self._tail_first = 1
-        self._tail_bytes = 0  # memory that the tail takes
+        self._tail_bytes = 0  # memory used by the tail
         self._fds: dict[int, int] = {}  # segment → its file descriptor
         self._fds_lock = threading.Lock()  # the writer thread and the loop both open segments
-        self._segment = 0  # number of the segment that gets the next record
-        self._offset = 0  # where in that segment, counting records that still wait to be written
-        self._damaged = 0  # segments up to this number are to be deleted as soon as the state covers their entries
-        self._expired = 0  # the same, for segments that hold forgotten data
-        self._synced = 0  # the present segment is known to be durable up to this offset
+        self._segment = 0  # number of the segment that receives the next record
+        self._offset = 0  # offset of the next record in that segment, counting unwritten records
+        self._damaged = 0  # segments up to it are deleted once the state machine has their entries
+        self._expired = 0  # likewise, for segments that contain erased data
+        self._synced = 0  # the active segment is known to be durable up to this offset
         self._written = (0, 0)  # segment and offset where the last write ended
-        self._padded = 0  # offset where the zeros after it end
+        self._padded = 0  # offset where the zeros after the last write end
         self._pending = Flush()  # records that no writer has taken yet
-        self._writing: Flush | None = None  # the write that is under way
+        self._writing: Flush | None = None  # the write in progress
         self.durable_index = 0
         """entries up to this index survive a power failure; ``durable_index <= last_index``"""
         fresh = not any(directory.glob("*.segment"))
@@ -151,7 +150,7 @@ class Journal:
         return self._terms[-1] if self._terms else 0
 
     def term(self, index: int) -> int:
-        """Term of the entry at ``index``; IndexError if it is not in the log."""
+        """Return the term of the entry at ``index``. Raises IndexError if it is not in the log."""
         if not self._first <= index <= self.last_index:
             raise IndexError(f"index {index} is not in the log ({self._first} to {self.last_index})")
         if index >= self._term_starts[-1]:
@@ -169,19 +168,18 @@ class Journal:
 
     @property
     def configuration(self) -> tuple[int, bytes] | None:
-        """Index and data of the newest entry that holds a configuration, None if there is none in the log. The same
-        tuple object is returned until the newest one changes."""
+        """(index, data) of the newest configuration entry, if any. It is the same object until that entry changes."""
         return self._configurations[-1] if self._configurations else None
 
     @property
     def segment_count(self) -> int:
-        """Number of segments from the oldest one to the present one."""
+        """Number of segments from the oldest to the active one."""
         return self._segment - self._segments[0] + 1 if self._segments else 0
 
     @property
     def durable_files(self) -> list[tuple[Path, int | None]]:
-        """(file, offset of its last durable record) for each segment that holds durable entries, oldest first. The
-        offset is None for all but the newest: they are durable to their ends."""
+        """(file, offset of its last durable record) for each segment with durable entries, oldest first. The offset is
+        None for all but the newest segment, because they are fully durable."""
         if not self._first <= self.durable_index <= self.last_index:
             return []
         newest, last = self._segment_of(self.durable_index), self._offsets[self.durable_index - self._first]
@@ -189,8 +187,7 @@ class Journal:
         return [(segments.segment_path(self._directory, n), last if n == newest else None) for n in numbers]
 
     def data(self, index: int) -> bytes:
-        """Return the data of the entry at ``index``, from memory or from disk. Raises CorruptData if they are damaged
-        on disk."""
+        """Return the data of the entry at ``index`` from the cache or from disk. Raises CorruptData."""
         if index >= self._tail_first:
             return self._tail[index - self._tail_first]
         number, offset = self._segment_of(index), self._offsets[index - self._first]
@@ -206,15 +203,14 @@ class Journal:
     # --- durability ----------------------------------------------------------------------------------------------
 
     def take(self) -> Flush | None:
-        """Return all records that wait to be written, for ``write``. None if there are none or a write is under way."""
+        """Return all unwritten records for ``write``, or None if there are none or a write is in progress."""
         if self._writing is not None or not self._pending.parts:
             return None
         self._writing, self._pending = self._pending, Flush(last_index=self._pending.last_index)
         return self._writing
 
     def write(self, flush: Flush) -> None:
-        """Write the records and fsync them (blocking; any thread). After an OSError none of them counts as durable, and
-        the call may be repeated."""
+        """Write and fsync the records (blocking; any thread). After an OSError, none is durable; retrying is safe."""
         for number, offset, buffers in flush.parts:
             path, data = segments.segment_path(self._directory, number), b"".join(buffers)
             if offset == 0 and self._cut_padding():
@@ -230,9 +226,9 @@ class Journal:
         self._mark_begun()
 
     def _pad(self, fd: int, end: int, *, quick: bool) -> None:
-        """Write zeros after the record that ends at ``end``, for the next small records to overwrite. To fsync
-        overwritten bytes costs one write. To fsync a file that has grown also costs a transaction of the file system,
-        in which concurrent fsyncs wait for each other. ``quick``: the last write was small, so padding pays."""
+        """After a small write, preallocate zeros from ``end`` on for the next records to overwrite. An fsync of
+        overwritten bytes costs one write, whereas an fsync of a grown file also costs a file system transaction, which
+        serializes concurrent fsyncs."""
         if end <= self._padded:
             return
         self._padded = end
@@ -244,10 +240,10 @@ class Journal:
             except OSError as error:
                 if not no_room(error):
                     raise
-                os.ftruncate(fd, end)  # the disk is full: leave the room to data
+                os.ftruncate(fd, end)  # the disk is full: leave the space for data
 
     def _cut_padding(self) -> bool:
-        """Cut the zeros off the segment that was written last. Returns True if there were any."""
+        """Remove the zeros from the last written segment. Return True if there were any."""
         (number, end), padded = self._written, self._padded
         self._padded = 0
         if padded > end:
@@ -255,13 +251,12 @@ class Journal:
         return padded > end
 
     def _mark_begun(self) -> None:
-        """Create the file ``begun`` if it does not exist."""
         if not self._has_begun:
             fsync.write_durably(self._directory / BEGUN, b"")
             self._has_begun = True
 
     def complete(self, flush: Flush) -> None:
-        """Count the entries of ``flush`` as durable, after ``write`` has returned without an error."""
+        """Advance ``durable_index`` after ``write`` has succeeded for ``flush``."""
         assert flush is self._writing
         self._writing = None
         self.durable_index = max(self.durable_index, flush.last_index)
@@ -270,14 +265,14 @@ class Journal:
         self._evict()
 
     def flush(self) -> None:
-        """Make all entries durable (blocking): take, write and complete."""
+        """Make all entries durable (blocking)."""
         while (flush := self.take()) is not None:
             self.write(flush)
             self.complete(flush)
 
     def close(self) -> None:
-        """Close the files. Entries that were not written are lost, as in a crash."""
-        with suppress(OSError):  # zeros that stay are harmless
+        """Close the files. Unwritten entries are lost, as in a crash."""
+        with suppress(OSError):  # leftover zeros are harmless
             self._cut_padding()
         for fd in self._fds.values():
             os.close(fd)
@@ -285,12 +280,11 @@ class Journal:
         if self._term_file is not None:
             self._term_file.close()
 
-    # --- the log's beginning -------------------------------------------------------------------------------------
+    # --- compaction ----------------------------------------------------------------------------------------------
 
     def cut(self, *, keep_segments: int, below: int) -> list[Path]:
-        """Remove the oldest segments from the log, but keep the newest ``keep_segments`` and all that have an entry
-        from index ``below`` on. The entries before ``below`` must be durable in the state. Returns the files, which
-        ``unlink`` has to delete."""
+        """Drop the oldest segments and return their files for ``delete_segments``. Retain the newest ``keep_segments``
+        and all with an entry at or after ``below``. Earlier entries must be durable in the state machine."""
         oldest, newest = self._segments[0], self._first_kept(keep_segments, below)
         at = bisect_left(self._segments, newest)
         if at == 0:
@@ -307,50 +301,47 @@ class Journal:
         return [segments.segment_path(self._directory, number) for number in range(oldest, self._segments[0])]
 
     def can_cut(self, *, keep_segments: int, below: int) -> bool:
-        """Return True if ``cut`` with these arguments would remove a segment."""
+        """Return True if ``compact`` with these arguments would drop a segment."""
         return self._segments[0] < self._first_kept(keep_segments, below)
 
     def _first_kept(self, keep_segments: int, below: int) -> int:
-        """The number of the oldest segment that a cut leaves."""
         return min(max(self._segment - keep_segments, self._damaged, self._expired) + 1, self._segment_of(below))
 
     def end_segment(self, least_bytes: int) -> None:
-        """Begin a new segment with the next entry if the present one has at least ``least_bytes``."""
+        """Start a new segment with the next entry if the active segment has at least ``min_bytes``."""
         if self._offset >= least_bytes:
             self._offset = max(self._offset, self._segment_bytes)
 
     def end_segment_of(self, index: int) -> int | None:
-        """Add no more entries to the segment that has the entry ``index``. Return the index of the first entry in a
-        later segment; None until there is one."""
+        """Stop appending to the segment that holds the entry ``index``. Return the first index in a later segment, or
+        None if there is none yet."""
         at = bisect_right(self._segment_starts, index)
         if self._segments[at - 1] == self._segment:
             self.end_segment(0)
         return self._segment_starts[at] if at < len(self._segments) else None
 
     def expire(self, below: int) -> None:
-        """Have ``cut`` remove the segments before that of the entry ``below``, however few are to be kept."""
+        """Make ``compact`` drop all segments before the one with the entry ``below``, despite ``keep_segments``."""
         if below > self._first:
             self._expired = max(self._expired, self._segment_of(below) - 1)
 
     @property
     def has_expired(self) -> bool:
-        """True if the log still has a segment that ``expire`` named."""
         return bool(self._segments) and self._segments[0] <= self._expired
 
     def discard(self, path: Path) -> None:
-        """Get rid of a durable segment that turned out to be damaged: the next entry begins a new segment, and ``cut``
-        removes the damaged one, however few segments are to be kept, as soon as the state has all its entries."""
+        """Start a new segment with the next entry, and make ``compact`` drop the corrupt segment ``path``, despite
+        ``keep_segments``, as soon as the state machine has all of its entries."""
         self._damaged = max(self._damaged, segments.segment_number(path))
         self._offset = self._segment_bytes
 
     @property
     def is_damaged(self) -> bool:
-        """True if the log still has a segment that was discarded."""
         return bool(self._segments) and self._segments[0] <= self._damaged
 
     def unlink(self, paths: list[Path]) -> None:
-        """Delete the segments that ``cut`` returned (blocking; any thread). The oldest goes first, and each deletion is
-        durable before the next begins, so that a crash leaves no gap in the log."""
+        """Delete the files that ``compact`` returned (blocking; any thread). They are deleted oldest first, each
+        durably before the next, so that a crash leaves no gap in the log."""
         for path in paths:
             path.unlink(missing_ok=True)
             fsync.sync_directory(self._directory)
@@ -361,10 +352,9 @@ class Journal:
 
     @staticmethod
     def begin_at(directory: Path, index: int, term: int, data: bytes) -> None:
-        """Replace the log in ``directory`` by a single entry, the last one that an installed state snapshot contains.
+        """Atomically and durably replace the log with one entry, the last that an installed state snapshot contains.
 
-        Atomic and durable; the term and the vote stay. No journal may be open on the directory. The old segments are
-        deleted when the log is next loaded.
+        Term and vote are preserved. No journal may be open on ``directory``. The next load deletes the old segments.
         """
         numbers = [segments.segment_number(path) for path in directory.glob("*.segment")]
         number = max(numbers, default=0) + 1
@@ -400,7 +390,7 @@ class Journal:
 
     def __getitem__(self, item: int | slice) -> PyEntry | list[PyEntry]:
         if item == -1 and self._offsets:
-            return self.py_entry(self.last_index)  # by far the most frequent request
+            return self.py_entry(self.last_index)  # by far the most frequent access
         found = range(self._first, self.last_index + 1)[item]
         return self.py_entry(found) if isinstance(found, int) else [self.py_entry(index) for index in found]
 
@@ -425,10 +415,10 @@ class Journal:
         return max(1, self._commit_floor or 0)
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
-        """Does nothing: the commit index is not stored, for the reason that the class gives."""
+        """Do nothing: a stored commit index could point beyond the end of the log after a crash."""
 
     def onOneSecondTimer(self) -> None:
-        """PySyncObj calls this so that a journal can write what it has put off; this one puts nothing off."""
+        """Do nothing: PySyncObj calls this to flush deferred writes, which this journal does not need."""
 
     def _destroy(self) -> Any:
         self.close()
@@ -438,10 +428,10 @@ class Journal:
         assert self._term_file is not None, "a log that is only looked at has no votes"
         return self._term_file
 
-    # --- the index in memory, and loading ------------------------------------------------------------------------
+    # --- the in-memory index, and loading ------------------------------------------------------------------------
 
     def _write_later(self, data: bytes) -> None:
-        """Add bytes to the next write, at the end of the present segment."""
+        """Append bytes to the pending write, at the end of the active segment."""
         parts = self._pending.parts
         if not parts or parts[-1][0] != self._segment:
             parts.append((self._segment, self._offset, []))
@@ -449,11 +439,10 @@ class Journal:
         self._offset += len(data)
 
     def _segment_of(self, index: int) -> int:
-        """The number of the segment that holds the entry at ``index``."""
+        """Return the number of the segment that holds the entry at ``index``."""
         return self._segments[bisect_right(self._segment_starts, index) - 1]
 
     def _add_to_index(self, index: int, term: int, segment: int, offset: int, data: bytes | memoryview) -> None:
-        """Add an entry to the index in memory."""
         self.last_index = index
         self._offsets.append(offset)
         if not self._segments or self._segments[-1] != segment:
@@ -466,8 +455,7 @@ class Journal:
             self._terms.append(term)
 
     def _truncate(self, index: int) -> None:
-        """Remove the entries from ``index`` on from the index in memory. Their records stay on the disk until a later
-        record with the same index replaces them."""
+        """Drop the entries from ``index`` on from memory. Their records stay on disk until they are superseded."""
         while self._tail and self._tail_first + len(self._tail) > index:
             self._tail_bytes -= len(self._tail.pop()) + _TAIL_ENTRY_BYTES
         del self._offsets[max(0, index - self._first) :]
@@ -491,13 +479,13 @@ class Journal:
         self._tail_first += 1
 
     def _evict(self) -> None:
-        """Drop the oldest durable entries from memory if the tail exceeds its limit."""
+        """Evict the oldest durable entries from the cache while it exceeds its limit."""
         room = max(self._tail_bytes_max // 4, self._tail_bytes_max - _INDEX_ENTRY_BYTES * len(self._offsets))
         while self._tail_bytes > room and self._tail_first <= self.durable_index:
             self._evict_oldest()
 
     def _fd(self, number: int) -> int:
-        """Return the descriptor of a segment, which is opened, and created if necessary."""
+        """Return a segment's file descriptor, opening or creating the file if necessary."""
         with self._fds_lock:
             fd = self._fds.get(number)
             if fd is None:
@@ -506,7 +494,7 @@ class Journal:
             return fd
 
     def _load(self) -> None:
-        """Read all segments, make their end durable, and check that the log fits the state."""
+        """Read all segments, make the last records durable, and check the log against ``commit_floor``."""
         paths = self._current_segments()
         for path in paths:
             last = path is paths[-1]
@@ -530,7 +518,7 @@ class Journal:
             )
         if self._commit_floor is None:
             return
-        if self._first > max(1, self._commit_floor):  # raft.py relies on the first entry being applied
+        if self._first > max(1, self._commit_floor):  # ``raft`` relies on the first entry being applied
             raise CorruptData(
                 f"{self._directory}: the Raft log begins at index {self._first}, but the state database has applied "
                 f"only up to index {self._commit_floor}; the entries in between were lost"
@@ -542,7 +530,7 @@ class Journal:
             )
 
     def _current_segments(self) -> list[Path]:
-        """Return the segments that make up the log, oldest first. Delete older ones that a state snapshot replaced."""
+        """Return the log's segments, oldest first, and delete older ones that a state snapshot superseded."""
         paths = sorted(self._directory.glob("*.segment"), key=segments.segment_number)
         bases = [at for at, path in enumerate(paths) if segments.is_base(path)]
         if bases and bases[-1] > 0:
@@ -554,8 +542,7 @@ class Journal:
         return paths
 
     def _load_record(self, path: Path, number: int, record: segments.Record) -> None:
-        """Add a record that was read from disk to the index in memory; entries with the same or a higher index that
-        came before it are replaced."""
+        """Index a record read from disk. It supersedes earlier records with the same or a higher index."""
         if record.index > self.last_index + 1 and len(self._offsets):
             raise CorruptData(
                 f"{path}: record at offset {record.offset} jumps from index {self.last_index} to {record.index}"
@@ -565,7 +552,7 @@ class Journal:
             self._tail_first = record.index
         elif record.index <= self.last_index:
             self._truncate(record.index)
-            # If the entries before them were cut off, the log may begin with entries that this record replaces.
+            # After compaction, the log may start with entries that this record supersedes.
             self._first = min(self._first, record.index)
         if record.term < self.last_term:
             raise CorruptData(f"{path}: record at offset {record.offset} goes back to term {record.term}")
@@ -573,11 +560,10 @@ class Journal:
         self._synced = record.synced
 
     def _secure_tail(self) -> None:
-        """Cut off an unfinished last write, and make the last records durable: an earlier process may have left them in
-        the page cache only."""
+        """Truncate a torn write, and fsync the last records, which may exist only in the page cache."""
         path = segments.segment_path(self._directory, self._segment)
         if self._offset == 0:
-            # Not even the segment's header was finished. The next segment gets the same number.
+            # Even the segment's header is incomplete. The next segment reuses its number.
             path.unlink()
             self._segment -= 1
             self._offset = self._segment_bytes  # full: the next record opens a new one

@@ -1,9 +1,8 @@
-"""The configuration (the list of the cluster's members), its encoding in the log, and the rules for changing it.
+"""The configuration (the list of cluster members), its encoding in the log, and the rules for changing it.
 
-A configuration is an entry of the log. The newest one in a node's log counts, committed or not (Raft dissertation,
-section 4.1), so a follower that removes that entry returns to the previous one. At most one voter is added or removed
-at a time: then every majority of the old configuration has a member in common with every majority of the new one, and
-no joint consensus is needed. Learners receive the log, but do not vote and are not counted.
+The newest configuration entry in a node's log is in effect, committed or not (Raft dissertation, section 4.1), so a
+follower that truncates the entry reverts to the previous one. At most one voter is added or removed at a time. Old and
+new majorities then always overlap, so no joint consensus is needed. Learners receive the log but do not vote or count.
 """
 
 from __future__ import annotations
@@ -17,13 +16,13 @@ from raftfs.limits import MEMBERS_MAX
 from raftfs.net.decoding import UNDECODABLE
 
 CONFIGURATION: Final = 0x11
-"""First byte of an entry that holds a configuration; a type that PySyncObj does not know and leaves alone."""
+"""First byte of a configuration entry. PySyncObj does not know this type and ignores it."""
 
 
 class MemberRecord(msgspec.Struct, frozen=True, array_like=True):
-    """One member. ``peer``: ``host:port`` of its peer port; ``url``: of its client port; ``uuid``: of its data
-    directory, empty until that directory has been seen; ``voter``: False for a learner. ``former_uuid``: of the
-    directory that a learner had before an empty one took its place."""
+    """One member. ``peer`` is the ``host:port`` of its peer port, and ``url`` that of its client API. ``uuid``
+    identifies its data directory and is empty until that directory has connected. ``voter`` is False for a learner.
+    ``former_uuid`` identifies the directory that a learner had before an empty one replaced it."""
 
     id: str
     peer: str
@@ -34,13 +33,13 @@ class MemberRecord(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Configuration(msgspec.Struct, frozen=True, array_like=True):
-    """All members, in the order in which they were added."""
+    """All cluster members, in the order in which they were added."""
 
     members: tuple[MemberRecord, ...]
 
     @classmethod
     def of(cls, ids: Iterable[str]) -> Configuration:
-        """Return a configuration of voters without addresses, for uses that need only their ids."""
+        """Return a configuration of voters without addresses, for callers that need only ids."""
         return cls(tuple(MemberRecord(id_, "", "") for id_ in sorted(ids)))
 
     @property
@@ -68,13 +67,12 @@ _decoder = msgspec.msgpack.Decoder(Configuration)
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """Return the data of a log entry that holds this configuration."""
+    """Return the data of a log entry that holds ``configuration``."""
     return bytes([CONFIGURATION]) + msgspec.msgpack.encode(configuration)
 
 
 def decode_configuration(data: bytes) -> Configuration:
-    """Return the configuration in the data of a log entry. Raises ValueError if there is none, or one that no leader
-    may propose."""
+    """Decode a configuration entry. Raises ValueError if ``data`` is not a configuration that a leader may propose."""
     if data[:1] != bytes([CONFIGURATION]):
         raise ValueError(f"an entry of type {data[:1]!r} is not a membership configuration")
     try:
@@ -95,7 +93,7 @@ def _check(configuration: Configuration) -> None:
 
 
 def check_step(old: Configuration, new: Configuration) -> None:
-    """Raises ValueError if ``new`` may not follow ``old``."""
+    """Raise ValueError if ``new`` may not follow ``old``."""
     _check(new)
     changed = old.voters ^ new.voters
     if len(changed) > 1:
@@ -107,5 +105,5 @@ def check_step(old: Configuration, new: Configuration) -> None:
         assert before is not None
         assert after is not None
         if before.uuid and before.uuid != after.uuid:
-            # Another data directory does not know the votes and acknowledgements that this member has given.
+            # Another data directory would not know the votes and acknowledgements that this member has given.
             raise ValueError(f"{name} is a voter, so its data directory cannot be changed")

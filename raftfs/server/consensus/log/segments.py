@@ -1,15 +1,14 @@
-"""The segment files of the journal: their format, and how damage is told from an unfinished last write.
+"""The journal's segment files: their format, and how corruption is distinguished from a torn write.
 
-A segment is a header and records. Each record is ``length, crc, index, term, synced`` and then the entry's data. The
-checksum also covers the segment's number and the record's offset, because the data of an entry may contain a copy of
-other records, which must not be taken for records of this segment.
+A segment consists of a header and records. Each record is ``length, crc, index, term, synced`` followed by the entry's
+data. The checksum also covers the segment number and the record's offset, because an entry's data may contain copies of
+other records, which must not be mistaken for records of this segment. Zeros may follow the last record.
 
-``synced`` is the offset in this file up to which everything was known to be durable when the record was written. A
-crash during the last write may leave any mixture of its pages behind, even a good record after a bad one. So a bad
-record at offset x is damage only if there is proof that x had been durable: a later record whose ``synced`` lies beyond
-x, or a later segment. Otherwise it is a torn tail, in which no entry was acknowledged, and is cut off. Zeros may follow
-the last record; the next records overwrite them.
-("Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3.)
+``synced`` is the offset up to which the file was known to be durable when the record was written. A crash during the
+last write can leave any subset of its pages, even a good record after a bad one. A bad record at offset x is therefore
+corruption only if there is proof that x was durable: a later record whose ``synced`` exceeds x, or a later segment.
+Otherwise it starts a torn tail, which holds no acknowledged entry and is truncated ("Protocol-Aware Recovery for
+Consensus-Based Storage", FAST 2018, section 3.3).
 """
 
 from __future__ import annotations
@@ -35,14 +34,14 @@ _MAGIC: Final = b"RAFTFSJ1"
 RECORD_HEADER_BYTES: Final = _RECORD.size
 SEGMENT_HEADER_BYTES: Final = 32
 _NOT_ZERO: Final = re.compile(rb"[^\0]")
-_READ_BYTES: Final = 4096  # read at first, which is enough for most entries
-_BASE: Final = 1  # flag: the log begins with this segment, and older ones do not count
+_READ_BYTES: Final = 4096  # enough for most records
+_BASE: Final = 1  # the log starts with this segment; older segments are ignored
 DATA_BYTES_MAX: Final = ENTRY_BYTES_MAX + COMMAND_BYTES_MAX + 64 * 1024  # an entry and its framing
 
 
 class Record(msgspec.Struct, frozen=True):
-    """An entry as a segment holds it. ``offset`` is where the record begins in the file; the entry's data begin
-    RECORD_HEADER_BYTES after it. ``synced``: see the module."""
+    """An entry as stored in a segment. The record starts at ``offset``, and its data RECORD_HEADER_BYTES later. The
+    file was durable up to the offset ``synced`` when the record was written."""
 
     offset: int
     index: int
@@ -52,7 +51,6 @@ class Record(msgspec.Struct, frozen=True):
 
     @property
     def end(self) -> int:
-        """The offset after the record's last byte."""
         return self.offset + RECORD_HEADER_BYTES + len(self.data)
 
 
@@ -68,22 +66,20 @@ def segment_number(path: Path) -> int:
 
 
 def encode_header(number: int, *, base: bool = False) -> bytes:
-    """Return the header of a segment. ``base``: the log begins with this segment, as a state snapshot was installed;
-    older segments do not count."""
+    """Return a segment header. With ``base``, the log restarts here after a state snapshot was installed."""
     flags = _BASE if base else 0
     crc = google_crc32c.value(struct.pack("<8sQI", _MAGIC, number, flags))
     return _HEADER.pack(_MAGIC, number, flags, crc).ljust(SEGMENT_HEADER_BYTES, b"\0")
 
 
 def is_base(path: Path) -> bool:
-    """Return True if a segment is marked as the log's beginning. False, too, if its header is damaged, which
-    ``read_segment`` will report."""
+    """Return True if the segment is marked as the start of the log. A corrupt header is left to ``read_segment``."""
     with path.open("rb") as file:
         return file.read(SEGMENT_HEADER_BYTES) == encode_header(segment_number(path), base=True)
 
 
 def encode_record(number: int, offset: int, index: int, term: int, data: bytes, synced: int) -> bytes:
-    """Return the bytes of a record for ``offset`` in the segment ``number``."""
+    """Encode a record that will be written at ``offset`` in segment ``number``."""
     return _RECORD.pack(len(data), _crc(number, offset, index, term, synced, data), index, term, synced) + data
 
 
@@ -93,8 +89,8 @@ def _crc(number: int, offset: int, index: int, term: int, synced: int, data: byt
 
 
 def decode_record(number: int, offset: int, raw: bytes | memoryview, at: int = 0) -> Record | None:
-    """Decode the record at ``offset`` of the segment ``number``; its bytes begin at ``raw[at]``. None if they are no
-    complete, undamaged record for this place."""
+    """Decode the record at ``offset`` in segment ``number`` from ``raw[at:]``. Return None if it is incomplete, corrupt
+    or was written for another location."""
     view = memoryview(raw)
     if at + RECORD_HEADER_BYTES > len(view):
         return None
@@ -107,7 +103,7 @@ def decode_record(number: int, offset: int, raw: bytes | memoryview, at: int = 0
 
 
 def read_record(fd: int, number: int, offset: int) -> Record | None:
-    """Read a record from an open segment and decode it, as ``decode_record`` does."""
+    """Read and decode a record from an open segment. Return None if it is invalid."""
     raw = os.pread(fd, _READ_BYTES, offset)
     length = int.from_bytes(raw[:4], "little")
     if len(raw) - RECORD_HEADER_BYTES < length <= DATA_BYTES_MAX:
@@ -116,16 +112,13 @@ def read_record(fd: int, number: int, offset: int) -> Record | None:
 
 
 def read_segment(path: Path, take: Callable[[Record], None], *, last: bool) -> int:
-    """Call ``take`` with each record of a segment, in order: a list of them could have hundreds of thousands. Return
-    the length in bytes of the segment without padding and torn tail.
-
-    Only the ``last``, newest segment may have those. Raises CorruptData, with file and offset, for anything else that
-    is wrong.
-    """
+    """Call ``on_record`` with each record in order (a list could hold hundreds of thousands). Return the segment's
+    length in bytes without padding and torn tail, which only the ``last`` segment may have. Raises CorruptData with
+    file and offset for any other defect."""
     raw = path.read_bytes()
     number = segment_number(path)
     if raw[:SEGMENT_HEADER_BYTES] not in (encode_header(number), encode_header(number, base=True)):
-        # A crash right after the file was created leaves an unfinished header and no durable record.
+        # A crash right after the file was created leaves an incomplete header and no durable record.
         if last and not any(record.synced > 0 for record in _scan(number, raw, 0)):
             return 0
         raise CorruptData(f"{path}: corrupt segment header at offset 0")
@@ -133,7 +126,7 @@ def read_segment(path: Path, take: Callable[[Record], None], *, last: bool) -> i
     while offset < len(raw):
         record = decode_record(number, offset, raw, offset)
         if record is None:
-            if not last or _NOT_ZERO.search(raw, offset):  # the zeros are cut off before the next segment begins
+            if not last or _NOT_ZERO.search(raw, offset):  # padding is removed before the next segment starts
                 _refuse_damage(path, raw, offset, last=last)
             break
         take(record)
@@ -142,10 +135,10 @@ def read_segment(path: Path, take: Callable[[Record], None], *, last: bool) -> i
 
 
 def write_again(fd: int, path: Path, begin: int, end: int) -> None:
-    """Write the records between the offsets ``begin`` and ``end`` once more, and fsync them.
+    """Rewrite and fsync the records between the offsets ``start`` and ``end``. Raises OSError or CorruptData.
 
-    An fsync alone would not do. If an earlier one has failed, the kernel may have marked the pages as clean although
-    they never reached the disk, and the next fsync would succeed without writing them. Raises OSError, CorruptData.
+    An fsync alone is not enough. After a failed fsync, the kernel may mark pages as clean although they never reached
+    the disk, and the next fsync would succeed without writing them.
     """
     number, at, raw = segment_number(path), max(begin, SEGMENT_HEADER_BYTES), os.pread(fd, end - begin, begin)
     while at < end:  # the kernel may have dropped such pages from its cache since the segment was read
@@ -159,11 +152,10 @@ def write_again(fd: int, path: Path, begin: int, end: int) -> None:
 
 
 def verify_segment(path: Path, last: int | None) -> int:
-    """Check the durable part of a segment, read from the disk and not from the page cache. The part ends with the
-    record at offset ``last`` (None: with the file). Return its length in bytes.
+    """Verify a segment up to the record at offset ``last`` (None: the whole file), bypassing the page cache. Return the
+    number of bytes verified.
 
-    Raises CorruptData, with file and offset, for any damage; FileNotFoundError if the segment was deleted; another
-    OSError if it cannot be read now.
+    Raises CorruptData with file and offset, FileNotFoundError if the segment was deleted, or another OSError.
     """
     with path.open("rb") as file:
         portability.forget_pages(file.fileno())
@@ -183,13 +175,13 @@ def verify_segment(path: Path, last: int | None) -> int:
 
 
 def _take(path: Path, file: BinaryIO, size: int) -> bytes:
-    """Read ``size`` bytes, fewer at the file's end."""
+    """Read ``size`` bytes, or fewer at the end of the file."""
     with reading(path, file.tell()):
         return file.read(size)
 
 
 def _refuse_damage(path: Path, raw: bytes, offset: int, *, last: bool) -> None:
-    """Raise CorruptData if there is proof that the bad record at ``offset`` had been durable."""
+    """Raise CorruptData if there is proof that the bad record at ``offset`` was once durable."""
     if not last:
         raise CorruptData(f"{path}: corrupt record at offset {offset}, and newer segments exist")
     proof = next((record for record in _scan(segment_number(path), raw, offset + 1) if record.synced > offset), None)
@@ -202,12 +194,11 @@ def _refuse_damage(path: Path, raw: bytes, offset: int, *, last: bool) -> None:
 
 
 def _scan(number: int, raw: bytes, offset: int) -> Iterator[Record]:
-    """Yield every undamaged record after ``offset``. It may begin at any byte, as the length of a damaged record cannot
-    be trusted."""
+    """Yield every intact record from ``offset`` on, trying each byte because a corrupt length cannot be trusted."""
     end = len(raw)
     while offset + RECORD_HEADER_BYTES < end:
         (length,) = struct.unpack_from("<I", raw, offset)
-        if length == 0:  # no record begins here, nor before the next byte that could be part of a length
+        if length == 0:  # no record starts here, or before the next byte that could be part of a length
             found = _NOT_ZERO.search(raw, offset)
             offset = max(offset + 1, found.start() - 3) if found else end
             continue

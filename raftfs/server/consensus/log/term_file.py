@@ -1,15 +1,13 @@
-"""The file with a member's current term and its vote in that term, each stored twice.
+"""The file that stores a member's current term and its vote in that term, in two slots.
 
-A member that forgets its vote can vote twice in one term, and so help to elect two leaders. So term and vote are
-written to two slots, each with its own CRC32C. The first slot is written and fsynced before the second, and the vote is
-sent only after both. A single slot that cannot be read, after a crash or by damage, therefore never brings back an
-older vote:
+A member that forgets its vote can vote twice in one term and help to elect two leaders. Each slot therefore has its own
+CRC32C, the first is fsynced before the second is written, and the vote is sent only after both are durable. One
+unreadable slot thus never restores an older vote:
 
-- If the first slot is bad, the second is older only if a crash came before it was written. The newer vote was not sent
-  then.
+- If the first slot is bad, the second is older only if a crash preceded its write, so the newer vote was never sent.
 - If the second slot is bad, the first is at least as new.
 
-If both slots are bad, the member refuses to start; likewise if the file is missing or empty although there is a log.
+The member does not start if both slots are bad, or if the file is missing or empty although a log exists.
 """
 
 from __future__ import annotations
@@ -26,14 +24,13 @@ from raftfs.disk import fsync
 from raftfs.errors import CorruptData
 from raftfs.net.decoding import UNDECODABLE
 
-_SLOT_BYTES: Final = 4096  # each slot has a page of its own, so a torn page damages at most one
+_SLOT_BYTES: Final = 4096  # one page per slot, so a torn page corrupts at most one slot
 _HEADER: Final = struct.Struct("<4sIQ")  # magic, crc, length of the encoded vote
 _MAGIC: Final = b"RFTV"
 
 
 class Vote(NamedTuple):
-    """The content of a slot. ``sequence`` counts the writes of the file; ``voted_for``: id of the member that got the
-    vote in ``term``, None if none has got it."""
+    """The content of a slot. ``sequence`` counts writes to the file. ``voted_for`` is None if no vote was cast."""
 
     sequence: int
     term: int
@@ -41,14 +38,10 @@ class Vote(NamedTuple):
 
 
 class TermFile:
-    """The term and the vote in the file ``path``, which is created with term 0 if it is missing.
-
-    Raises CorruptData if neither slot can be read, or if the file is missing and ``may_begin`` is False, as there is a
-    log already.
-    """
+    """The term and vote stored in ``path``. A missing file is created with term 0, unless ``read_only`` is set. Raises
+    CorruptData if neither slot is readable, or if the file is missing and ``may_create`` is False (a log exists)."""
 
     def __init__(self, path: Path, *, may_begin: bool = True, read_only: bool = False) -> None:
-        """``read_only``: only read the file, and change or create nothing."""
         self._path, self._read_only = path, read_only
         self.damaged_offsets: list[int] = []
         """offsets of the slots that could not be read when the file was opened"""
@@ -63,8 +56,7 @@ class TermFile:
             self._fd = -1
             return
         if fresh:
-            # Written under another name and renamed: written in place, a power failure could leave the file without a
-            # good slot, which looks like damage.
+            # Write and rename: a power failure during an in-place write could leave no valid slot, as corruption does.
             fsync.write_durably(path, _slot(self._vote) * 2)
         self._fd = os.open(path, os.O_RDONLY if read_only else os.O_RDWR)
         try:
@@ -78,8 +70,7 @@ class TermFile:
 
     @classmethod
     def create(cls, path: Path) -> None:
-        """Create the file with term 0 and no vote, durably, if it is missing. A member that has voted before may do so
-        only if it rejoins (see rejoin.py)."""
+        """Durably create a missing file with term 0 and no vote. A member that has voted before must then rejoin."""
         cls(path).close()
 
     @property
@@ -91,8 +82,7 @@ class TermFile:
         return self._vote.voted_for
 
     def set(self, term: int, voted_for: str | None) -> None:
-        """Store a term and a vote, durably when it returns. After an OSError, the caller must not use the new term or
-        send the vote."""
+        """Durably store a term and a vote. After an OSError, the caller must not use the new term or send the vote."""
         if (term, voted_for) == (self._vote.term, self._vote.voted_for):
             return
         if term < self._vote.term:
@@ -123,7 +113,7 @@ class TermFile:
         self._vote = max(good, key=lambda vote: vote.sequence)
         self.damaged_offsets = [at * _SLOT_BYTES for at, vote in enumerate(slots) if vote is None]
         if slots[0] != slots[1] and not self._read_only:
-            # A slot is unfinished or damaged, and the other may be in the page cache only: write both before any use.
+            # One slot is torn or corrupt, and the other may exist only in the page cache: rewrite both before use.
             self._write(self._vote)
 
     def _read_slot(self, slot: int) -> Vote | None:

@@ -1,4 +1,4 @@
-"""A thread that calls one function after the other for an event loop."""
+"""A worker thread that runs functions sequentially on behalf of an event loop."""
 
 from __future__ import annotations
 
@@ -15,16 +15,15 @@ _Call: TypeAlias = "tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ..
 
 
 class Worker:
-    """The thread. Each entry of the log passes two of them on each node, so a call has to cost little: a third of that
-    of a ThreadPoolExecutor, which makes a future of its own for threads and one for the loop."""
+    """A minimal single-thread executor. Every log entry passes through two of these on each node, so calls must be
+    cheap. A call costs a third as much as with a ThreadPoolExecutor, which creates two futures for it."""
 
     def __init__(self, name: str) -> None:
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
         self._thread = Thread(target=self._work, name=name, daemon=True)  # the first call starts it
 
     def call(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
-        """Call a function in the thread, after all earlier calls. If the caller is cancelled, the function still runs
-        to its end."""
+        """Run ``function`` in the thread after all earlier calls. It completes even if the caller is cancelled."""
         if self._thread.ident is None:
             self._thread.start()
         result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
@@ -32,7 +31,7 @@ class Worker:
         return result
 
     def close(self) -> None:
-        """Wait for all calls, and end the thread."""
+        """Wait for all calls to finish, and stop the thread."""
         if self._thread.ident is not None:
             self._calls.put(None)
             self._thread.join()
@@ -44,9 +43,9 @@ class Worker:
                 found, error = function(*arguments), None
             except BaseException as raised:
                 found, error = None, raised
-            with suppress(RuntimeError):  # the loop has ended meanwhile
+            with suppress(RuntimeError):  # the loop has been closed meanwhile
                 result.get_loop().call_soon_threadsafe(_finish, result, found, error)
-            del call, result, function, arguments, found, error  # nothing of them is kept while the thread waits
+            del call, result, function, arguments, found, error  # hold no references while the thread waits
 
 
 def _finish(result: asyncio.Future[Any], found: Any, error: BaseException | None) -> None:

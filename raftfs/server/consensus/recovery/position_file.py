@@ -1,7 +1,7 @@
-"""``positions.json`` in the data directory: the known log positions of all members, kept across restarts.
+"""``positions.json`` in the data directory: the known log positions of all members, persisted across restarts.
 
-The file is overwritten in place and never synced, so it adds no fsync to a write. That is safe because positions are
-lower bounds: after a power failure the file may be outdated or torn, and the other members supply them again.
+The file is overwritten in place without fsync, so it does not slow down writes. This is safe because positions are
+lower bounds: if a power failure leaves the file outdated or torn, the other members supply them again.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 
 NAME: Final = "positions.json"
 _FILE_BYTES: Final = 4096  # padded with spaces, so that an overwrite needs no free space
-_PAUSE_S: Final = 0.1  # between two writes
+_PAUSE_S: Final = 0.1
 
 
 class _Content(msgspec.Struct, frozen=True):
@@ -33,7 +33,7 @@ class _Content(msgspec.Struct, frozen=True):
 
 
 class _Stored(msgspec.Struct, frozen=True):
-    """The content as it is stored. ``crc``: CRC32C of its JSON."""
+    """The file's format. ``crc`` is the CRC32C of the JSON encoding of ``content``."""
 
     content: _Content
     crc: int
@@ -44,7 +44,7 @@ class _Stored(msgspec.Struct, frozen=True):
 
 
 class PositionFile:
-    """The file in ``data_dir``, and the positions in it (``known``). ``own``: as for ``KnownPositions``."""
+    """Loads and saves the positions in ``known``. ``own`` is the key of this node's data directory."""
 
     def __init__(self, data_dir: Path, own: str) -> None:
         self._path = data_dir / NAME
@@ -60,11 +60,11 @@ class PositionFile:
         return stored.content if stored == _Stored.of(stored.content) else _Content()
 
     def encode(self) -> bytes:
-        """Return the present content, for ``write``."""
+        """Return the current content for ``write``."""
         return msgspec.json.encode(_Stored.of(_Content(self.known.all(), self.known.rollback_ms))).ljust(_FILE_BYTES)
 
     def write(self, data: bytes) -> None:
-        """Overwrite the file; blocks. Errors are ignored: a full or failing disk is reported by the log's writes."""
+        """Overwrite the file (blocking). Errors are ignored, because log writes report a full or failing disk."""
         try:
             fd = os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600)
             try:
@@ -75,7 +75,7 @@ class PositionFile:
             log.debug("cannot write %s: %s", self._path, error)
 
     async def keep_writing(self) -> None:
-        """Write the file after each change, until the task is cancelled, and once more then."""
+        """Write the file after each change until cancelled, and then write any remaining change."""
         changed = asyncio.Event()
         self.known.on_change = changed.set
         writing: asyncio.Future[None] | None = None

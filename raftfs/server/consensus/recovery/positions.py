@@ -1,10 +1,8 @@
-"""The log position that each data directory is known to have reached, by which a rollback is detected.
+"""The log position that each data directory is known to have reached, used to detect rollbacks. Sans-IO.
 
-Term and log of a member only advance. A member that is behind a position which it had reported therefore runs on an
-older copy of its data directory. docs/design/membership.md has the argument. Sans-IO.
-
-Positions are optional fields in messages, and add no field to ``rejoin.json``. Older releases therefore ignore them,
-and a node can be downgraded while it rejoins.
+A member's term and log only advance, so a member that is behind a position it once reported must be running on an older
+copy of its data directory (see docs/design/membership.md). Positions are optional message fields and add no field to
+``rejoin.json``, so older releases ignore them and a rejoining node can be downgraded.
 """
 
 from __future__ import annotations
@@ -15,12 +13,11 @@ from typing import Final
 from raftfs.limits import MEMBERS_MAX
 from raftfs.server.consensus.messages import Position
 
-_KEPT_MAX: Final = 2 * MEMBERS_MAX  # includes members that this node's log does not list yet, or no longer
+_KEPT_MAX: Final = 2 * MEMBERS_MAX  # allows for members that this node's log does not list yet or any more
 
 
 def is_behind(position: Position, term: int, last_entry: tuple[int, int]) -> bool:
-    """Return True if a member in ``term``, whose log ends with ``last_entry`` (term, index), has lost something that it
-    had at ``position``."""
+    """Return True if a member in ``term`` with the last log entry (term, index) has fallen behind ``position``."""
     last_term, last_index = last_entry
     if last_term > position.term:  # a later leader has given it all committed entries
         return False
@@ -31,19 +28,18 @@ def is_behind(position: Position, term: int, last_entry: tuple[int, int]) -> boo
 
 
 class KnownPositions:
-    """The highest known position of each data directory. ``own``: the key of this node's directory. Every position is a
-    lower bound, so a lost or outdated one causes no false alarm."""
+    """The highest known log position of each data directory; ``own`` is the key of this node's directory. Every
+    position is a lower bound, so a lost or outdated one causes no false alarm."""
 
     def __init__(self, own: str, positions: Iterable[Position] = ()) -> None:
         self.own = own
         self._positions = {position.directory: position for position in positions}
         self.changes = 0
-        """number of times that a position has advanced"""
         self.rollback_ms = 0
-        """when a rollback of this node's directory was last detected, in ms since 1970; 0 if never"""
+        """when a rollback of this node's directory was last detected, in Unix ms; 0 if never"""
         self.on_change: Callable[[], None] = lambda: None
         self.on_own: Callable[[Position], object] = lambda _position: None
-        """gets the position of this node's directory whenever another member reports one"""
+        """called whenever another member reports a position for this node's directory"""
 
     def get(self, directory: str) -> Position | None:
         return self._positions.get(directory)
@@ -52,8 +48,8 @@ class KnownPositions:
         return list(self._positions.values())
 
     def advance(self, position: Position) -> None:
-        """Record a position, unless a higher one is known. One of a later term replaces the indexes, too: after a
-        rollback of a majority, the log may be shorter than it was."""
+        """Record a position unless a higher one is known. A position of a later term also replaces the indexes, because
+        the log may be shorter after a majority was rolled back."""
         known = self._positions.get(position.directory)
         if known is not None and known.term >= position.term:
             if known.term > position.term or (known.index >= position.index and known.committed >= position.committed):

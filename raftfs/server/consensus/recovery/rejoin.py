@@ -1,23 +1,18 @@
-"""Rejoining: the safe return of a member that lost a part of its data.
+"""Rejoin: the safe return of a member that has lost data. docs/design/membership.md explains why it is safe. Sans-IO.
 
-The other members rely on the votes and acknowledgements that a member has given. A member whose log, state or term was
-damaged, or rolled back to an older copy, no longer knows them, so it *rejoins*, in three stages. A mark on its disk
-says which one, also after a restart:
+Other members rely on the votes and acknowledgements that a member has given. A member whose log, state or term was
+corrupted or rolled back has forgotten them, so it *rejoins* in three stages, which a mark on disk records:
 
-- ``terms``: the member does not know its term, and so not for whom it has voted. It ignores all messages until every
-  other member has told its term. Then it adopts the highest term, with its vote in that term given to itself.
-- ``log``: the member receives the log, but does not count: it grants no vote and no pre-vote, does not stand for
-  election, confirms no ReadIndex probe, and its acknowledgements count for no majority. It asks the leader for the last
-  index of the leader's log. The stage ends when its own log, verified against this leader in this term, is durable up
-  to that index.
-- ``state``: the member votes and counts again, but its state may be far behind. It refuses reads until it has applied
-  the leader's commit index.
+- ``terms``: the member does not know its term or vote. It ignores all messages until every other member has reported
+  its term. It then adopts the highest term and votes for itself in that term.
+- ``log``: the member receives the log, but grants no vote or pre-vote, does not campaign, confirms no ReadIndex probe,
+  and counts towards no majority. It requests the leader's last index. The stage ends when its own log is durable up to
+  that index and verified against that leader in that term.
+- ``state``: the member votes and counts again, but rejects reads until it has applied the leader's commit index.
 
-If the other members cannot form a majority without those that were rolled back, no leader could end the stage ``log``.
-Once such a member has heard every voter, it therefore takes part with a *vote floor*: it supports only candidates whose
-log is at least as new as the newest one of all voters.
-
-docs/design/membership.md explains why this is safe. Sans-IO.
+If no majority can be formed without the rolled-back members, no leader could end the ``log`` stage. Once such a member
+has heard from every voter, it therefore participates with a *vote floor*: it supports only candidates whose log is at
+least as new as the newest log of all voters.
 """
 
 from __future__ import annotations
@@ -40,8 +35,7 @@ _ELECTIONS: Final = (m.VoteRequest, m.PreVote, m.TimeoutNow, m.VoteGrant, m.PreV
 
 
 class RejoinMark:
-    """The stage of a member that rejoins; None if it does not rejoin. This class keeps it in memory only,
-    ``RejoinFile`` on disk."""
+    """A member's rejoin stage, or None if it is not rejoining. Held in memory; ``RejoinFile`` stores it on disk."""
 
     def __init__(self, stage: Stage | None = None) -> None:
         self.stage = stage
@@ -49,22 +43,22 @@ class RejoinMark:
 
     @property
     def rolled_back(self) -> bool:
-        """True if the member rejoins only because its data directory is an older copy: nothing in it is damaged."""
+        """Whether the member is rejoining only because of a rollback, with no corruption in its data directory."""
         return self._rolled_back
 
     def note_rollback(self, detail: str) -> None:
-        """Enter the stage ``terms``, durably when it returns, as the data directory is an older copy."""
+        """Durably enter the ``terms`` stage because the data directory is an older copy."""
         self._rolled_back, self.stage = self.stage is None or self._rolled_back, "terms"
 
     def set_stage(self, stage: Stage | None) -> None:
-        """Set the stage, durably when it returns. None: the member has rejoined."""
+        """Durably set the stage. None means that the rejoin is complete."""
         self.stage = stage
         self._rolled_back &= stage is not None
 
 
 class _Target(msgspec.Struct, frozen=True):
-    """A leader's answer: this member's log is complete again when it reaches ``last_index``, and its state when it has
-    applied ``commit_index`` (None: the leader does not know it yet)."""
+    """A leader's response: this member's log has caught up at ``last_index``, and its state machine at ``commit_index``
+    (None if the leader does not know it yet)."""
 
     leader: str
     term: int
@@ -73,12 +67,10 @@ class _Target(msgspec.Struct, frozen=True):
 
 
 class Rejoin:
-    """A member's way through the stages of a rejoin; does nothing while ``mark.stage`` is None.
+    """Drives a member through the stages of a rejoin. Does nothing while ``mark.stage`` is None.
 
-    ``verified_index()``: the index up to which the log is durable here and equals that of the present term's leader, 0
-    if that is not known. ``adopt(term)`` makes a term the current one, durably, with this member's vote in it used up.
-    ``learned()``: as ``known_voters`` of ``Hooks``. ``voters()``: index and voters of the newest configuration in the
-    log.
+    ``verified_index`` and ``adopt``: see ``Raft.verified_index`` and ``Raft.adopt_term``. ``known_voters``: see
+    ``RaftHooks``. ``voters()`` returns the index and the voters of the newest configuration in the log.
     """
 
     def __init__(
@@ -86,39 +78,39 @@ class Rejoin:
         learned: Callable[[], frozenset[str]], voters: Callable[[], tuple[int, frozenset[str]]],
     ) -> None:  # fmt: skip
         self.withdrawn: str | None = None
-        """why the state here must not be read although the member votes and counts: only its state is damaged"""
+        """why the local state must not be read although the member still votes and counts: only its state is corrupt"""
         self._state, _, self._emit, self._clock, rng, _ = context
         self._patience_s = context.patience_s
         self._verified_index, self._adopt_term, self._learned, self._mark = verified_index, adopt, learned, mark
         self._voters, self._rng = voters, rng
-        self._vote_floor: tuple[int, int] | None = None  # term and index of the last entry of the newest log
+        self._vote_floor: tuple[int, int] | None = None  # (term, index) of the last entry of the newest log
         self._least_term = 0  # a term that this member is known to have reached
-        self._polled_s = float("-inf")  # when all voters were last asked
+        self._polled_s = float("-inf")  # when all voters were last polled
         self._state.takes_part = self.takes_part
-        # Number of the open question. It is random at first, so that no late answer to an earlier process fits it.
+        # Starts at a random value, so that no late response to an earlier process matches the pending request.
         self._number = rng.getrandbits(62) if mark.stage is not None else 0
-        self._asked_s = self._looked_s = float("-inf")  # when the last question was sent; when ``tick`` last ran
-        self._asked: tuple[str, int] | None = None  # the (leader, term) that the open question went to
-        self._terms: dict[str, m.RejoinAnswer] = {}  # member → its latest answer
-        self._target: _Target | None = None  # the last answer of a leader
-        self._applied_index = 0  # of the state here, when ``tick`` last ran
+        self._asked_s = self._looked_s = float("-inf")
+        self._asked: tuple[str, int] | None = None  # (leader, term) of the pending request
+        self._terms: dict[str, m.RejoinAnswer] = {}  # member → its latest response
+        self._target: _Target | None = None  # the last response from a leader
+        self._applied_index = 0  # as of the last ``tick``
 
     def __repr__(self) -> str:
         return f"<Rejoin, stage {self._mark.stage}, target {self._target}>"
 
     @property
     def stage(self) -> Stage | None:
-        """The present stage; None if this member does not rejoin."""
+        """The current stage, or None if this member is not rejoining."""
         return self._mark.stage
 
     @property
     def takes_part(self) -> bool:
-        """True if this member may vote, lead, confirm reads, and count for majorities."""
+        """Whether this member may vote, lead, confirm reads and count towards a majority."""
         return self._is_sure or self._vote_floor is not None
 
     @property
     def _is_sure(self) -> bool:
-        """True if this member has all that it has acknowledged and promised."""
+        """Whether this member has every entry that it acknowledged and every vote that it cast."""
         return self.stage not in ("terms", "log")
 
     @property
@@ -127,7 +119,7 @@ class Rejoin:
         return self._vote_floor is None or self._state.last_entry >= self._vote_floor
 
     def begin_after_rollback(self, detail: str) -> None:
-        """Begin a rejoin, as the data directory is an older copy. Raises OSError if the mark cannot be written."""
+        """Start a rejoin because the data directory is an older copy. Raises OSError if the mark cannot be written."""
         log.error(
             "this member is running on an older copy of its data directory (a restored snapshot or image): %s. It "
             "neither votes nor serves reads until it has caught up; keep all other members running",
@@ -139,11 +131,11 @@ class Rejoin:
         self._polled_s = self._looked_s = float("-inf")
 
     def note_term(self, term: int) -> None:
-        """Record that this member had reached ``term``, so that the stage ``terms`` adopts no lower one."""
+        """Record that this member once reached ``term``, so that the ``terms`` stage adopts no lower term."""
         self._least_term = max(self._least_term, term)
 
     def ignores(self, message: m.Message) -> bool:
-        """Return True if a message must be ignored in the present stage."""
+        """Return True if ``message`` must be ignored in the current stage."""
         if self.stage == "terms":
             return not isinstance(message, m.RejoinQuestion | m.RejoinAnswer)
         if self._vote_floor is None:
@@ -153,8 +145,7 @@ class Rejoin:
         return isinstance(message, m.TimeoutNow) and not self.may_stand
 
     def progress(self) -> str | None:
-        """Return a text for people that says how far the rejoin is, or why reads are refused; None if all data are
-        there."""
+        """Describe the progress of the rejoin, or why reads are rejected. Return None if no data is missing."""
         if self.stage is None:
             return self.withdrawn
         cause = "its data directory is an older copy; " if self._mark.rolled_back else ""
@@ -175,13 +166,13 @@ class Rejoin:
 
     @property
     def due_s(self) -> float:
-        """The time at which ``tick`` must be called even if no message comes."""
+        """The time at which ``tick`` must be called even if no message arrives."""
         return float("inf") if self.stage is None else self._looked_s + self._patience_s
 
-    # --- questions to the other members --------------------------------------------------------------------------
+    # --- requests to other members -------------------------------------------------------------------------------
 
     def tick(self, applied_index: int) -> None:
-        """Send the questions of the present stage, and enter the next one when its condition is met."""
+        """Send the requests of the current stage, and enter the next stage once its condition is met."""
         if self.stage is None:
             return
         self._applied_index, self._looked_s = applied_index, self._clock()
@@ -201,15 +192,14 @@ class Rejoin:
             self._poll_voters()
 
     def _poll_voters(self) -> None:
-        """Ask all voters, and again after a while: they may complete their own rejoin, or remove a silent voter."""
+        """Poll all voters periodically, because they may complete their own rejoin or remove a silent voter."""
         if self._clock() - self._polled_s >= self._patience_s:
             self._polled_s = self._clock()
             for peer in sorted(self._electors()):
                 self._emit(peer, m.RejoinQuestion(self._state.term, self._number))
 
     def _electors(self) -> frozenset[str]:
-        """All members for which this member may have voted, as far as it knows, except those whose removal is
-        committed."""
+        """Return all members that this member may have voted for, except those whose removal is committed."""
         logs = [answer.log for answer in self._terms.values() if answer.log is not None]
         committed = max((one.configuration_index for one in logs if one.configuration_committed), default=0)
         if committed <= self._voters()[0]:
@@ -218,8 +208,8 @@ class Rejoin:
         return frozenset(voters - {self._state.me})
 
     def _newest_log(self) -> tuple[int, int] | None:
-        """Return the last entry of the newest log of all voters if this member needs a vote floor: it was rolled back,
-        all voters have answered, none is damaged, and those that are sure are no majority. Otherwise return None."""
+        """Return the last entry of the newest log of all voters, or None if no vote floor applies. One applies if this
+        member was rolled back, all voters have responded, none is corrupt, and the intact ones are not a majority."""
         electors = self._electors()
         if not self._mark.rolled_back or not electors <= self._terms.keys():
             return None
@@ -230,7 +220,7 @@ class Rejoin:
         return max([self._state.last_entry, *((one.last_term, one.last_index) for one in logs)])
 
     def _update_vote_floor(self) -> None:
-        """Set the vote floor, or lower it: the newest log may have ended with entries that were not durable."""
+        """Set or lower the vote floor. It can fall because the newest log may have ended with non-durable entries."""
         newest = self._newest_log()
         if newest is None:
             return
@@ -245,14 +235,13 @@ class Rejoin:
         self._state.takes_part = True
 
     def _unheard(self) -> frozenset[str]:
-        """The members whose term is still needed: they have not answered, or were not sure of it."""
+        """Return the members whose term is still needed: they have not responded, or were not certain of it."""
         if self._mark.rolled_back and (silent := self._electors() - self._terms.keys()):
             return silent
         return self._electors() - {peer for peer, answer in self._terms.items() if answer.sure}
 
     def _terms_suffice(self) -> bool:
-        """Return True if all members have answered, and so many of them are sure of their term that every majority
-        includes one."""
+        """Return True if all voters have responded, and every majority includes one that is certain of its term."""
         electors = self._electors()
         sure = sum(self._terms[peer].sure for peer in electors & self._terms.keys())
         return electors <= self._terms.keys() and sure > len(electors) // 2
@@ -262,7 +251,7 @@ class Rejoin:
         self._enter_stage("log")
 
     def _ask_leader(self) -> None:
-        """Ask the leader for the end of its log, unless it has answered in this term."""
+        """Request the leader's last log index, unless the leader has already responded in this term."""
         leader, term = self._state.leader_id, self._state.term
         if leader is None or self._state.is_leader:
             return
@@ -275,15 +264,14 @@ class Rejoin:
             self._emit(leader, m.RejoinQuestion(term, self._number))
 
     def _should_ask(self) -> bool:
-        """Return True if the question should be sent now: for the first time, or again as it may have been lost with
-        its connection. Notes the time if so."""
+        """Return True, and record the time, if a request is due: the first one, or a retry because it may be lost."""
         if self._clock() - self._asked_s < self._patience_s:
             return False
         self._asked_s = self._clock()
         return True
 
     def _current_target(self) -> _Target | None:
-        """The answer of the present leader in the present term, None if there is none; older answers do not count."""
+        """Return the response of the current leader in the current term, if any. Older responses do not count."""
         target = self._target
         if target is None or (target.leader, target.term) != (self._state.leader_id, self._state.term):
             return None
@@ -307,14 +295,14 @@ class Rejoin:
         return target is not None and target.commit_index is not None and self._applied_index >= target.commit_index
 
     def _enter_stage(self, stage: Stage | None) -> None:
-        """Enter a stage, None for the end. The mark is made durable before the member acts on it, so that a crash never
-        brings back an earlier stage than the one in which it voted."""
+        """Enter a stage, or finish with None. The mark is made durable before the member acts on it, so that a crash
+        never restores a stage earlier than the one in which the member voted."""
         self._mark.set_stage(stage)
         self._vote_floor = None
         self._state.takes_part = self.takes_part
 
     def receive_answer(self, peer: str, message: m.RejoinAnswer) -> None:
-        """Note an answer, if it belongs to the open question."""
+        """Record a response if it belongs to the pending request."""
         if message.number != self._number:
             return
         self._terms[peer] = message
@@ -323,10 +311,10 @@ class Rejoin:
         if self.stage == "state" or self._current_target() is None:  # under load, a moving target is never reached
             self._target = _Target(peer, message.term, message.last_index, message.commit_index)
 
-    # --- answers to other members' questions ---------------------------------------------------------------------
+    # --- responses to other members' requests --------------------------------------------------------------------
 
     def receive_question(self, peer: str, message: m.RejoinQuestion) -> None:
-        """Answer a member that rejoins."""
+        """Respond to a rejoining member."""
         state = self._state
         last = state.last_index if state.is_leader else None
         commit = state.commit_index if state.leads_with_committed_term else None

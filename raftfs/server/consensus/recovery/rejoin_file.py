@@ -1,7 +1,6 @@
-"""The durable mark of a member that rejoins: ``rejoin.json`` in its data directory.
+"""``rejoin.json`` in the data directory: the durable mark that lets a rejoin continue after a restart.
 
-It is written before the first damaged file is moved away, and deleted when the member's data are complete again. So
-after a restart in between, the member knows that it still rejoins.
+It is written before the first corrupt file is moved away, and deleted when the member has all of its data again.
 """
 
 from __future__ import annotations
@@ -31,12 +30,11 @@ _NEXT: Final[dict[Stage | None, str]] = {
     None: "finished; this member has all of its data again",
 }
 _ROLLBACK: Final = "the data directory is an older copy (a restored snapshot or image)"
-"""Prefix of an item in ``Content.damaged``. A field of its own would make older releases reject the file."""
+"""Prefix of an item in ``RejoinRecord.damaged``. A separate field would make older releases reject the file."""
 
 
 class Content(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The content of the mark. ``since_ms``: when damage was found, in ms since 1970. ``damaged``: what was damaged, as
-    sentences for people."""
+    """The content of the mark: the stage, when corruption was found (Unix ms), and a description of each finding."""
 
     stage: Stage
     since_ms: int
@@ -44,7 +42,7 @@ class Content(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _Stored(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The mark as it is stored. ``crc``: CRC32C of the content's JSON, as with a damaged stage a member could vote too
+    """The file's format. ``crc`` is the CRC32C of the content's JSON: a corrupt stage could let a member vote too
     early."""
 
     content: Content
@@ -56,8 +54,8 @@ class _Stored(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RejoinFile(RejoinMark):
-    """The mark in ``data_dir``; ``content`` is None if there is none. Raises CorruptData if the file is damaged.
-    ``free_space()`` is called if the disk is full, and returns True if it has freed some."""
+    """The rejoin mark stored in ``data_dir``; ``content`` is None if there is none. Raises CorruptData if the file is
+    corrupt. ``reclaim_space()`` is called when the disk is full and returns True if it freed space."""
 
     def __init__(self, data_dir: Path, free_space: Callable[[], bool] = lambda: False) -> None:
         self._path, self._free_space = data_dir / NAME, free_space
@@ -81,8 +79,7 @@ class RejoinFile(RejoinMark):
         self.add("terms", [f"{_ROLLBACK}: {detail}"], now_ms=time.time_ns() // 1_000_000)
 
     def add(self, stage: Stage, damaged: list[str], *, now_ms: int) -> None:
-        """Mark the member, as data were found damaged. If it is marked already, the earlier of the two stages counts,
-        and ``damaged`` is added to the list."""
+        """Mark the member as rejoining. If it is already marked, keep the earlier stage and append the new findings."""
         old = self.content
         if old is not None:
             stage = min(stage, old.stage, key=STAGES.index)

@@ -1,5 +1,5 @@
-"""Rollback detection: the leader distributes the position that each member has acknowledged, and each member compares
-its own log with what the others know about it. docs/design/membership.md has the design. Sans-IO."""
+"""Rollback detection: the leader distributes the log position that each member has acknowledged, and each member
+compares its log with the position that others report for it. See docs/design/membership.md. Sans-IO."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ from raftfs.server.consensus.recovery.rejoin import Rejoin
 
 
 class RollbackDetector:
-    """Keeps ``known`` up to date, and begins a rejoin if this member is behind its own known position.
-    ``step_down()`` ends this node's leadership."""
+    """Keeps ``known_positions`` up to date, and starts a rejoin if this member is behind its own known position."""
 
     def __init__(
         self, context: Context, journal: Journal, known: KnownPositions, rejoin: Rejoin, step_down: Callable[[], None]
@@ -23,22 +22,22 @@ class RollbackDetector:
         self._state, self._clock, self._period_s = context.state, context.clock, context.times.heartbeat_ms / 1000
         self._journal, self.known, self._rejoin, self._step_down = journal, known, rejoin, step_down
         self._directories: dict[str, str] = {}  # member → key of its data directory
-        self._sent: dict[str, tuple[int, int, float]] = {}  # member → term, ``known.changes`` and time of the last send
+        self._sent: dict[str, tuple[int, int, float]] = {}  # member → (term, change count, time)
         self._detected: Position | None = None
         known.on_own = self.check
 
     def follow(self, configuration: Configuration, *, bound_only: bool) -> None:
-        """Adopt the data directories of a configuration. Without ``bound_only``, names stand in for missing UUIDs."""
+        """Track a configuration's data directories. Without ``require_uuids``, names replace missing UUIDs."""
         self._directories = {m.id: m.uuid or m.id for m in configuration.members if m.uuid or not bound_only}
         self.known.prune(self._directories.values())
 
     def note_vote(self, peer: str) -> None:
-        """Record that ``peer`` has voted in the present term."""
+        """Record that ``peer`` has voted in the current term."""
         if (directory := self._directories.get(peer)) is not None:
             self.known.advance(Position(directory, self._state.term))
 
     def note_match(self, peer: str, match_index: int) -> None:
-        """As leader, record that the durable log of ``peer`` equals this one up to ``match_index``."""
+        """As leader, record that the durable log of ``peer`` matches this log up to ``match_index``."""
         if match_index and (directory := self._directories.get(peer)) is not None:
             self.known.advance(self._position(directory, match_index))
 
@@ -48,8 +47,8 @@ class RollbackDetector:
         return Position(directory, state.term, index if of_this_term else 0, min(index, state.commit_index))
 
     def to_send(self, peer: str, *, with_entries: bool) -> list[Position] | None:
-        """As leader, return the positions for the next append to ``peer``; None if it has them. Appends with entries
-        carry them at most once per heartbeat interval."""
+        """As leader, return the positions for the next append to ``peer``, or None if it already has them. Appends with
+        entries carry positions at most once per heartbeat interval."""
         term, changes, sent_s = self._sent.get(peer, (0, 0, 0.0))
         same_term, now_s = term == self._state.term, self._clock()
         if same_term and with_entries and now_s - sent_s < self._period_s:
@@ -61,17 +60,17 @@ class RollbackDetector:
         return self.known.all()
 
     def disconnected(self, peer: str) -> None:
-        """The last positions that were sent to ``peer`` may be lost."""
+        """Forget which positions were sent to ``peer``, because they may have been lost."""
         self._sent.pop(peer, None)
 
     def check(self, position: Position) -> bool:
-        """Compare this member with a position that it is known to have reached, and return True if that begins a
+        """Compare this member with a position that it is known to have reached, and return True if that starts a
         rejoin. Raises OSError if the rejoin mark cannot be written."""
         state, rejoin = self._state, self._rejoin
         if position == self._detected or not is_behind(position, state.term, state.last_entry):
             return False
         if rejoin.stage == "terms" or (rejoin.stage == "log" and position.term <= state.term):
-            rejoin.note_term(position.term)  # the rejoin that is under way restores the log
+            rejoin.note_term(position.term)  # the rejoin in progress restores the log
             return False
         rejoin.begin_after_rollback(
             f"it had reached log index {max(position.index, position.committed)} in term {position.term}, but is now "

@@ -1,9 +1,8 @@
-"""Detection of clones: two running processes with copies of one data directory, and so with the same name and UUID.
+"""Detects clones: two processes that run on copies of one data directory, and thus share a name and UUID.
 
-Each process has a random instance id, which every greeting carries. All connections with a member belong to one
-instance: the one that answers at the member's address. Every member dials that address, so all keep the same process.
-A second instance is either a restart or a clone. It is a clone if the first one still responds.
-docs/design/membership.md has the design.
+Every handshake carries the process's random instance id. All connections with a member must belong to the instance that
+responds at the member's address. Every member dials that address, so all choose the same process. A second instance is
+a clone if the first still responds, and a restart otherwise. See docs/design/membership.md.
 """
 
 from __future__ import annotations
@@ -22,20 +21,20 @@ from raftfs.net.frames import Connection
 log = logging.getLogger(__name__)
 
 CHECK: Final = "instance.check"
-"""The bulk request that tests if a process is alive. Its payload is the host of a clone, if there is one to report."""
+"""The request kind that checks whether a process is alive. Its payload is the host of a clone to report, if any."""
 CHECK_S_MAX: Final = 1.0
 _REMEMBERED_S: Final = 5.0  # a rejected process retries about once a second
 
 
 class Instance(msgspec.Struct, frozen=True, array_like=True):
-    """A process, as it introduces itself in a greeting."""
+    """A process's identity in the handshake."""
 
     id: Annotated[str, msgspec.Meta(max_length=64)]
     uptime_s: float
 
 
 class OwnInstance:
-    """This process."""
+    """The instance id and uptime of this process."""
 
     def __init__(self) -> None:
         self._id, self._started_s = os.urandom(8).hex(), time.monotonic()
@@ -45,8 +44,7 @@ class OwnInstance:
 
 
 class _Clone(msgspec.Struct):
-    """A rejected instance. It is ``reported`` when it connects again: one greeting may be a late one of a process that
-    has ended."""
+    """A rejected instance. It is ``reported`` only when it reconnects: one handshake may come from a dead process."""
 
     host: str
     seen_s: float
@@ -54,19 +52,19 @@ class _Clone(msgspec.Struct):
 
 
 class CloneGuard:
-    """Keeps all connections with the member ``name`` to one of its processes. ``check(payload)`` sends the request
-    CHECK on the connection that this node has opened, and raises RaftfsError if there is no response."""
+    """Restricts all connections with the member ``name`` to one process. ``check(payload)`` sends LIVENESS_REQUEST on
+    this node's outgoing connection, and raises RaftfsError if there is no response."""
 
     def __init__(self, name: str, check: Callable[[bytes], Awaitable[bytes]]) -> None:
         self._name, self._check = name, check
-        self._current, self._started_s = "", 0.0  # the instance to which the connections belong, and when it started
+        self._current, self._started_s = "", 0.0  # the instance that owns the connections, and its start time
         self._connections: dict[Connection, bool] = {}  # connection → whether this node opened it
         self._clones: dict[str, _Clone] = {}  # by instance id
         self._yields_until_s = 0.0
 
     @property
     def clone_host(self) -> str | None:
-        """The host from which a clone of the member keeps connecting; None if there is none."""
+        """The host from which a clone of the member keeps connecting, if any."""
         return next((clone.host for clone in self._recent_clones().values() if clone.reported), None)
 
     @property
@@ -84,20 +82,20 @@ class CloneGuard:
         return self._clones
 
     def is_contested(self, instance: Instance | None) -> bool:
-        """Return True if ``instance`` may be a clone, which only ``is_clone`` can decide. Older releases send none."""
+        """Return True if ``is_clone`` has to check ``instance``. Older releases send no instance."""
         if instance is None or instance.id == self._current:
             return False
         return self._is_dialed or instance.id in self._recent_clones()
 
     def answered(self, instance: Instance | None) -> None:
-        """Note that ``instance`` answered at the member's address. If no other process is connected there, it is the
-        member from now on, even if it was rejected as a clone before."""
+        """Record that ``instance`` responded at the member's address. Unless another process is connected there, it
+        becomes the member, even if it was rejected as a clone before."""
         if instance is not None and not self._is_dialed:
             self._clones.pop(instance.id, None)
 
     async def is_clone(self, instance: Instance | None, host: str) -> bool:
-        """Decide if a process on ``host`` is a clone. If the established process does not respond, its connections are
-        half-open or it is frozen: they are closed, and whichever process answers at the address next is kept."""
+        """Return True if the process on ``host`` is a clone. If the established process does not respond, it is frozen
+        or its connections are half-open. They are then closed, and the next process to respond at the address wins."""
         if instance is None or not self.is_contested(instance):
             return False
         if (clone := self._recent_clones().get(instance.id)) is not None:
@@ -125,7 +123,7 @@ class CloneGuard:
         return True
 
     def add(self, connection: Connection, instance: Instance | None, *, dialed: bool) -> None:
-        """Register an accepted connection, and close those with another instance."""
+        """Register an admitted connection, and close all connections with any other instance."""
         found = "" if instance is None else instance.id
         if found != self._current:
             self._close_all()
@@ -140,19 +138,18 @@ class CloneGuard:
 
     @property
     def makes_yield(self) -> bool:
-        """True while the member is connected to an older process with this node's data directory. This one then accepts
-        no connections, so that two processes at one address are not each counted by a part of the cluster."""
+        """Whether the member is connected to an older process with this node's data directory. This process then
+        accepts no connections, so that two processes at one address are not each counted by part of the cluster."""
         return time.monotonic() < self._yields_until_s
 
     def note_rival(self, rival_uptime_s: float | None, own: Instance) -> None:
-        """Note the member's response to a greeting: the uptime of the process that it keeps instead of this one, or
-        None."""
+        """Record from a handshake response the uptime of the process that the member prefers to this one, if any."""
         is_older = rival_uptime_s is not None and rival_uptime_s > own.uptime_s
         self._yields_until_s = time.monotonic() + _REMEMBERED_S if is_older else 0.0
 
 
 def describe_clone(name: str, host: str) -> str:
-    """Return the problem and its remedy, for both sides' logs."""
+    """Describe the problem and its remedy, for the logs of both sides."""
     return (
         f"the process on {host} is a clone: it has a copy of the data directory of {name}, which runs elsewhere. Stop "
         f"the clone and delete its data directory; to move {name} there, stop the original and run: raftfs cluster "
@@ -161,7 +158,6 @@ def describe_clone(name: str, host: str) -> str:
 
 
 async def respond_to_check(peer: str, payload: memoryview) -> bytes:
-    """Handle the request CHECK."""
     if payload:
         host = bytes(payload[:256]).decode(errors="replace")
         log.warning("%s has rejected a clone of this member on %r; stop that process", peer, host)

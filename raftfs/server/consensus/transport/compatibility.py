@@ -1,4 +1,4 @@
-"""Compatibility of two members' releases: compares the versions that they exchange in the greeting. Sans-IO."""
+"""Checks whether two members' releases are compatible, from the versions exchanged in the handshake. Sans-IO."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from raftfs.compatibility.version_numbers import (
 
 
 class Versions(msgspec.Struct, frozen=True):
-    """The ranges of peer protocols and of formats that a member's release supports, and the ``format`` that is active
-    in its database (``UNDECIDED`` if it has none yet)."""
+    """The ranges of protocol versions and data formats that a member's release supports, and the ``format`` that is
+    active in its database (``UNDECIDED`` if it has none yet)."""
 
     protocol_min: int
     protocol_max: int
@@ -25,12 +25,12 @@ class Versions(msgspec.Struct, frozen=True):
 
 
 def our_versions(format: int = UNDECIDED) -> Versions:
-    """The versions that this release supports, as a greeting carries them. ``format``: the active one."""
+    """Return the versions that this release supports, with ``format`` as the active data format."""
     return Versions(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION, format)
 
 
 def disagreement(me: str, mine: Versions, other: str, theirs: Versions) -> str | None:
-    """Return why these two members cannot work together, and which of them has to be upgraded; None if they can.
+    """Return why two members are incompatible and which one must be upgraded, or None if they are compatible.
 
     The cluster's format is the newer of the two databases' formats: a database can lag behind the cluster, but is never
     ahead of it.

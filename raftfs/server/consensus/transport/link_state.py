@@ -1,4 +1,4 @@
-"""The state of the network path to another member: its transfer progress, and the cause of connection failures."""
+"""The state of the network link to another member: transfer progress, and the cause of connection failures."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ _WARN_AGAIN_S: Final = 60.0
 
 
 class LinkState(NamedTuple):
-    """The transfers of chunks and snapshots between this node and one member. The default is an idle link."""
+    """Progress of chunk and state snapshot transfers between this node and one member. The default is an idle link."""
 
     moved_s: float = -math.inf
-    """when bytes last moved in either direction, by the clock of the event loop"""
+    """when bytes last moved in either direction, on the event loop's clock"""
     bytes_per_s: float | None = None
-    """the throughput of the latest large transfer; None if there was none lately"""
+    """throughput of the latest large transfer; None if there was none recently"""
     queued_bytes: int = 0
-    """of this node's requests, waiting to be sent"""
+    """size of this node's requests that are waiting to be sent"""
     queued_s: float = 0.0
-    """an estimate of the time that they will take"""
+    """estimated time to send them"""
 
     @classmethod
     def of(cls, own: PacedConnection, others: Iterable[PacedConnection]) -> Self:
-        """Summarize the bulk connections with a member. ``own``: the one that this node opened."""
+        """Summarize the bulk connections with a member. ``own`` is the connection that this node opened."""
         connections = [own, *others]
         measured_s, bytes_per_s = max(connection.throughput for connection in connections)
         is_recent = asyncio.get_running_loop().time() - measured_s < _THROUGHPUT_AGE_S_MAX
@@ -45,16 +45,14 @@ class LinkState(NamedTuple):
 
 
 class Outage:
-    """The failed attempts to connect to one member. Logs a warning once they have lasted a while, and then one a
-    minute."""
+    """Tracks failed attempts to connect to one member. Warns once they have lasted a while, then once a minute."""
 
     def __init__(self) -> None:
         self.reason: str | None = None
-        self._warn_s = math.inf  # when the next warning is due
+        self._warn_s = math.inf
         self._has_warned = False
 
     def failed(self, member: str, address: tuple[str, int], error: BaseException, begun_s: float) -> None:
-        """Note that an attempt that began at ``begun_s`` has failed."""
         now_s = asyncio.get_running_loop().time()
         if self.reason is None:
             self._warn_s = begun_s + _WARN_AFTER_S

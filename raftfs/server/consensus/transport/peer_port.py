@@ -1,10 +1,9 @@
 """The peer port, over which members exchange Raft messages and bulk requests.
 
-Every member opens three connections to each other member: one for its own Raft messages, one for its bulk requests
-(chunks, snapshots), and one for control requests (status), so that neither a heartbeat nor a status waits behind
-megabytes of data. A connection begins with a greeting that names cluster, sender, receiver and channel; with TLS, the
-certificate must name the sender, too. A sender that is not a member of this cluster is refused before anything else
-that it sends is decoded. Nothing is unpickled.
+Every member opens three connections to each other member, so that neither a heartbeat nor a status request waits behind
+megabytes of data: for Raft messages, bulk requests (chunks, state snapshots) and control requests (status). A
+connection starts with a handshake that names cluster, sender, receiver and channel; with TLS, the certificate must also
+name the sender. A non-member is rejected before anything else that it sends is decoded. Nothing is unpickled.
 """
 
 from __future__ import annotations
@@ -45,22 +44,22 @@ Channel = Literal["raft", "bulk", "control"]
 _CHANNELS: Final[tuple[Channel, ...]] = ("raft", "bulk", "control")
 _CONTROL_REQUESTS: Final = frozenset(
     {"status", "scrub", "locks.recalls", clone_detection.CHECK}
-)  # short, and answered at once
-_ORDERED: Final = (m.Append, m.SnapshotRequired, m.TimeoutNow)  # other Raft messages overtake queued entries
-_QUEUED_ENTRY_BYTES_MIN: Final = 128 * 1024  # that may wait for a link, however slow it is
+)  # small, and handled immediately
+_ORDERED: Final = (m.Append, m.SnapshotRequired, m.TimeoutNow)  # all others overtake queued entries
+_QUEUED_ENTRY_BYTES_MIN: Final = 128 * 1024  # may be queued on a connection, however slow it is
 _Frames = asyncio.Queue[memoryview | None]
-"""The frames received on a connection that this node opened, then None when it is lost."""
+"""The frames received on an outgoing connection, followed by None when it is lost."""
 _HELLO_BYTES_MAX: Final = 1024
-_WELCOME_BYTES_MAX: Final = 16 * 1024  # with up to MEMBERS_MAX members in it
-_DIAL_S_MAX: Final = 2.0  # for the handshakes of TCP and TLS at one address
-_REDIAL_S: Final = (0.02, 0.5)  # pause before the next try to connect, at first and at most
+_WELCOME_BYTES_MAX: Final = 16 * 1024  # must hold up to MEMBERS_MAX members
+_DIAL_S_MAX: Final = 2.0  # for the TCP and TLS handshakes at one address
+_REDIAL_S: Final = (0.02, 0.5)  # (initial, maximum)
 _REFUSED_REDIAL_S: Final = 1.0
 _UNACKED_S_MAX: Final = 10
 
 
 class Hello(msgspec.Struct, frozen=True):
-    """The greeting: the first frame of a connection. Releases of any age read it and its answer, so they skip fields
-    that they do not know, and new fields need a default."""
+    """The handshake request, the first frame of a connection. All releases must be able to read it and its response, so
+    unknown fields are skipped and new fields need a default."""
 
     cluster_id: str
     sender: str
@@ -75,18 +74,17 @@ class Hello(msgspec.Struct, frozen=True):
     """the sender's process"""
     configuration_index: m.Count = 0
     receiver_uuid: str = ""
-    """UUID of the receiver's data directory by the sender's configuration, which is at ``configuration_index``"""
+    """UUID of the receiver's data directory according to the sender's configuration at ``configuration_index``"""
     receiver_position: m.Position | None = None
-    """the log position that this directory is known to have reached"""
+    """the log position that the receiver's data directory is known to have reached"""
     paced: bool = False
     """whether the sender supports ``PacedConnection`` and the control channel"""
 
 
 class Welcome(msgspec.Struct, frozen=True):
-    """The answer to a greeting. ``refused``: why the connection is refused, None if it is accepted. ``configuration``:
-    the newest one in the sender's log, at ``configuration_index``. ``uuid``, ``fresh``, ``instance`` and ``paced``:
-    as in ``Hello``. ``positions``: those of all members. ``rival_uptime_s``: if the receiver is refused as a clone, the
-    uptime of the process that is kept."""
+    """The handshake response. ``refused`` is the reason for a rejection, or None. ``configuration`` is the newest one
+    in the sender's log, at ``configuration_index``. ``positions`` covers all members. If the receiver is rejected as a
+    clone, ``rival_uptime_s`` is the uptime of the preferred process. The other fields are as in ``PeerHello``."""
 
     refused: str | None = None
     versions: Versions | None = None
@@ -107,51 +105,49 @@ class _Peer(msgspec.Struct):
     address: tuple[str, int]
     guard: CloneGuard
     uuid: str = ""
-    """UUID of its data directory by the configuration, empty if its name is not bound to one yet"""
+    """UUID of its data directory in the configuration; empty if its name is not bound yet"""
     tasks: list[asyncio.Task[None]] = msgspec.field(default_factory=list)
-    """one for each channel, which keeps this node's connection to the member open"""
+    """one task per channel, which keeps the outgoing connection open"""
     raft: PacedConnection | None = None
-    """this node's connection for Raft messages to it, None while there is none"""
+    """the outgoing connection for Raft messages, if connected"""
     bulk: BulkClient | None = None
-    """the same for bulk requests"""
     control: BulkClient | None = None
-    """the same for control requests; without it, they use the bulk connection"""
+    """while this is None, control requests use the bulk connection"""
     has_control: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
     """set while the bulk connection shows that the member's release accepts a control connection"""
     outage: Outage = msgspec.field(default_factory=Outage)
     refused: str | None = None
-    """why the last try to connect was refused, by either side; None if it was not"""
+    """why either side rejected the last connection attempt; None if it was not rejected"""
     incoming: dict[Channel, PacedConnection] = msgspec.field(default_factory=dict)
-    """the newest connection for each channel that the member opened to this node"""
+    """the newest incoming connection of each channel"""
     came: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
-    """set, and replaced by a new one, when the member greets this node"""
+    """set and replaced whenever the member completes a handshake with this node"""
 
 
 class Callbacks(msgspec.Struct):
-    """Functions that are called on the loop for the events of the Raft channel, with the id of the other member."""
+    """Callbacks for events on the Raft channel. They run on the loop and receive the peer's id."""
 
     message: Callable[[str, m.Message], None] = lambda _peer, _message: None
-    """a message came; may raise ProtocolViolation to close the connection"""
+    """a message arrived; may raise ProtocolViolation to close the connection"""
     connected: Callable[[str], None] = lambda _peer: None
     """messages can be sent from now on"""
     disconnected: Callable[[str], None] = lambda _peer: None
     """messages can no longer be sent"""
     lost: Callable[[str], None] = lambda _peer: None
-    """the connection that the other member opened has ended: its process may have died"""
+    """the peer's incoming connection has closed: its process may have died"""
     alive: Callable[[str], None] = lambda _peer: None
-    """the other member runs, but its messages or this node's are still on their way over a slow link"""
+    """the peer is running, but messages to or from it are still in transit over a slow network"""
 
 
 class PeerTransport:
     """This node's peer port and its connections to the other members.
 
-    ``roster``: the members to connect to and to accept. ``listen``: ``host:port`` of this node's peer port. ``tls``:
-    None for plain TCP; the client context must check host names, and the server context must demand certificates. Each
-    handshake uses the contexts that are current then. ``versions()``: this node's versions for each greeting.
-    ``redial_s``: pause before the next try to connect, at first and at most; it ends early if the other member connects
-    to this node. ``configured``: addresses from the configuration file, which are tried if those of the roster fail, so
-    that members find each other after all of them got new addresses. The greeting shows if the right data directory
-    answers.
+    ``roster`` lists the members to dial and to accept. ``listen`` is the ``host:port`` of the peer port. ``tls`` is
+    None for plain TCP; otherwise each handshake uses its current contexts, which must check host names (client) and
+    require certificates (server). ``redial_s`` is the initial and maximum reconnect backoff, which ends early if the
+    peer connects to this node. ``configured`` holds addresses from the configuration file. They are tried if the
+    roster's fail, so that members find each other after all addresses have changed; the handshake verifies the data
+    directory.
     """
 
     def __init__(
@@ -179,20 +175,20 @@ class PeerTransport:
         self._is_stopped = False
         self._incoming: set[Connection] = set()  # all open connections that this node accepted
         self._refusals: dict[str, str] = {}
-        """name → why its last greeting was refused here; only the latest names, the newest at the end"""
-        self._ungreeted: list[Connection] = []  # those of ``_incoming`` that have not greeted yet, oldest first
-        self._ending: set[asyncio.Task[None]] = set()  # cancelled tasks that ``stop`` waits for
+        """name → why its last handshake was rejected here; bounded, newest last"""
+        self._ungreeted: list[Connection] = []  # incoming connections without a handshake yet, oldest first
+        self._ending: set[asyncio.Task[None]] = set()  # ``stop`` waits for these
         self._bulk = BulkServer()
         self._bulk.handlers[clone_detection.CHECK] = clone_detection.respond_to_check
         self._instance = OwnInstance()
-        self._greetings: dict[object, asyncio.Task[None]] = {}  # tasks that a greeting has started, by their subject
+        self._greetings: dict[object, asyncio.Task[None]] = {}  # by connection or member name
         self.on = Callbacks()
 
     def __repr__(self) -> str:
         return f"<PeerTransport of {self._me}, peers {sorted(self._peers)}>"
 
     async def start(self) -> None:
-        """Listen, and begin to connect to the other members. Raises OSError if the address cannot be used."""
+        """Listen, and start dialing the other members. Raises OSError if the address cannot be bound."""
         host, port = self._listen
         if self._tls is None:
             loop = asyncio.get_running_loop()
@@ -205,7 +201,7 @@ class PeerTransport:
         self._update_peers()
 
     def _update_peers(self) -> None:
-        """Connect to the members that the roster names now, and close the connections with all others."""
+        """Connect to the members that are now in the roster, and disconnect from all others."""
         book = self._roster.other_members
         for peer in list(self._peers.values()):
             record = book.get(peer.id)
@@ -226,7 +222,7 @@ class PeerTransport:
         return _Peer(name, address, CloneGuard(name, check), uuid)
 
     def _drop_peer(self, peer: _Peer) -> None:
-        """Close the connections with a member that was removed, or got another address or data directory."""
+        """Close the connections with a member that was removed or whose address or data directory changed."""
         del self._peers[peer.id]
         for task in peer.tasks:
             task.cancel()
@@ -236,7 +232,7 @@ class PeerTransport:
             connection.abort()
 
     async def stop(self) -> None:
-        """Stop listening and close all connections. Bulk requests under way fail with Unavailable."""
+        """Stop listening and close all connections. Pending bulk requests fail with Unavailable."""
         self._is_stopped = True
         self._roster.on_change = lambda: None
         for peer in list(self._peers.values()):
@@ -262,12 +258,12 @@ class PeerTransport:
         return found is not None and found.raft is not None
 
     def refusal(self, peer: str) -> str | None:
-        """Return why the last try to connect to ``peer`` was refused, by either side; None if it was not."""
+        """Return why either side rejected the last attempt to connect to ``peer``, or None."""
         found = self._peers.get(peer)
         return None if found is None else found.refused
 
     def clone_host(self, peer: str) -> str | None:
-        """Return the host of a running clone of ``peer`` that this node rejects; None if there is none."""
+        """Return the host of a running clone of ``peer`` that this node rejects, or None."""
         found = self._peers.get(peer)
         return None if found is None else found.guard.clone_host
 
@@ -279,42 +275,41 @@ class PeerTransport:
         if not isinstance(message, _ORDERED):
             connection.send_at_once(m.encode(message))
         elif connection.queued_bytes and connection.paced and isinstance(message, m.Append) and not message.entries:
-            connection.ping()  # a heartbeat must not wait for the entries, and would not fit the log ahead of them
+            connection.ping()  # a heartbeat must not wait for queued entries, but would mismatch if it overtook them
         else:
             connection.send_in_order(m.encode(message))
 
     def entry_budget_bytes(self, peer: str) -> int:
-        """Return how many more bytes of log entries the link to ``peer`` can deliver soon. A message that waited for
-        long would carry an outdated commit index and time."""
+        """Return how many more bytes of log entries the connection to ``peer`` can deliver soon. A message that is
+        queued for long would carry an outdated commit index and time."""
         found = self._peers.get(peer)
         if found is None or found.raft is None or not found.raft.paced:
             return PEER_FRAME_BYTES_MAX
         return max(2 * found.raft.window.size_bytes, _QUEUED_ENTRY_BYTES_MIN) - found.raft.queued_bytes
 
     def link(self, peer: str) -> LinkState:
-        """Return how chunks and snapshots move between this node and ``peer``."""
+        """Return the progress of bulk transfers between this node and ``peer``."""
         found = self._peers.get(peer)
         if found is None or found.bulk is None:
             return LinkState()
         return LinkState.of(found.bulk.connection, [found.incoming["bulk"]] if "bulk" in found.incoming else [])
 
     def outage(self, peer: str) -> str | None:
-        """Return why this node lacks a connection to ``peer``; None if it has them."""
+        """Return why this node has no connection to ``peer``, or None if it is connected."""
         found = self._peers.get(peer)
         if found is None or (found.raft is not None and found.bulk is not None):
             return None
         return found.refused or found.outage.reason or f"still resolving or connecting to {found.address[0]}"
 
     def handle(self, kind: str, handler: Handler) -> None:
-        """Answer bulk requests of ``kind`` with the result of ``handler(peer, payload)``. A RaftfsError that it raises
-        is raised in the requesting member, too."""
+        """Register ``handler(peer, payload)`` for requests of ``kind``. Its RaftfsErrors reach the requester."""
         self._bulk.handlers[kind] = handler
 
     async def request(
         self, peer: str, kind: str, payload: bytes | Sequence[bytes | bytearray | memoryview], *, timeout_s: float
     ) -> bytes:
-        """Send a bulk request to a member and return the answer. Raises Unavailable if there is no connection, the
-        connection breaks or nothing moves for ``timeout_s``; otherwise the error that the member's handler raised."""
+        """Send a bulk request to a member and return the response. Raises the error of the member's handler, or
+        Unavailable if there is no connection, it breaks, or no data moves for ``timeout_s``."""
         found = self._peers.get(peer)
         client = None if found is None else (found.control if kind in _CONTROL_REQUESTS else None) or found.bulk
         if client is None:
@@ -338,11 +333,10 @@ class PeerTransport:
         self._incoming.add(connection)
         self._ungreeted.append(connection)
         if len(self._ungreeted) > PEER_CONNECTIONS_MAX:
-            self._ungreeted[0].abort()  # the connection that has been silent for longest makes room
+            self._ungreeted[0].abort()  # evict the connection that has been silent longest
         asyncio.get_running_loop().call_later(PEER_HELLO_S_MAX, self._close_if_silent, connection)
 
     def _close_if_silent(self, connection: Connection) -> None:
-        """Close a connection that has not greeted in time."""
         if connection in self._ungreeted:
             connection.abort()
 
@@ -352,7 +346,7 @@ class PeerTransport:
             self._ungreeted.remove(connection)
 
     def _member_lost(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
-        """A connection that another member opened has ended. Only the newest one of a channel matters."""
+        """Handle the loss of an admitted incoming connection. Only the newest connection of a channel matters."""
         self._incoming_lost(connection)
         if peer.incoming.get(channel) is connection:
             del peer.incoming[channel]
@@ -360,7 +354,7 @@ class PeerTransport:
                 self.on.lost(peer.id)
 
     def _greeted(self, connection: PacedConnection, frame: memoryview) -> None:
-        """Check the first frame of an accepted connection, and answer it."""
+        """Check the first frame of an incoming connection, and respond to it."""
         try:
             hello = msgspec.msgpack.decode(frame, type=Hello)
         except UNDECODABLE:
@@ -373,7 +367,7 @@ class PeerTransport:
             self._refuse(connection, refused)
             self._note_refusal(hello.sender, connection, refused)
         elif (peer := self._peers[hello.sender]).guard.is_contested(hello.instance):
-            connection.on_frame = lambda c, _raw: c.abort()  # nothing may follow the greeting before its answer
+            connection.on_frame = lambda c, _raw: c.abort()  # nothing may follow the hello before its response
             self._spawn(connection, self._arbitrate(connection, peer, hello))
         else:
             self._admit(connection, peer, hello)
@@ -383,7 +377,7 @@ class PeerTransport:
         task.add_done_callback(lambda _: self._greetings.pop(subject))
 
     async def _arbitrate(self, connection: PacedConnection, peer: _Peer, hello: Hello) -> None:
-        """Answer the greeting of a second process of a member, which is a clone or has replaced the first."""
+        """Complete the handshake with a member's second process, which is a clone or has replaced the first."""
         host = _host(connection)
         if await peer.guard.is_clone(hello.instance, host):
             self._refuse(connection, clone_detection.describe_clone(peer.id, host), peer.guard.uptime_s)
@@ -397,13 +391,13 @@ class PeerTransport:
         return Welcome(None, self._versions(), roster.uuid, roster.fresh(), instance=self._instance.describe())
 
     def _refuse(self, connection: Connection, reason: str, rival_uptime_s: float | None = None) -> None:
-        """Answer a greeting with a refusal. The sender learns nothing about the members."""
+        """Reject a handshake without revealing anything about the members."""
         answer = msgspec.structs.replace(self._introduction(), refused=reason, rival_uptime_s=rival_uptime_s)
         connection.send(msgspec.msgpack.encode(answer))
         connection.close()
 
     def _admit(self, connection: PacedConnection, peer: _Peer, hello: Hello) -> None:
-        """Accept a greeting. A rollback is detected here, before the first message on the connection."""
+        """Accept a handshake. A rollback is detected here, before the first message on the connection."""
         roster = self._roster
         if hello.receiver_position is not None:
             roster.positions.merge([hello.receiver_position])
@@ -417,8 +411,7 @@ class PeerTransport:
         self._welcome(connection, peer, hello.channel)
 
     def _note_refusal(self, sender: str, connection: Connection, reason: str) -> None:
-        """Log a refusal: as a warning the first time, then only for debugging until the reason changes, as refused
-        members keep trying, removed ones for ever."""
+        """Log a rejection as a warning, and repeats at debug level, because removed members retry forever."""
         known = self._refusals.pop(sender, None) == reason
         self._refusals[sender] = reason
         if len(self._refusals) > PEER_REFUSALS_NOTED_MAX:
@@ -427,8 +420,8 @@ class PeerTransport:
         log.log(level, "rejected %s on the peer port: %s", connection.extra("peername"), reason)
 
     def _welcome(self, connection: PacedConnection, peer: _Peer, channel: Channel) -> None:
-        """Accept the connection as the member's, and close its older one for this channel. That one must be dead, even
-        if it looks open: a machine that lost power closes none, and such connections would pile up."""
+        """Make this the member's incoming connection for ``channel``, and close the previous one. That connection is
+        dead even if it looks open: a machine that loses power closes no connections, so they would pile up."""
         self._ungreeted.remove(connection)
         self._refusals.pop(peer.id, None)
         _limit_unacked(connection)
@@ -444,10 +437,10 @@ class PeerTransport:
         if old is not None:
             old.abort()
         came, peer.came = peer.came, asyncio.Event()
-        came.set()  # the member is up, so connect to it now and not after the pause
+        came.set()  # the member is up, so dial it now instead of waiting for the backoff
 
     def _check_hello(self, hello: Hello, connection: Connection) -> str | None:
-        """Return why this greeting is refused, or None."""
+        """Return the reason to reject a handshake, or None."""
         if self._tls is not None and hello.sender not in dns_names(connection.extra("peercert")):
             return f"the certificate is not issued for {hello.sender!r}"
         if hello.cluster_id != self._cluster_id:
@@ -468,13 +461,13 @@ class PeerTransport:
         return refused
 
     async def _fetch_configuration(self, name: str) -> None:
-        """Learn the present members from one that joined while this node was away, by a greeting. It is trusted because
-        the configuration file lists it."""
+        """Learn the current configuration through a handshake with a member that joined while this node was offline.
+        That member is trusted because the configuration file lists it."""
         address = self._configured[name]
         await self._dial(self._new_peer(name, address, ""), address, "bulk", asyncio.Queue())
 
     def _alive(self, peer: _Peer) -> None:
-        if "raft" in peer.incoming:  # a member that cannot send Raft messages must not count for a quorum
+        if "raft" in peer.incoming:  # a member that cannot send Raft messages must not count towards a quorum
             self.on.alive(peer.id)
 
     def _raft_frame(self, connection: Connection, peer: str, raw: memoryview) -> None:
@@ -493,8 +486,7 @@ class PeerTransport:
     # --- dialing -------------------------------------------------------------------------------------------------
 
     async def _keep_dialing(self, peer: _Peer, channel: Channel) -> None:
-        """Keep a connection for this channel open: connect, wait until it is lost, and connect again. Runs until it is
-        cancelled."""
+        """Keep an outgoing connection open for ``channel``, reconnecting with backoff, until cancelled."""
         delay_s, longest_s = self._redial_s
         while True:
             if channel == "control":
@@ -511,7 +503,7 @@ class PeerTransport:
                 try:
                     self._made(peer, channel, connection)
                     while await frames.get() is not None:
-                        pass  # the other side sends only answers to bulk requests, and BulkClient receives those
+                        pass  # the peer sends only bulk responses here, and BulkClient receives those
                 finally:
                     self._lost(peer, channel)
                     connection.abort()
@@ -525,8 +517,8 @@ class PeerTransport:
     async def _dial(
         self, peer: _Peer, address: tuple[str, int], channel: Channel, frames: _Frames
     ) -> PacedConnection | None:
-        """Connect to a member at ``address`` and greet it. Return the connection, or None if there is none; then
-        ``peer.refused`` says if either side refused it."""
+        """Connect to a member at ``address`` and perform the handshake. Return None on failure, with ``peer.refused``
+        set if either side rejected the connection."""
         connection, begun_s = None, asyncio.get_running_loop().time()
         try:
             connection = await self._connect(peer, address, frames)
@@ -541,7 +533,7 @@ class PeerTransport:
             if address == peer.address:
                 self._log_unreachable(peer, (None if connection is None else connection.error) or error, begun_s)
             return None
-        if refused is not None and address != peer.address:  # at an old address, another member may answer by now
+        if refused is not None and address != peer.address:  # another member may have taken over an old address
             connection.abort()
             return None
         if refused is not None and peer.refused != refused:
@@ -556,7 +548,7 @@ class PeerTransport:
         return connection
 
     async def _check_welcome(self, peer: _Peer, welcome: Welcome, connection: Connection) -> tuple[str | None, str]:
-        """Return why the connection is refused, or None, and the words for the log that say by which side."""
+        """Return the reason to reject the connection (or None), and a log phrase that says which side rejected it."""
         peer.guard.answered(welcome.instance)
         peer.guard.note_rival(welcome.rival_uptime_s, self._instance.describe())
         if peer.guard.makes_yield:
@@ -593,8 +585,7 @@ class PeerTransport:
         return await self._resolver.connect(address[0], attempt, _DIAL_S_MAX)
 
     async def _greet(self, peer: _Peer, channel: Channel, connection: Connection, frames: _Frames) -> Welcome:
-        """Check with TLS that the certificate names the member, send the greeting, and return the answer. Raises
-        OSError or one of UNDECODABLE."""
+        """Check the peer's TLS name, send the hello and return the response. Raises OSError or UNDECODABLE."""
         # TLS libraries accept *.example for n1.example, and N1 for n1; a member's certificate must have its exact name.
         if self._tls is not None and peer.id not in dns_names(connection.extra("peercert")):
             raise ssl.SSLCertVerificationError(f"its certificate is not issued for {peer.id!r}")
@@ -611,8 +602,7 @@ class PeerTransport:
         return msgspec.msgpack.decode(raw, type=Welcome)
 
     def _log_unreachable(self, peer: _Peer, error: BaseException, begun_s: float) -> None:
-        """Log why an attempt to connect, which began at ``begun_s``, has failed. If one side of TLS does not trust the
-        other, log an error once, and show the reason as a refusal."""
+        """Log why a connection attempt failed. A TLS trust failure is logged once and shown as a rejection."""
         host, port = peer.address
         reason = explain(error) if self._tls is not None else None
         if reason is None:

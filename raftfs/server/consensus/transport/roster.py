@@ -1,16 +1,14 @@
-"""The roster: the members that may connect to this node's peer port, and the data directory that each must have.
+"""The roster: the members that may connect to the peer port, and the data directory that each must have. Sans-IO.
 
-A name does not identify a member: after its disk was replaced, it has the same name and address, but has lost its votes
-and the entries that it acknowledged. So each data directory has a UUID, which every greeting carries. The configuration
-binds names to UUIDs, and a greeting with another UUID is refused. An unbound name (at the formation of a cluster, or
-just added) is bound to the first directory that is seen under it.
+A name does not identify a member: after a disk replacement it has the same name and address, but has lost its votes and
+acknowledged entries. Every handshake therefore carries the UUID of the data directory. The configuration binds names to
+UUIDs, and any other UUID is rejected. An unbound name (in a new cluster, or just added) is bound to the first directory
+that connects under it. A disconnected learner's name can pass to an empty directory and back again, because the learner
+may merely have started before its disk was mounted.
 
-A node without data cannot know if it had some before. It votes only if its log has a configuration, or if it is a
-founder: it has heard all members of its bootstrap configuration, and none of them had data either.
-docs/design/membership.md has the reasons. Sans-IO.
-
-A disconnected learner's name can pass to an empty directory, and back again: the learner may merely have been started
-before its disk was mounted.
+An empty node cannot know whether it had data before. It votes only if its log has a configuration, or if it is a
+*founder*: it has heard from all members of its bootstrap configuration, and all were empty. See
+docs/design/membership.md.
 """
 
 from __future__ import annotations
@@ -26,11 +24,10 @@ from raftfs.server.consensus.recovery.positions import KnownPositions
 class Roster:
     """The members known to this node, and the UUIDs seen under their names.
 
-    ``configuration``: the newest one in the log, at ``index``, or that of the bootstrap (index 0). ``uuid``: that of
-    this node's data directory; empty in tests that need no identities, then no UUID is checked. ``fresh()``: whether
-    this node has no data. ``is_founder``: this node took part in the formation of the cluster; ``keep_founder`` stores
-    that, durably when it returns. ``has_copies(name)``: whether others count on what a learner has stored.
-    ``positions``: the log positions that the members' data directories are known to have reached.
+    ``configuration`` is the newest one in the log, at ``index`` (0 for the bootstrap configuration). ``uuid``
+    identifies this node's data directory; tests leave it empty to disable UUID checks. ``is_fresh()`` returns whether
+    this node has no data. ``save_founder`` durably stores ``is_founder``. ``has_replicas(name)`` returns whether the
+    cluster relies on data that a learner stores. ``positions`` holds the members' known log positions.
     """
 
     def __init__(
@@ -46,28 +43,27 @@ class Roster:
         self.hears_leader: Callable[[], bool] = lambda: False
         self.configuration, self.index = configuration, index
         self._learned: tuple[int, Configuration] = (0, configuration)
-        """(index, configuration) from another member's greeting; counts while its index is higher than ``index``"""
+        """(index, configuration) from another member's handshake; used while its index exceeds ``index``"""
         self._ahead: tuple[int, str] = (0, "")
-        """(index of its configuration, name) of an unknown member that lists this node in a newer configuration"""
-        self._committed = 0  # the highest commit index seen
+        """(configuration index, name) of an unknown member whose newer configuration lists this node"""
+        self._committed = 0  # the highest seen
         self._leaving: dict[str, MemberRecord] = {}
-        """members that were removed, or released from their data directory, by an entry that is not committed yet"""
-        self._seen: dict[str, str] = {me: uuid}  # name → UUID that was admitted under it
+        """members that an uncommitted entry removes or unbinds from their data directory"""
+        self._seen: dict[str, str] = {me: uuid}  # by member name
         self._without_data: set[str] = set()  # members that were once seen without data
-        self._newcomers: dict[str, str] = {}  # learner → UUID of another directory that its name may be bound to
+        self._newcomers: dict[str, str] = {}  # learner → UUID of another directory that may take over its name
 
     def __repr__(self) -> str:
         return f"<Roster of {self.me}: {', '.join(sorted(self.other_members))}; configuration of entry {self.index}>"
 
     @property
     def checks(self) -> bool:
-        """True if UUIDs are checked."""
         return bool(self.uuid)
 
     @property
     def other_members(self) -> dict[str, MemberRecord]:
-        """The other members to connect to, by name. Includes those of a newer configuration that another member has
-        shown, but only to find their addresses: majorities are counted by this node's log alone."""
+        """The other members to connect to, by name. Includes those in a newer configuration that a peer reported, but
+        only for their addresses: this node's log alone determines majorities."""
         records = {member.id: member for member in self.configuration.members} | self._leaving
         if self._learned[0] > self.index:
             records |= {member.id: member for member in self._learned[1].members}
@@ -75,9 +71,8 @@ class Roster:
         return records
 
     def follow(self, index: int, configuration: Configuration) -> None:
-        """Adopt the newest configuration in this node's log. A member that it removes, or releases from its data
-        directory, stays admitted until it is committed: if it never is, that very member may be the leader whose log
-        replaces it."""
+        """Adopt the newest configuration in this node's log. A member that it removes or unbinds stays admitted until
+        the entry is committed: until then, that member may become the leader whose log replaces the entry."""
         back = index < self.index  # entries were removed, so no member leaves and no binding ends
         for member in (*self.configuration.members, *self._leaving.values()):
             record = configuration.get(member.id)
@@ -97,12 +92,12 @@ class Roster:
 
     @property
     def has_uncommitted(self) -> bool:
-        """True if ``note_committed`` still has something to do when more entries are committed."""
+        """Whether ``record_commit_index`` has work to do once more entries are committed."""
         return bool(self._leaving) or self._learned[0] > self.index
 
     def note_committed(self, commit_index: int) -> None:
-        """Entries up to ``commit_index`` are committed. Forget members whose removal is among them, and a configuration
-        that another member has shown with an index up to there: either this log has it, too, or no log ever will."""
+        """Forget members whose removal is now committed, and a peer-reported configuration at or below
+        ``commit_index``: either this log has that configuration too, or no log ever will."""
         self._committed = max(self._committed, commit_index)
         if self.index < self._learned[0] <= self._committed:
             self._learned = (0, self.configuration)
@@ -114,14 +109,14 @@ class Roster:
             self.on_change()
 
     def learn(self, index: int, configuration: Configuration) -> None:
-        """Note the newest configuration in another member's log, if it is newer than all known here."""
+        """Record the newest configuration in another member's log, if it is newer than all that are known here."""
         if index > max(self.index, self._learned[0], self._committed):
             self._learned = index, configuration
             self.on_change()
 
     def note_newer_member(self, name: str, index: int, own_uuid: str) -> bool:
-        """Note a refused greeting from ``name``, whose configuration at ``index`` binds this node's name to
-        ``own_uuid``. Return True if that shows that this node's configuration is outdated."""
+        """Record a rejected handshake from ``name``, whose configuration at ``index`` binds this node's name to
+        ``own_uuid``. Return True if this shows that the local configuration is outdated."""
         if not self.checks or own_uuid != self.uuid or index <= max(self.index, self._learned[0], self._committed):
             return False
         self._ahead = index, name
@@ -129,7 +124,7 @@ class Roster:
 
     @property
     def outdated(self) -> str | None:
-        """The problem and its remedy, if members that this node does not know have a newer configuration."""
+        """The problem and its remedy, if members that are unknown to this node have a newer configuration."""
         index, name = self._ahead
         if index <= max(self.index, self._learned[0], self._committed):
             return None
@@ -140,8 +135,8 @@ class Roster:
         )
 
     def admit(self, name: str, uuid: str, fresh: bool) -> str | None:
-        """Check a greeting by ``name`` from the data directory ``uuid``; ``fresh``: that directory has no data. Return
-        why it is refused, None if it is admitted."""
+        """Check a handshake from ``name`` with the data directory ``uuid``, which is ``fresh`` if it has no data.
+        Return the reason for rejecting it, or None if it is admitted."""
         record = self.other_members.get(name)
         if record is None:
             return f"{name!r} is not a member of this cluster; to add it, run on a member: raftfs cluster add {name}"
@@ -169,31 +164,29 @@ class Roster:
 
     @property
     def may_vote(self) -> bool:
-        """True if this node may vote: its log has a configuration, or it is a founder."""
+        """Whether this node may vote: its log has a configuration, or it is a founder."""
         return not self.checks or self.index > 0 or self.is_founder
 
     @property
     def binds_all_voters(self) -> bool:
-        """True if the names of all voters are bound to UUIDs. Before that, no command is proposed: a voter could
-        acknowledge a write, lose its disk, and come back unnoticed."""
+        """Whether every voter's name is bound to a UUID. No command is proposed until then, because a voter could
+        acknowledge a write, lose its disk and return unnoticed."""
         return not self.checks or all(m.uuid or not m.voter for m in self.configuration.members)
 
     def become_founder(self) -> None:
-        """Become a founder if this node has no data and has heard all members of the bootstrap configuration without
-        data. Raises OSError if that cannot be stored."""
+        """Become a founder if all bootstrap members, this one included, were seen empty. May raise OSError."""
         if not self.may_vote and self.fresh() and not self.awaited:
             self._keep_founder()
             self.is_founder = True
 
     @property
     def awaited(self) -> list[str]:
-        """The members that this node has not seen without data yet."""
+        """The members that this node has not yet seen without data."""
         return sorted(self.configuration.ids - self._without_data - {self.me})
 
     def with_bindings(self, is_here: Callable[[str], bool] = lambda name: True) -> Configuration:
-        """Return the configuration with unbound names bound to the UUIDs that were seen under them. While a learner's
-        directory is not connected, as ``is_here(name)`` says, and nothing counts on it, its name is bound anew to an
-        empty one that came, or to the one that it had before."""
+        """Return the configuration with unbound names bound to the UUIDs seen under them. If a learner's directory is
+        disconnected and holds no needed replicas, rebind its name to a new empty directory or to its former one."""
         found = self.configuration
         for member in found.members:
             came: str | None = None

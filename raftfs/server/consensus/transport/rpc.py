@@ -1,6 +1,6 @@
-"""Requests between two members on a multiplexed connection: many at once, answered in any order.
+"""Concurrent requests between two members on one multiplexed connection, with responses in any order.
 
-A frame has two bytes of header length, a header in msgpack, and the payload unchanged, as chunks are never packed.
+A frame consists of a two-byte header length, a MessagePack header, and the raw payload: chunks are never re-encoded.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ Handler = Callable[[str, memoryview], Awaitable[bytes]]
 """``handler(peer id, payload) -> payload``"""
 
 _HEADER: Final = struct.Struct(">H")
-_AT_ONCE_MAX: Final = 16  # requests of one connection that are answered at once; then reading from it pauses
-_SMALL_BYTES_MAX: Final = BUFFERED_BODY_BYTES_MAX + 64 * 1024  # such frames need not wait for whole chunks
+_AT_ONCE_MAX: Final = 16  # per connection; reading pauses at this limit
+_SMALL_BYTES_MAX: Final = BUFFERED_BODY_BYTES_MAX + 64 * 1024  # smaller frames do not wait behind whole chunks
 
 
 class _Ask(msgspec.Struct, frozen=True, array_like=True):
@@ -44,8 +44,8 @@ class _Answer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BulkClient:
-    """Sends requests on one connection. ``immediate``: the peer answers them at once, so their time is the latency of
-    the path, and their timeouts grow with it."""
+    """Sends requests on one connection. With ``immediate``, the peer responds without delay, so the response time
+    measures the network latency, and timeouts grow with it."""
 
     def __init__(self, peer: str, connection: PacedConnection, *, immediate: bool = False) -> None:
         self._peer = peer
@@ -53,12 +53,12 @@ class BulkClient:
         self._answers = PendingAnswers[bytes]()
         self._now = asyncio.get_running_loop().time
         self._latency = Lateness(self._now) if immediate else None
-        self._timed: tuple[int, float] | None = None  # number and start of a request whose response time is measured
+        self._timed: tuple[int, float] | None = None  # (number, start time) of the request being timed
         connection.on_frame = self._frame
 
     async def request(self, kind: str, parts: list[Part], *, timeout_s: float) -> bytes:
-        """Return the response. ``timeout_s`` does not count the time in which the request, a response that may be its
-        own, or the frames ahead of them are moving."""
+        """Send a request and return the response. ``timeout_s`` excludes the time during which the request, a response
+        that may belong to it, or frames ahead of either are being transferred."""
         connection, (number, answer) = self.connection, self._answers.expect()
         if self._latency is not None:
             timeout_s, self._timed = self._latency.allow(timeout_s), self._timed or (number, self._now())
@@ -85,14 +85,14 @@ class BulkClient:
             connection.abort()
             return
         if self._latency is not None and self._timed is not None and answer.number >= self._timed[0]:
-            self._latency.note(self._now() - self._timed[1])  # also if the request has timed out
+            self._latency.note(self._now() - self._timed[1])  # even if the request has timed out
             self._timed = None
         error = None if answer.code is None else errors.BY_CODE.get(answer.code, errors.RaftfsError)(answer.detail)
         self._answers.resolve(answer.number, bytes(payload) if error is None else error)
 
 
 class BulkServer:
-    """Answers the requests of all connections."""
+    """Dispatches the requests of all incoming connections to their handlers."""
 
     def __init__(self) -> None:
         self.handlers: dict[str, Handler] = {}
@@ -100,7 +100,7 @@ class BulkServer:
         self._busy: dict[Connection, int] = {}
 
     def frame(self, connection: PacedConnection, peer: str, raw: memoryview) -> None:
-        """Answer a request in the background. A frame that is not a request closes the connection."""
+        """Handle a request in the background. A frame that is not a request closes the connection."""
         try:
             ask, payload = _split(raw, _Ask)
         except (*UNDECODABLE, ValueError):
@@ -149,7 +149,7 @@ def _enqueue(connection: PacedConnection, header: _Ask | _Answer, payload: list[
 
 
 def _split(raw: memoryview, header: type[Header]) -> tuple[Header, memoryview]:
-    """Return the header and the payload. Raises ValueError, or UNDECODABLE, if there is no such header."""
+    """Return the header and the payload. Raises ValueError or UNDECODABLE if the header is invalid."""
     if len(raw) < _HEADER.size:
         raise ValueError("no header")
     (length,) = _HEADER.unpack_from(raw)

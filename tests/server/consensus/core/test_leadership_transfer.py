@@ -1,5 +1,4 @@
-"""A leader that hands over keeps its clients waiting for as short as can be, and not at all for a member that cannot
-lead yet."""
+"""A leadership transfer pauses writes as briefly as possible, and not at all while the successor is not ready."""
 
 from __future__ import annotations
 
@@ -20,7 +19,7 @@ PATIENCE_S = RaftTimes().election_timeout_ms_min / 1000
 
 
 class Leader:
-    """A leader's log, and up to where the others have it."""
+    """A leader's log, and the match index of each follower."""
 
     def __init__(self, last: int, commit: int, **others: int) -> None:
         self.state = RaftState("a", frozenset(others), last_index=last, commit_index=commit)

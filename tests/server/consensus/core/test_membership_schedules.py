@@ -1,7 +1,7 @@
-"""Random schedules in which members come and go, too: every promise is kept, and each rule of changes is needed.
+"""Random schedules with membership changes: all guarantees hold, and each membership rule is necessary.
 
-A name stands for a data directory, and is a member once at most: what the roster sees to with UUIDs. A removed node
-goes on running, with what it knew.
+Each name stands for one data directory and joins at most once, which the roster enforces with UUIDs in production. A
+removed node keeps running with its old state.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from tests.server.consensus.harness.schedules import Schedule
 from tests.support.stages import batches
 
 STEPS = 5000
-CHANGES = 8.0  # weight among the schedule's other actions
+CHANGES = 8.0  # relative to the schedule's other actions
 
 
 @pytest.fixture(autouse=True)
@@ -38,7 +38,7 @@ def quiet() -> Iterator[None]:
 
 
 class Changing(Schedule):
-    """Members are added, promoted and removed, by each node that believes to lead."""
+    """A schedule in which every node that believes it is the leader adds, promotes and removes members."""
 
     def __init__(self, cluster: GuardedCluster, seed: int) -> None:
         self.changes = 0
@@ -78,7 +78,7 @@ class Changing(Schedule):
         return None
 
     def _members(self) -> list[str]:
-        """Those of the newest configuration, as the leader of the highest term has it."""
+        """Return the members in the newest configuration of the leader with the highest term."""
         leaders = [name for name in self._live() if self.cluster.is_leader(name)]
         if not leaders:
             return self.cluster.names
@@ -119,7 +119,7 @@ def test_every_promise_is_kept_while_members_come_and_go(seeds: range) -> None:
 
 
 class ListenersCount(Raft):
-    """What one that only listens acknowledges is counted for everybody."""
+    """Counts a learner's acknowledgement as if every voter had sent it."""
 
     def _count_ack(self, peer: str, progress: Progress) -> None:
         super()._count_ack(peer, progress)
@@ -130,7 +130,7 @@ class ListenersCount(Raft):
 
 
 class TwoAtOnce(Raft):
-    """The next change does not wait for the last one."""
+    """Starts a membership change before the previous one is committed."""
 
     def check_change(self, new: Configuration) -> None:
         if not self.state.leads_with_committed_term or self.state.me not in new.voters:
@@ -138,7 +138,7 @@ class TwoAtOnce(Raft):
 
 
 class TooNew(Raft):
-    """A leader changes the members before an entry of its own term is committed."""
+    """Changes the membership before an entry of its own term is committed."""
 
     def check_change(self, new: Configuration) -> None:
         if self.configuration_index > self.state.commit_index or self.state.me not in new.voters:
@@ -146,7 +146,7 @@ class TooNew(Raft):
 
 
 class AtCommit(Raft):
-    """A configuration counts only once it is committed."""
+    """Applies a configuration only once it is committed."""
 
     def update_configuration(self) -> None:
         newest = self.journal.configuration
@@ -176,10 +176,10 @@ def test_a_rule_of_changes_that_is_left_out_is_missed(left_out: dict[str, Any], 
 
 
 def two_leaders_change_the_members(cluster: GuardedCluster) -> None:
-    """``a`` adds ``e`` and is cut off with it; ``b`` removes ``a`` in the next term, and only ``c`` gets that. Then
-    ``a`` comes back, elected by ``d`` and ``e`` (Ongaro, raft-dev, July 2015). Too rare for random schedules.
+    """``a`` adds ``e`` and is partitioned with it. ``b`` removes ``a`` in the next term, which reaches only ``c``. Then
+    ``a`` is re-elected by ``d`` and ``e`` (Ongaro, raft-dev, July 2015). Too rare for random schedules.
 
-    Raises ValueError where the rule is kept: nothing of ``b``'s term is committed when it wants to make the change.
+    Raises ValueError if the rule is enforced, because ``b`` has committed nothing in its term.
     """
     network, nodes = cluster.network, cluster.nodes
     cluster.elect("a")
@@ -193,7 +193,7 @@ def two_leaders_change_the_members(cluster: GuardedCluster) -> None:
     network.drain()
     cluster.tick("b")
     network.block("b", "d")
-    network.deliver("b", "d")  # the request for its vote, and nothing that comes after it
+    network.deliver("b", "d")  # only the vote request, nothing after it
     network.drain()
     assert cluster.is_leader("b")
     assert nodes["b"].raft.change(nodes["b"].raft.configuration.without("a")) is not None
@@ -218,7 +218,7 @@ def test_a_leader_changes_members_only_once_its_term_has_a_committed_entry(guard
 
 
 def written_beside_a_listener(cluster: GuardedCluster) -> bool:
-    """The leader reaches only ``d``, which listens. Whether its write is acknowledged; if so, the others lack it."""
+    """Write while the leader reaches only the learner ``d``, and return whether the write is acknowledged."""
     cluster.elect("a")
     cluster.run(0.5)
     raft = cluster.nodes["a"].raft

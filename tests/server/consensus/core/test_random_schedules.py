@@ -1,7 +1,8 @@
-"""Random schedules over plain PySyncObj, over ours, and over ours with a rule left out.
+"""Random schedules for unmodified PySyncObj, for raftfs, and for raftfs with one rule disabled.
 
-A failure names its seed. More: ``RAFTFS_SCHEDULES=1000-3000 pytest -m ""
-tests/server/consensus/core/test_random_schedules.py``.
+A failure names its seed. For more seeds, run:
+
+    RAFTFS_SCHEDULES=1000-3000 pytest -m "" tests/server/consensus/core/test_random_schedules.py
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ def ours(seeds: int) -> list[Any]:
 
 @pytest.fixture(autouse=True)
 def quiet() -> Iterator[None]:
-    """PySyncObj logs what we make it do."""
+    """Silence the errors that the schedules make PySyncObj log."""
     logging.disable(logging.CRITICAL)
     yield
     logging.disable(logging.NOTSET)
@@ -45,7 +46,7 @@ def quiet() -> Iterator[None]:
 
 @contextmanager
 def memory_directory() -> Iterator[Path]:
-    """A directory whose fsync costs nothing, where the system has one: power losses are simulated here."""
+    """Yield a directory in memory if the system has one. Power failures are simulated, so fsync need not be real."""
     memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
     with tempfile.TemporaryDirectory(dir=memory) as directory:
         yield Path(directory)
@@ -63,7 +64,7 @@ def run_plain(seed: int, **configuration: Any) -> None:
 
 
 def run_ours(seed: int, names: str = "abc", **options: Any) -> int:
-    """Returns how many proposals were acknowledged."""
+    """Run one schedule and return the number of acknowledged proposals."""
     with virtual_engine(seed) as clock, memory_directory() as directory:
         cluster = GuardedCluster(
             names, clock, directory, lazy_disk=True, segment_bytes=4096, tail_bytes_max=1024, **options
@@ -78,13 +79,13 @@ def run_ours(seed: int, names: str = "abc", **options: Any) -> int:
 
 @pytest.mark.deep
 def test_plain_pysyncobj_breaks_its_promises_in_many_schedules() -> None:
-    """So the schedules are hard enough, and the checker sees what is wrong."""
+    """This shows that the schedules are harsh enough and that the checker detects violations."""
     broken = {}
     for seed in PLAIN_SEEDS:
         try:
             run_plain(seed)
         except Violation as violation:
-            if violation.rule != "liveness":  # it also leaves proposals without an answer; that is another test
+            if violation.rule != "liveness":  # it also leaves proposals unresolved, which another test covers
                 broken[seed] = violation.rule
     assert len(broken) >= len(PLAIN_SEEDS) / 8, broken
 
@@ -97,7 +98,7 @@ def test_raftfs_keeps_its_promises_in_every_schedule(seeds: range) -> None:
             acknowledged += run_ours(seed)
         except Exception as error:
             raise AssertionError(f"seed {seed}: {error}") from error
-    assert acknowledged > 10 * len(seeds)  # the schedules leave room for work to be done
+    assert acknowledged > 10 * len(seeds)  # the schedules still allow progress
 
 
 @pytest.mark.parametrize("seeds", batches(range(10_000, 10_040), 4))

@@ -1,4 +1,4 @@
-"""Rule 1: nothing is acknowledged, voted or counted before it is durable here."""
+"""Rule 1: no entry or vote is acknowledged or counted before it is durable on this node."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.server.consensus.harness.plain_cluster import PlainMaker
 
 
 def test_plain_pysyncobj_never_asks_for_durability(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Which justifies the model of the disk: what the kernel has not written back by itself, a power loss takes."""
+    """This justifies the disk model: a power failure loses whatever the kernel has not written back by itself."""
     synced: list[str] = []
 
     class Watched(mmap.mmap):
@@ -51,7 +51,7 @@ def test_plain_pysyncobj_votes_twice_in_a_term_after_a_power_loss(plain: PlainMa
     cluster.elect("a")
     term = cluster.term("a")
     network.isolate("a")
-    cluster.crash("c", power=True)  # its vote for a is gone
+    cluster.crash("c", power=True)  # its vote for a is lost
     cluster.start("c")
     network.connect("b", "c")
     cluster.elect("b")
@@ -80,7 +80,7 @@ def test_plain_pysyncobj_loses_acknowledged_writes_when_two_of_three_lose_power(
 
 
 def test_plain_pysyncobj_with_a_commit_index_beyond_its_log_acknowledges_alone(plain: PlainMaker) -> None:
-    """The commit index lies in another file than the log; after a power loss it may be the newer one."""
+    """The commit index is stored in a separate file, which may be newer than the log after a power failure."""
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -132,7 +132,7 @@ def test_plain_pysyncobj_killed_while_it_compacts_its_journal_loses_the_rest_of_
     killed = subprocess.run([sys.executable, "-c", COMPACTION, path], timeout=60, check=False)
     assert killed.returncode == -signal.SIGKILL
     journal = FileJournal(path)
-    assert len(journal) == 100  # of 1,500 that compaction was to keep
+    assert len(journal) == 100  # compaction should have retained 1,500
     assert journal[-1][1] == 600
     journal._destroy()
 
@@ -151,7 +151,7 @@ def journal_file(tmp_path: Path) -> Path:
 RECORD_BYTES = 4 + 16 + 100 + 4
 
 
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # it leaves its file open, too
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # it also leaks its file
 def test_plain_pysyncobj_does_not_start_on_a_torn_tail(journal_file: Path) -> None:
     os.truncate(journal_file, FIRST_RECORD_OFFSET + 99 * RECORD_BYTES + 10)
     with pytest.raises(struct.error):
@@ -169,7 +169,7 @@ def test_plain_pysyncobj_accepts_a_damaged_record(journal_file: Path) -> None:
 
 
 def test_plain_pysyncobj_accepts_a_gap_in_its_indices(journal_file: Path) -> None:
-    """Pages of one file that were written back at different times: an older record in the middle."""
+    """Pages written back at different times can leave an older record in the middle of the file."""
     damaged = bytearray(journal_file.read_bytes())
     at = FIRST_RECORD_OFFSET + 50 * RECORD_BYTES + 4
     damaged[at : at + 16] = struct.pack("<QQ", 7, 9)
@@ -202,7 +202,7 @@ def two_candidates_ask_a_node_that_loses_power_in_between(cluster: GuardedCluste
     cluster.elect("a")
     term = cluster.term("a")
     network.isolate("a")
-    cluster.crash("c", power=True)  # what a sent as leader is gone; its vote must not be
+    cluster.crash("c", power=True)  # the entries from a are lost; the vote must survive
     cluster.start("c")
     network.connect("b", "c")
     cluster.clock.advance(ELECTION_S)
@@ -234,13 +234,13 @@ def test_raftfs_acknowledges_what_two_of_three_have_on_their_disks(guarded: Guar
     write = cluster.put("a", "acknowledged")
     cluster.run(0.5)
     assert cluster.log("b") == cluster.log("a")
-    assert not write.acknowledged  # b has it, but not on its disk
+    assert not write.acknowledged  # b has the entry, but not on disk
     cluster.held_disks = {"a"}
     second = cluster.put("a", "acknowledged too")
     cluster.sync("b")
     cluster.run(0.2)
     assert write.acknowledged
-    assert not second.acknowledged  # here it is the leader's own disk that is missing
+    assert not second.acknowledged  # now the leader's own disk lags
     assert cluster.nodes["a"].raft.state.commit_index == cluster.log("a")[-2][0]
     cluster.held_disks = set()
     cluster.run(0.2)
@@ -263,7 +263,7 @@ def test_raftfs_learns_its_commit_index_anew_after_a_restart(guarded: GuardedMak
     cluster.run(1.0)
     assert all(write.acknowledged for write in writes)
     for name in "abc":
-        cluster.crash(name, power=True)  # the state machine forgets what it applied; the log does not
+        cluster.crash(name, power=True)  # the state machine loses what it applied; the log does not
     for name in "abc":
         cluster.restart(name)
     assert [cluster.nodes[name].raft.state.commit_index for name in "abc"] == [1, 1, 1]
@@ -311,7 +311,7 @@ def test_raftfs_killed_in_the_middle_of_a_group_commit_keeps_all_that_was_durabl
 
 
 def test_raftfs_never_rewrites_its_journal(tmp_path: Path) -> None:
-    """What PySyncObj does to compact a journal is refused; its beginning goes away by whole segments."""
+    """PySyncObj's compaction calls are rejected, because raftfs compacts by deleting whole segments."""
     journal = Journal(tmp_path / "journal")
     journal.add(b"entry", 1, 1)
     with pytest.raises(NotImplementedError):

@@ -1,4 +1,4 @@
-"""Rule 2: a follower removes entries only where they conflict, never a matching suffix, never below its commit."""
+"""Rule 2: a follower truncates only conflicting entries, never matching or committed ones."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ def test_plain_pysyncobj_loses_an_acknowledged_write_to_a_batch_sent_twice(plain
     first = cluster.put("a", "first")
     cluster.tick("a")
     cluster.clock.advance(0.2)
-    cluster.tick("a")  # the first write is on its way to b
+    cluster.tick("a")  # the first write is in flight to b
     writes = [cluster.put("a", f"{number} {LARGE}") for number in range(9)]
     cluster.tick("a")
     cluster.clock.advance(0.2)
-    cluster.tick("a")  # the nine others too, in two messages
-    network.deliver("a", "b", 100)  # b has all of it
+    cluster.tick("a")  # so are the other nine, in two messages
+    network.deliver("a", "b", 100)  # b has all of them
     assert len(network.in_flight("b", "a")) >= 3
 
-    while not first.acknowledged:  # the answer to the first write: the leader turns back to what follows it
+    while not first.acknowledged:  # acknowledging the first write makes the leader resend the later ones
         network.deliver("b", "a")
         cluster.clock.advance(0.2)
         cluster.tick("a")
@@ -44,7 +44,7 @@ def test_plain_pysyncobj_loses_an_acknowledged_write_to_a_batch_sent_twice(plain
     network.deliver("a", "b", 1)
     while len(cluster.log("b")) == len(cluster.log("a")):
         assert network.deliver("a", "b", 1) == 1
-    cluster.crash("a")  # between two messages, like any other moment
+    cluster.crash("a")  # between two messages
 
     network.connect("b", "c")
     cluster.elect("b")
@@ -79,7 +79,7 @@ def test_raftfs_keeps_what_follows_a_batch_that_comes_twice(guarded: GuardedMake
 
     again = [m.decode(raw) for raw in network.in_flight("a", "b")]
     assert all(isinstance(message, m.Append) and not message.entries for message in again)  # nothing is sent twice
-    for raw in batches[:2]:  # and if it were, by whatever accident
+    for raw in batches[:2]:  # and if something were, it would do no harm
         cluster.inject("a", "b", m.decode(raw))
     assert cluster.log("b") == cluster.log("a")
 

@@ -11,9 +11,9 @@ from tests.server.consensus.harness.plain_cluster import PlainMaker
 
 
 def led_again_with_an_old_answer_under_way(cluster: Cluster) -> list[Any]:
-    """Five nodes. d's answer to leader a is delayed until a, deposed and elected again, leads another log.
+    """Delay d's acknowledgement until leader a, of five nodes, has been deposed and re-elected with a different log.
 
-    Returns four writes at a: b holds them too, and d's old answer has just arrived.
+    Return four new writes, which only a and b hold. The stale acknowledgement has just arrived.
     """
     network = cluster.network
     cluster.elect("a")
@@ -23,7 +23,7 @@ def led_again_with_an_old_answer_under_way(cluster: Cluster) -> list[Any]:
     network.block("d", "a")
     for name in "bce":
         network.reset("a", name)
-    cluster.run_only("a", 0.4)  # a and d hold six writes; d's answer is under way
+    cluster.run_only("a", 0.4)  # a and d hold six writes; d's acknowledgement is in flight
     old_answers = len(network.in_flight("d", "a"))
     assert old_answers >= 1
 
@@ -41,7 +41,7 @@ def led_again_with_an_old_answer_under_way(cluster: Cluster) -> list[Any]:
     cluster.run(0.2)
 
     writes = [cluster.put("a", f"of the new log {number}") for number in range(4)]
-    network.deliver("d", "a", old_answers)  # b answers honestly, d's answer is two terms old
+    network.deliver("d", "a", old_answers)  # b's acknowledgement is valid, d's is two terms old
     cluster.run_only("a", 0.44, step_s=0.11)
     assert cluster.is_leader("a")
     return writes
@@ -54,7 +54,7 @@ def test_plain_pysyncobj_counts_an_acknowledgement_of_an_earlier_term(plain: Pla
     cluster.crash("a")
     cluster.crash("b")
     cluster.network.unblock_all()
-    cluster.elect("c")  # three of five are alive, as promised
+    cluster.elect("c")  # three of five are alive, so nothing should be lost
     cluster.run(2.0)
     assert all(write.value not in cluster.values(name) for write in writes for name in "cde")
 

@@ -1,4 +1,4 @@
-"""Rule 4: the commit index moves only over entries that this node has verified against this leader."""
+"""Rule 4: the commit index advances only over entries that this node has verified against the current leader."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_plain_pysyncobj_applies_a_divergent_tail_on_the_first_part_of_a_snapsho
 
     network.connect("a", "b")
     network.block("b", "a")
-    for _ in range(100):  # b learns how far back a is, then sends its snapshot in parts
+    for _ in range(100):  # b learns how far a lags, then sends its snapshot in parts
         cluster.clock.advance(0.11)
         cluster.tick("b")
         while network.in_flight("b", "a") and "serialized" not in network.in_flight("b", "a")[0]:
@@ -60,7 +60,7 @@ def test_raftfs_applies_nothing_of_a_divergent_tail(guarded: GuardedMaker) -> No
     cluster.run(0.5)
     assert all(write.acknowledged for write in kept)
 
-    # A heartbeat whose commit index lies far beyond the entry that it verifies.
+    # A heartbeat whose commit index is far beyond the entry that it verifies.
     commit = cluster.nodes["b"].raft.state.commit_index
     cluster.inject("b", "a", m.Append(cluster.term("b"), 10**6, shared, shared_term, commit, []))
     cluster.tick("a")

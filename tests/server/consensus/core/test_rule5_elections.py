@@ -1,5 +1,4 @@
-"""Rules 5 and 6: when a member may start an election. Plain PySyncObj always lets it; ours asks first and obeys a live
-leader."""
+"""Rules 5 and 6: raftfs uses pre-vote, keeps a live leader and quickly replaces a dead one. PySyncObj does not."""
 
 from __future__ import annotations
 
@@ -62,7 +61,7 @@ def test_raftfs_changes_nothing_because_of_a_link_broken_one_way(guarded: Guarde
 def test_plain_pysyncobj_deposes_a_live_leader_when_a_node_comes_back(plain: PlainMaker) -> None:
     cluster = plain()
     cluster.elect("a")
-    cluster.network.reset("a", "c")  # c still sees b, so its own timer goes on and raises the term
+    cluster.network.reset("a", "c")  # c still sees b, so its election timer keeps raising the term
     cluster.network.block("c", "b")
     cluster.run(30, step_s=0.05)
     term = cluster.term("a")
@@ -136,7 +135,8 @@ def test_raftfs_replaces_a_dead_leader_long_before_the_election_timeout(guarded:
 
 @pytest.mark.parametrize("first", ["b", "c"])
 def test_raftfs_follower_that_learns_late_of_a_death_confirms_it_at_once(guarded: GuardedMaker, first: str) -> None:
-    """The first one asks, and is refused, since the other one still hears the leader. It need not ask again."""
+    """The first follower's request is postponed because the other still hears from the leader. It need not ask
+    again."""
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.2, step_s=0.001)
@@ -164,7 +164,7 @@ def test_raftfs_confirms_only_who_asked_lately(guarded: GuardedMaker, late_s: fl
 
 
 def test_raftfs_replaces_a_silent_leader_after_the_election_timeout(guarded: GuardedMaker) -> None:
-    """Frozen, not dead: its connections stay."""
+    """The leader is frozen, not dead: its connections stay open."""
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.2, step_s=STEP_S)
@@ -209,7 +209,7 @@ def test_raftfs_transfers_leadership_and_loses_nothing(guarded: GuardedMaker) ->
 
 @pytest.mark.parametrize("frozen", ["b", "c"])
 def test_raftfs_does_not_hand_over_to_a_member_that_stands_still(guarded: GuardedMaker, frozen: str) -> None:
-    """Both have the whole log; the one that was heard last takes over."""
+    """Both followers have the whole log, so the one that was heard from most recently takes over."""
     cluster = guarded()
     cluster.elect("a")
     cluster.put("a", "first")

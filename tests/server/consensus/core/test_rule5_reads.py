@@ -1,4 +1,4 @@
-"""Rule 5 and the read barrier: a leader that lost its quorum steps down, and no client reads old data from it."""
+"""Rule 5 and the read barrier: a leader that has lost its quorum steps down and serves no stale reads."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_plain_pysyncobj_does_not_tell_a_stale_leader_of_the_newer_term(plain: P
     cluster.network.isolate("a")
     cluster.elect("b")
     cluster.run(0.5)
-    cluster.network.connect("a", "c")  # c knows better, and a sends it heartbeats all the time
+    cluster.network.connect("a", "c")  # c knows the newer term, and keeps receiving a's heartbeats
     for _ in range(20):
         cluster.run(1.0)
         assert cluster.is_leader("a")
@@ -46,7 +46,7 @@ def test_raftfs_answers_no_read_on_a_leader_that_was_cut_off(guarded: GuardedMak
     cluster.run(0.5)
     assert old.acknowledged
     cluster.network.isolate("a")
-    cluster.clock.advance(0.5)  # less than its patience: it believes that it leads
+    cluster.clock.advance(0.5)  # less than its timeout, so it still believes that it leads
     read = cluster.ask("a", [])
     cluster.tick("a")
     assert cluster.is_leader("a")
@@ -60,7 +60,7 @@ def test_raftfs_answers_no_read_on_a_leader_that_was_cut_off(guarded: GuardedMak
     network = cluster.network
     network.connect_all()
     cluster.run(1.0)
-    reads = {name: cluster.ask(name, []) for name in "abc"}  # and every node can tell the truth
+    reads = {name: cluster.ask(name, []) for name in "abc"}  # now every node serves linearizable reads
     cluster.run(0.5)
     for name, read in reads.items():
         assert read.index is not None
@@ -76,7 +76,7 @@ def test_raftfs_tells_a_stale_leader_of_the_newer_term(guarded: GuardedMaker) ->
     network.reset("a", "b")
     network.block("a", "c")
     cluster.clock.advance(0.1)
-    cluster.tick("a")  # a heartbeat for c, which takes its time
+    cluster.tick("a")  # a heartbeat to c, which is delayed
     cluster.elect("b")
     assert cluster.is_leader("a")
     network.deliver("a", "c")
@@ -86,16 +86,16 @@ def test_raftfs_tells_a_stale_leader_of_the_newer_term(guarded: GuardedMaker) ->
 
 
 def test_raftfs_takes_no_answer_to_a_read_of_an_earlier_life_of_the_node(guarded: GuardedMaker) -> None:
-    """The leader's round for b's first read takes long; b restarts meanwhile, and asks again after a write."""
+    """The leader's round for b's first read is slow. Meanwhile b restarts, and reads again after a write."""
     cluster = guarded()
     network = cluster.network
     cluster.elect("a")
     cluster.run(0.5)
     cluster.ask("b", [])
     cluster.tick("b")
-    network.deliver("b", "a", 10)  # the leader asks the others
+    network.deliver("b", "a", 10)  # the leader sends probes
     cluster.crash("b")
-    network.reset("a", "c")  # in vain, for now
+    network.reset("a", "c")  # the probes are lost
     network.connect("a", "c")
     new = cluster.put("a", "new")
     for _ in range(4):
@@ -105,7 +105,7 @@ def test_raftfs_takes_no_answer_to_a_read_of_an_earlier_life_of_the_node(guarded
     assert new.acknowledged
 
     cluster.restart("b")
-    cluster.run_only("a", 0.06, step_s=0.03)  # b hears who leads
+    cluster.run_only("a", 0.06, step_s=0.03)  # b learns who the leader is
     read = cluster.ask("b", ["new"])
     network.block("a", "b")
     network.block("a", "c")

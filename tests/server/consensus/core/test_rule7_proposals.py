@@ -1,4 +1,4 @@
-"""Rule 7: a proposal always ends: applied, refused, or "outcome unknown" at its deadline. And it ends truthfully."""
+"""Rule 7: every proposal gets a correct result: applied, rejected, or an unknown outcome at its deadline."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_plain_pysyncobj_says_leader_changed_of_a_write_that_is_applied(plain: P
 
 
 def test_plain_pysyncobj_says_success_of_a_lost_write_when_the_answer_to_another_comes_late(plain: PlainMaker) -> None:
-    """Forwarded proposals are numbered from one in each life of a node."""
+    """Forwarded proposals are numbered from one after each restart, so a late response matches the wrong proposal."""
     cluster = plain()
     network = cluster.network
     cluster.elect("a")
@@ -109,7 +109,7 @@ def test_plain_pysyncobj_retries_a_raising_method_for_ever_and_takes_the_next_le
     assert sent == []  # no heartbeats either
     assert after.answers == []
 
-    for name in "bc":  # the two others lead in turn, and commit it
+    for name in "bc":  # the other two lead in turn and commit the entry
         cluster.elect(name)
         for _ in range(20):
             cluster.clock.advance(0.02)
@@ -158,7 +158,7 @@ async def test_raftfs_answers_what_a_leader_that_is_cut_off_cannot_decide_long_b
 
 class Patient(Proposals):
     def give_up(self, why: str) -> None:
-        """On a slow machine, the others may take longer than a leader that is cut off would wait."""
+        """Keep waiting: on a slow machine, the others may need longer than a partitioned leader normally waits."""
 
 
 async def test_raftfs_refuses_a_proposal_at_once_where_nobody_leads(tmp_path: Path) -> None:
@@ -218,7 +218,7 @@ async def test_raftfs_hears_nothing_more_on_a_node_that_must_not_go_on(tmp_path:
 
 
 def test_raftfs_refuses_no_write_that_it_appends_later(guarded: GuardedMaker) -> None:
-    """The process stands still (a paused machine) in the middle of a proposal."""
+    """The process stalls (a paused machine) in the middle of a proposal."""
     for reading in range(1, 8):
         cluster = guarded()
         cluster.elect("a")
@@ -231,7 +231,7 @@ def test_raftfs_refuses_no_write_that_it_appends_later(guarded: GuardedMaker) ->
 
 
 async def test_raftfs_forgets_no_proposal_whose_index_is_used_again() -> None:
-    """Led, deposed, its log cut, leading again: the next entry has the index of one that is still open."""
+    """The node leads, is deposed, has its log truncated and leads again, so a pending proposal's index is reused."""
     term = 1
     proposals = Proposals(lambda data: (10, term))
     first = asyncio.create_task(proposals.submit(b"first", lambda: None, timeout_s=30))
@@ -250,7 +250,7 @@ async def test_raftfs_forgets_no_proposal_whose_index_is_used_again() -> None:
 
 
 async def test_raftfs_lets_commands_gather_while_others_are_under_way() -> None:
-    """One at once; then as many as are under way; all that wait, as soon as nothing is."""
+    """Commands are appended when nothing is in flight, or when as many are waiting as are in flight."""
     entries: list[int] = []
 
     def append(data: bytes) -> tuple[int, int]:
@@ -312,7 +312,7 @@ def test_raftfs_refuses_at_once_what_would_wait_for_too_long() -> None:
         assert refusal.value.outcome == "not_applied"
         assert refusal.value.retry_after_s
         assert len(entries) == 2
-        writes.append(await propose(30))  # it has the time to wait
+        writes.append(await propose(30))  # its timeout is long enough
         await asyncio.sleep(refusal.value.retry_after_s)
         writes.append(await propose(10))
         for index in range(2, len(entries) + 1):
@@ -326,7 +326,7 @@ def test_raftfs_refuses_at_once_what_would_wait_for_too_long() -> None:
 
 
 def test_raftfs_ends_each_proposal_at_its_own_deadline() -> None:
-    """Whatever the order in which they came: one timer serves all."""
+    """One timer serves all proposals, whatever their arrival order."""
     loop = VirtualLoop()
 
     async def main() -> None:

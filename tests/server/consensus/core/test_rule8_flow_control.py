@@ -36,7 +36,7 @@ def test_plain_pysyncobj_sends_200_commands_to_two_followers_as_40200_entries(pl
         sent += entries_sent(cluster, "a", follower)
         network.deliver("a", follower, len(network.in_flight("a", follower)))
     assert sent == 400  # each entry once to each follower, as it should be
-    while network.in_flight("b", "a"):  # but then, the followers' answers, one after the other
+    while network.in_flight("b", "a"):  # but each acknowledgement triggers a resend
         before = sum(entries_sent(cluster, "a", follower) for follower in "bc")
         network.deliver("b", "a")
         network.deliver("c", "a")
@@ -47,7 +47,7 @@ def test_plain_pysyncobj_sends_200_commands_to_two_followers_as_40200_entries(pl
 
 
 def test_plain_pysyncobj_cannot_replicate_payloads_of_some_sizes(plain: PlainMaker) -> None:
-    """An entry over the batch size travels in parts; for some sizes the last part but one is marked as the last."""
+    """An entry above the batch size is sent in parts. For some sizes, the second to last part is marked as the last."""
     failing = []
     for size in range(2 * BATCH_BYTES - 60, 2 * BATCH_BYTES + 10):
         cluster = plain("ab", appendEntriesBatchSizeBytes=BATCH_BYTES)
@@ -99,7 +99,6 @@ def test_plain_pysyncobj_slices_its_whole_log_for_each_message(plain: PlainMaker
 
 
 def appended(cluster: GuardedCluster, source: str, target: str) -> list[m.WireEntry]:
-    """The entries in flight on a link."""
     messages = [m.decode(raw) for raw in cluster.network.in_flight(source, target)]
     return [entry for message in messages if isinstance(message, m.Append) for entry in message.entries]
 
@@ -147,14 +146,14 @@ def test_raftfs_bounds_what_is_in_flight_to_a_follower_that_does_not_answer(guar
         cluster.run(0.05)
     in_flight = sum(len(entry.data) for entry in appended(cluster, "a", "b"))
     assert PEER_BYTES_IN_FLIGHT_MAX <= in_flight <= PEER_BYTES_IN_FLIGHT_MAX + ENTRY_BYTES_MAX + COMMAND_BYTES_MAX
-    assert all(write.acknowledged for write in writes)  # c is quick, and is not held up by b
+    assert all(write.acknowledged for write in writes)  # b does not delay replication to c
     network.unblock("a", "b")
     cluster.run(1.0)
     assert cluster.values("b") == cluster.values("a")
 
 
 def write_many(cluster: GuardedCluster, count: int) -> None:
-    """On "a" and "b", with one sync for all of them."""
+    """Write ``count`` entries on "a" and "b", with one fsync for all of them."""
     cluster.held_disks |= {"a", "b"}
     for number in range(count):
         cluster.put("a", str(number))
@@ -163,7 +162,7 @@ def write_many(cluster: GuardedCluster, count: int) -> None:
 
 
 def test_raftfs_sends_a_long_log_of_small_entries_in_parts(guarded: GuardedMaker) -> None:
-    """Thousands of entries fit into the bytes in flight; reading them all at once would hold up the leader's loop."""
+    """Thousands of entries fit within the byte limit, but reading them all at once would block the leader's loop."""
     cluster = guarded()
     cluster.elect("a")
     cluster.network.isolate("c")
@@ -172,7 +171,7 @@ def test_raftfs_sends_a_long_log_of_small_entries_in_parts(guarded: GuardedMaker
     cluster.run(0.5)
     cluster.network.connect("a", "c")
     cluster.tick("a")
-    cluster.network.deliver("a", "c")  # the question how far it is
+    cluster.network.deliver("a", "c")  # the probe for its match index
     cluster.network.block("a", "c")
     cluster.run(0.5)
     waiting = [m.decode(raw) for raw in cluster.network.in_flight("a", "c")]
@@ -184,7 +183,7 @@ def test_raftfs_sends_a_long_log_of_small_entries_in_parts(guarded: GuardedMaker
 
 
 def test_a_member_that_is_behind_gets_the_next_part_as_soon_as_it_has_answered(guarded: GuardedMaker) -> None:
-    """Not only at the next heartbeat; and still with no more than that in flight, and in small parts."""
+    """The leader does not wait for the next heartbeat, and still respects the in-flight and message limits."""
     cluster = guarded()
     network = cluster.network
     cluster.elect("a")
@@ -201,7 +200,7 @@ def test_a_member_that_is_behind_gets_the_next_part_as_soon_as_it_has_answered(g
         network.deliver("a", "c", len(network.in_flight("a", "c")))
         network.deliver("c", "a", len(network.in_flight("c", "a")))
     assert cluster.log("c") == cluster.log("a")
-    assert parts[:2] == [0, PEER_ENTRIES_IN_FLIGHT_MAX]  # it is asked how far it is
+    assert parts[:2] == [0, PEER_ENTRIES_IN_FLIGHT_MAX]  # the first message is a probe
     assert max(parts) == PEER_ENTRIES_IN_FLIGHT_MAX
     assert largest == PEER_ENTRIES_PART_MAX
 
@@ -220,7 +219,7 @@ class WatchedJournal(Journal):
 
 
 def test_a_leader_does_not_walk_over_all_that_a_member_lacks_for_each_part_of_it(guarded: GuardedMaker) -> None:
-    """For each message, PySyncObj would look at every entry up to four megabytes; the guard sends 512 of them."""
+    """For each message, PySyncObj would visit up to four megabytes of entries, although raftfs sends only 512."""
     cluster = guarded(journal=WatchedJournal)
     cluster.elect("a")
     cluster.network.isolate("c")
@@ -246,7 +245,7 @@ def test_raftfs_answers_at_once_over_links_that_take_no_time(guarded: GuardedMak
         cluster.network.drain()
         cluster.tick("a")
         assert write.acknowledged
-    assert cluster.clock.now_s - started_s < 0.01  # virtual: a few readings of the clock
+    assert cluster.clock.now_s - started_s < 0.01  # virtual time, which advances with each clock reading
 
 
 def test_raftfs_reads_as_much_of_its_log_as_it_sends(guarded: GuardedMaker) -> None:
@@ -260,7 +259,7 @@ def test_raftfs_reads_as_much_of_its_log_as_it_sends(guarded: GuardedMaker) -> N
     journal = cluster.nodes["a"].journal
     before = journal.read
     assert len(journal[0:]) > 400
-    assert journal.read == before  # PySyncObj gets entries whose bytes are read when it asks for them
+    assert journal.read == before  # PySyncObj gets entries whose data is read lazily
     cluster.network.connect("a", "c")
     cluster.run(0.5)
     assert cluster.values("c") == cluster.values("a")

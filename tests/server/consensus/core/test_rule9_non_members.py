@@ -1,4 +1,4 @@
-"""Rule 9: nothing is unpickled from the network or the disk, and only members are listened to."""
+"""Rule 9: nothing is unpickled from the network or the disk, and only members' messages are accepted."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.server.consensus.harness.guarded_cluster import GuardedMaker
 from tests.server.consensus.harness.plain_cluster import PlainMaker, type_byte
 from tests.support.ports import free_address, peer_transport
 
-TICKS_MAX = 1000  # of at most 10 ms each: how long a real node is driven before a test gives up
+TICKS_MAX = 1000  # how long a test drives a real node before giving up; at most 10 ms per tick
 PASSWORD = "a password"
 
 
@@ -67,7 +67,7 @@ class Store(SyncObj):
 
 
 class Server:
-    """A cluster of one, plain, on a real port of the loopback, and a client that speaks its frames."""
+    """A one-node cluster of unmodified PySyncObj on a loopback port, and a client that speaks its wire format."""
 
     def __init__(self, **configuration: Any) -> None:
         (port,) = free_ports(1)
@@ -92,7 +92,7 @@ class Server:
         return struct.pack("i", len(data)) + data
 
     def read(self) -> Any:
-        """The next message from the server."""
+        """Return the next message from the server."""
         while len(self.received) < 4 or len(self.received) < 4 + struct.unpack("i", self.received[:4])[0]:
             assert self.until(self._receive), "the server sent nothing"
         size = 4 + struct.unpack("i", self.received[:4])[0]
@@ -131,7 +131,7 @@ def servers() -> Iterator[Any]:
 
 
 class Touch:
-    """Unpickled, it runs code: here, the making of a file."""
+    """Creates a file when it is unpickled, as proof that code was executed."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -184,7 +184,7 @@ def test_plain_pysyncobj_inflates_a_small_frame_without_a_limit(servers: Any, mo
 
 
 def test_plain_pysyncobj_derives_the_same_key_wherever_a_password_is_used() -> None:
-    """The salt is a constant of the library, so one table of passwords opens every cluster."""
+    """The salt is a constant of the library, so one precomputed table works against every cluster."""
     secret = getEncryptor(PASSWORD).encrypt(b"of one cluster")
     assert getEncryptor(PASSWORD).decrypt(secret) == b"of one cluster"
 
@@ -202,7 +202,7 @@ def test_plain_pysyncobj_with_a_password_accepts_what_an_attacker_recorded_and_s
     recorded = server.frame({"type": "apply_command", "command": put})
     server.client.sendall(recorded)
     assert server.until(lambda: server.node.items == ["recorded"])
-    server.client.sendall(5 * recorded)  # bytes alone: whoever sends them knows no key
+    server.client.sendall(5 * recorded)  # replaying the bytes requires no key
     assert server.until(lambda: len(server.node.items) == 6)
 
 
@@ -248,7 +248,7 @@ def test_raftfs_listens_on_the_address_that_it_is_given() -> None:
 
 @pytest.mark.parametrize("type_name", ["regular", "membership"])
 def test_raftfs_takes_no_entry_that_pysyncobj_would_unpickle(guarded: GuardedMaker, type_name: str) -> None:
-    """Not even from a member."""
+    """Such entries are rejected even from a member."""
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
@@ -272,7 +272,7 @@ def test_raftfs_takes_no_entry_from_the_future(guarded: GuardedMaker) -> None:
 
 
 def test_raftfs_is_not_moved_by_what_an_attacker_recorded_and_sends_again(guarded: GuardedMaker) -> None:
-    """On a connection without TLS; with it, nothing recorded is accepted at all."""
+    """This covers connections without TLS; TLS rejects replayed data altogether."""
     cluster = guarded()
     network = cluster.network
     cluster.elect("a")

@@ -1,4 +1,4 @@
-"""A follower whose log does not reach the leader's beginning is told so; one whose log does is not."""
+"""A follower is told to fetch a state snapshot if and only if its log ends before the leader's log starts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.server.consensus.harness.guarded_cluster import GuardedCluster, Guard
 
 
 def write_and_cut(cluster: GuardedCluster, count: int = 60, *, also: str = "") -> None:
-    """As leader a, write, and keep only the newest segment of the log, there and on the nodes ``also``."""
+    """Write through leader a, then compact the log to its newest segment on a and on the nodes in ``also``."""
     for number in range(count):
         cluster.put("a", f"write {number}")
         cluster.run(0.1, step_s=0.05)
@@ -19,7 +19,7 @@ def write_and_cut(cluster: GuardedCluster, count: int = 60, *, also: str = "") -
 
 
 def behind(cluster: GuardedCluster) -> dict[str, list[str]]:
-    """Who is told by whom, from now on."""
+    """Return a map, updated from now on, of each node to the leaders that tell it to fetch a state snapshot."""
     told: dict[str, list[str]] = {name: [] for name in cluster.nodes}
     for name, node in cluster.nodes.items():
         node.raft.hooks = Hooks(snapshot_required=told[name].append)
@@ -73,8 +73,8 @@ def test_a_member_that_has_the_first_entry_gets_the_rest_from_the_log(guarded: G
 
 
 def test_a_divergent_tail_of_the_first_term_needs_no_snapshot(guarded: GuardedMaker) -> None:
-    """The hint goes back over a whole run of entries of one term, here to before the leader's first entry; the leader
-    asks for its own first entry before it gives the member up."""
+    """The hint skips all entries of a term, here to before the leader's first entry. The leader probes for its first
+    entry before it requires a state snapshot."""
     cluster = guarded(segment_bytes=512)
     cluster.elect("a")
     write_and_cut(cluster, also="bc")
@@ -119,7 +119,7 @@ def test_a_leader_whose_log_reaches_further_back_is_understood(guarded: GuardedM
 
 
 def with_a_silent_member(guarded: GuardedMaker) -> GuardedCluster:
-    """``a`` leads, and what it sends to ``c`` stays on the way, of which there may be 100 bytes."""
+    """Return a cluster led by ``a``, whose messages to ``c`` stay in flight, up to a limit of 100 bytes."""
     cluster = guarded(segment_bytes=512)
     cluster.nodes["a"].raft.in_flight_bytes_max = 100
     cluster.elect("a")
@@ -130,7 +130,7 @@ def with_a_silent_member(guarded: GuardedMaker) -> GuardedCluster:
 
 
 def test_the_log_may_be_cut_behind_what_a_silent_member_got(guarded: GuardedMaker) -> None:
-    """Its connection is open and full; the leader's heartbeats must not name an entry that is gone."""
+    """Its connection is open and full. The leader's heartbeats must not refer to a compacted entry."""
     cluster = with_a_silent_member(guarded)
     write_and_cut(cluster)
     told = behind(cluster)

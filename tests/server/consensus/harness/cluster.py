@@ -1,6 +1,6 @@
-"""What the cluster of plain PySyncObj and the cluster of ours have in common, so that both run the same schedules.
+"""The base class that lets clusters of unmodified PySyncObj and of raftfs run the same schedules.
 
-A node does something only when the test delivers a message to it, lets it tick, or proposes through it.
+A node acts only when the test delivers a message to it, ticks it, or proposes through it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Any
 from raftfs.fault_injection.checkers.invariants import LogEntry
 from raftfs.fault_injection.in_memory.virtual_time import Clock, Network
 
-ELECTION_S = 2.0  # longer than every election timeout, of PySyncObj's (1.4 s) and of our (0.8 s) configuration
+ELECTION_S = 2.0  # exceeds the election timeouts of PySyncObj (1.4 s) and raftfs (0.8 s)
 
 
 class Cluster(ABC):
@@ -30,18 +30,18 @@ class Cluster(ABC):
 
     @abstractmethod
     def start(self, name: str) -> None:
-        """Start a node on what its disk holds. It has no connections yet."""
+        """Start a node from the contents of its disk, without connections."""
 
     @abstractmethod
     def crash(self, name: str, *, power: bool = False) -> None:
-        """Kill a node. With ``power``, its disk also forgets what is not known to be durable."""
+        """Kill a node. With ``power``, its disk also loses whatever is not known to be durable."""
 
     @abstractmethod
     def tick(self, *names: str) -> None: ...
 
     @abstractmethod
     def put(self, name: str, value: Any) -> Any:
-        """Propose through a node. The answer has ``value`` and ``acknowledged``."""
+        """Propose through a node. The result has ``value`` and ``acknowledged``."""
 
     @abstractmethod
     def is_leader(self, name: str) -> bool: ...
@@ -51,18 +51,18 @@ class Cluster(ABC):
 
     @abstractmethod
     def values(self, name: str) -> list[Any]:
-        """What the node has applied, in order."""
+        """Return the values that the node has applied, in order."""
 
     @abstractmethod
     def log(self, name: str, first: int = 1) -> Sequence[LogEntry]:
-        """The entries from index ``first`` on."""
+        """Return the node's log entries from index ``first`` on."""
 
     @abstractmethod
     def applied_index(self, name: str) -> int: ...
 
     @abstractmethod
     def disk_step(self, name: str) -> None:
-        """Let a node's disk go on with what it has to do."""
+        """Let a node's disk make progress on its pending writes."""
 
     def start_all(self) -> None:
         for name in self.names:
@@ -70,7 +70,7 @@ class Cluster(ABC):
         self.network.connect_all()
 
     def restart(self, name: str) -> None:
-        """Start a node and connect it to all that run."""
+        """Start a node and connect it to all running nodes."""
         self.start(name)
         for other in self.nodes:
             if other != name:
@@ -81,21 +81,21 @@ class Cluster(ABC):
             self.crash(name)
 
     def run(self, seconds: float, step_s: float = 0.05) -> None:
-        """Let time pass for all nodes, with a network that takes no time."""
+        """Advance time for all nodes, with no network latency."""
         for _ in range(round(seconds / step_s)):
             self.clock.advance(step_s)
             self.tick(*self.nodes)
             self.network.drain()
 
     def run_only(self, name: str, seconds: float, step_s: float = 0.2) -> None:
-        """Let one node tick, and deliver what is not held; the others only answer."""
+        """Tick only one node and deliver all unblocked messages. The other nodes only respond."""
         for _ in range(round(seconds / step_s)):
             self.clock.advance(step_s)
             self.tick(name)
             self.network.drain()
 
     def elect(self, name: str) -> None:
-        """Make a node leader: of all, it is the one that wakes first after an election timeout."""
+        """Make a node the leader by ticking it first after an election timeout."""
         self.clock.advance(ELECTION_S)
         self.tick(name)
         self.network.drain()

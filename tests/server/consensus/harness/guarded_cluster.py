@@ -1,8 +1,7 @@
-"""Our members, several in one process, under virtual time and a virtual network: ``Raft`` and its journal.
+"""Several raftfs members (``Raft`` and a journal with real files) in one process, on virtual time and network.
 
-What ``consensus.member`` does with threads and an event loop happens here when the schedule says so: a turn
-(:meth:`GuardedCluster.tick`), a step of the journal's disk (:meth:`GuardedCluster.disk_step`), a death in the middle of
-it. The journal's files are real.
+The schedule drives what ``consensus.member`` does with threads and an event loop: ticks (:meth:`GuardedCluster.tick`),
+disk writes (:meth:`GuardedCluster.disk_step`), and crashes in the middle of a write.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from raftfs.server.consensus.log.term_file import TermFile
 from raftfs.server.consensus.recovery.rejoin import STAGES, Rejoin, RejoinMark, Stage
 from tests.server.consensus.harness.cluster import ELECTION_S, Cluster
 
-SECTOR_BYTES = 64  # what a torn write loses or keeps as one; smaller than real ones, as the entries are
+SECTOR_BYTES = 64  # the unit of a torn write; smaller than a real sector because the entries are small
 
 
 @dataclass
@@ -37,12 +36,12 @@ class Proposal:
     refused: bool = False
     acknowledged: bool = False
     lost: bool = False
-    """another entry took its place: it was certainly not applied"""
+    """another entry replaced it, so it was definitely not applied"""
 
 
 @dataclass
 class Read:
-    """A barrier: ``promised`` were acknowledged before it was asked for."""
+    """A linearizable read. It must see the ``expected`` values, which were acknowledged before it started."""
 
     promised: list[str]
     index: int | None = None
@@ -51,7 +50,7 @@ class Read:
 
 @dataclass
 class State:
-    """The state machine on a node's disk: what it applied, and up to where that survives a power loss."""
+    """A node's state machine: the applied entries, and how many of them survive a power failure."""
 
     applied: list[LogEntry] = field(default_factory=list)
     durable: int = 0
@@ -95,7 +94,7 @@ class Member:
                 proposal.lost = proposed_term != term
 
     def take_disk_step(self) -> None:
-        """End the write that is under way, and begin the next one if something waits."""
+        """Finish the write in progress, and start the next one if entries are waiting."""
         if self.flush is not None:
             self.journal.write(self.flush)
             self.journal.complete(self.flush)
@@ -107,9 +106,9 @@ class Member:
 
 
 class GuardedCluster(Cluster):
-    """``directory`` holds each node's files. ``lazy_disk``: writes take place in :meth:`disk_step` alone; otherwise all
-    that waits is durable before anything else happens, except on the nodes in ``held_disks``. ``voters``: the first
-    members (default: all)."""
+    """A cluster of raftfs members with their files in ``directory``. With ``lazy_disk``, writes happen only in
+    :meth:`disk_step`; otherwise they are durable immediately, except on the nodes in ``stalled_disks``. ``voters`` are
+    the initial members (default: all)."""
 
     def __init__(
         self,
@@ -153,7 +152,7 @@ class GuardedCluster(Cluster):
         self._settle(name)
 
     def crash(self, name: str, *, power: bool = False, torn: random.Random | None = None) -> None:
-        """With ``torn``, some parts of a write that is under way are on the disk."""
+        """Kill a node. With ``torn``, random parts of the write in progress reach the disk."""
         node: Member = self.nodes.pop(name)
         self.network.isolate(name)
         self.network.forget(name)
@@ -167,10 +166,10 @@ class GuardedCluster(Cluster):
                 TermFile.create(self.directory / name / "term")
 
     def damage(self, name: str, *, log: bool = False, state: bool = False, term: bool = False) -> None:
-        """A stopped node loses parts of its data and is repaired as ``raftfs fsck --repair`` does it: without its log
-        it has nothing beyond its state; a whole log makes the state anew."""
+        """Make a stopped node lose data, and repair it as ``raftfs fsck --repair`` does: without a log it has only its
+        state, and a complete log rebuilds the state."""
         directory, kept = self.directory / name, self.states[name]
-        if state and not log:  # an earlier repair may have cut the log
+        if state and not log:  # an earlier repair may have compacted the log
             with closing(Journal(directory, commit_floor=None, read_only=True)) as journal:
                 log = journal.first_index > 1
         stages: list[Stage] = ["terms" if term else "log" if log else "state", kept.mark.stage or "state"]
@@ -210,7 +209,7 @@ class GuardedCluster(Cluster):
         self._apply(name)
 
     def sync(self, name: str) -> None:
-        """Let the disk do all that waits."""
+        """Complete all pending writes of a node."""
         node: Member = self.nodes[name]
         node.take_disk_step()
         while node.flush is not None:
@@ -227,7 +226,7 @@ class GuardedCluster(Cluster):
         self.nodes[name].apply(raft.state.commit_index if self.apply_what_is_not_durable else raft.safe_index)
 
     def put(self, name: str, value: str) -> Proposal:
-        """In the log at once, or refused at once."""
+        """Propose a value, which is appended or rejected immediately."""
         proposal = Proposal(value)
         node: Member = self.nodes[name]
         place = node.raft.propose(encode_batch([value.encode()]))
@@ -239,7 +238,7 @@ class GuardedCluster(Cluster):
         return proposal
 
     def elect(self, name: str) -> None:
-        """The same, with the round of pre-votes before the votes."""
+        """Make a node the leader, with a round of pre-votes before the votes."""
         self.clock.advance(ELECTION_S)
         self.tick(name)
         self.network.drain()
@@ -248,7 +247,7 @@ class GuardedCluster(Cluster):
         assert self.is_leader(name)
 
     def ask(self, name: str, promised: list[str]) -> Read:
-        """Ask for a barrier; it is under way at the node's next turn."""
+        """Request a read index. The request is sent at the node's next tick."""
         read = Read(promised)
         node: Member = self.nodes[name]
         node.reads.append(read)
@@ -277,12 +276,12 @@ class GuardedCluster(Cluster):
         return len(self.states[name].applied)
 
     def inject(self, source: str, target: str, message: m.Message) -> None:
-        """Hand a message to a node as if it came from ``source``."""
+        """Deliver a message to a node as if it came from ``source``."""
         self._deliver(source, target, m.encode(message))
 
 
 def _write_parts(directory: Path, flush: Flush, torn: random.Random) -> None:
-    """What a power loss in the middle of a write leaves: any of its sectors, of the part that was being written."""
+    """Simulate a power failure during a write: only random sectors of the first part reach the disk."""
     number, offset, buffers = flush.parts[0]
     data = b"".join(buffers)
     fd = os.open(segments.segment_path(directory, number), os.O_RDWR | os.O_CREAT, 0o600)

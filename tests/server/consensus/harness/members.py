@@ -1,4 +1,4 @@
-"""Whole members (event loop, threads, journal on disk) that talk through this process instead of through sockets."""
+"""Complete members (event loop, threads, journal on disk) that communicate in-process instead of over sockets."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ QUICK = RaftTimes(heartbeat_ms=20, election_timeout_ms_min=150, election_timeout
 
 
 class Wire:
-    """Stands for PeerTransport. ``cut`` nodes send and hear nothing."""
+    """A replacement for PeerTransport. An isolated node sends and receives nothing."""
 
     def __init__(self, name: str, wires: dict[str, Wire]) -> None:
         self.name = name
@@ -56,7 +56,7 @@ class Wire:
         return 2**30
 
     def set_cut(self, cut: bool) -> None:
-        """Cut this node off, or connect it again, and tell all nodes."""
+        """Isolate or reconnect this node, and notify all nodes."""
         if cut == self.cut:
             return
         self.cut = cut
@@ -67,8 +67,8 @@ class Wire:
 
 
 class Echo:
-    """A state machine that keeps the commands and answers each with itself; it raises if it ``raises``.
-    ``full``: there is no room to make it durable."""
+    """A state machine that records each command and returns it as the result. With ``raises``, applying fails. With
+    ``full``, checkpoints fail for lack of space."""
 
     applied_index = time_ms = 0
     is_untidy = False
@@ -115,17 +115,18 @@ class Members:
             )
 
     async def until(self, condition: Callable[[], object]) -> None:
-        while not condition():  # noqa: ASYNC110 - what is waited for has no event of its own
+        while not condition():  # noqa: ASYNC110  # the condition has no event to wait on
             await asyncio.sleep(0.005)
 
     async def leader(self, *, among: str | None = None) -> str:
-        """Wait until one node leads and the others know it."""
+        """Wait until one node is the leader and the others know it."""
         names = among or "".join(self.nodes)
         await self.until(lambda: self._leader(names))
         return self._leader(names) or await self.leader(among=among)
 
     async def propose(self, command: bytes, *, among: str | None = None) -> str:
-        """Propose at the leader, and again if it does not lead any more. Return the leader that accepted it."""
+        """Propose on the leader, retrying if it has lost the leadership. Return the leader that accepted the
+        command."""
         while True:
             name = await self.leader(among=among)
             with suppress(NotLeader):
@@ -144,7 +145,7 @@ async def members(
     directory: Path, names: str = "abc", sizes: LogSizes = LogSizes(), parts: Components = Components(),
     environment: Environment | None = None,
 ) -> AsyncIterator[Members]:  # fmt: skip
-    """Members that run, all connected."""
+    """Yield a group of running, connected members."""
     group = Members(directory, names, sizes, parts, environment)
     for node in group.nodes.values():
         await node.start()

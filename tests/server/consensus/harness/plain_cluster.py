@@ -1,6 +1,6 @@
-"""PySyncObj as it is released, several nodes in one process, under virtual time and a virtual network.
+"""Several nodes of unmodified PySyncObj in one process, on virtual time and a virtual network.
 
-The engine's clock and random numbers are replaced by ours while a cluster lives; nothing else of it is changed.
+Only PySyncObj's clock and random numbers are replaced while a cluster exists.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ type_byte = {"regular": b"\x00", "no-op": b"\x01", "membership": b"\x02"}
 
 @dataclass
 class Image:
-    """What a journal and its .meta file hold."""
+    """The contents of a journal and its .meta file."""
 
     entries: list[tuple[bytes, int, int]] = field(default_factory=list)  # command, index, term
     term: int = 0
@@ -41,9 +41,9 @@ class Image:
 
 
 class Disk:
-    """``written`` is what the process wrote (the page cache: survives its death), ``durable`` what a power loss leaves.
+    """A disk with a page cache: ``written`` survives a crash of the process, ``durable`` a power failure.
 
-    PySyncObj never asks for durability, so only the kernel's own :meth:`write_back` moves one to the other.
+    PySyncObj never calls fsync, so only the kernel's :meth:`write_back` makes data durable.
     """
 
     def __init__(self) -> None:
@@ -62,7 +62,8 @@ class Disk:
 
 
 class DiskJournal(Journal):
-    """Writes to a :class:`Disk` when and what PySyncObj's FileJournal writes to its file and to its .meta file."""
+    """Writes the same data to a :class:`ModelDisk`, at the same moments, as PySyncObj's FileJournal does to its
+    files."""
 
     def __init__(self, disk: Disk) -> None:
         self.disk = disk
@@ -128,7 +129,7 @@ class Wire(Transport):
 
 
 class Replica(SyncObj):
-    """Keeps the list of what was put, with the index of the log entry that brought it."""
+    """Records each value with the index of its log entry."""
 
     def __init__(self, name: str, others: Iterable[str], conf: SyncObjConf, wire: Wire) -> None:
         super().__init__(Node(name), [Node(other) for other in others], conf=conf, transport=wire)
@@ -166,7 +167,7 @@ class Proposal:
 
 
 class PlainCluster(Cluster):
-    """``configuration`` is PySyncObj's."""
+    """A cluster of unmodified PySyncObj. ``configuration`` is passed to ``SyncObjConf``."""
 
     def __init__(self, names: Iterable[str], clock: Clock, **configuration: Any) -> None:
         super().__init__(names, clock)
@@ -204,7 +205,7 @@ class PlainCluster(Cluster):
             self.nodes[name].doTick(0.0)
 
     def put(self, name: str, value: Any) -> Proposal:
-        """It is taken up at the node's next tick."""
+        """Queue a proposal, which the node processes at its next tick."""
         proposal = Proposal(value)
         self.nodes[name].put(value, callback=proposal)
         return proposal
@@ -230,12 +231,12 @@ class PlainCluster(Cluster):
         self.disks[name].write_back()
 
     def inject(self, source: str, target: str, message: dict[str, Any]) -> None:
-        """Hand a message to a node as if it came from ``source``."""
+        """Deliver a message to a node as if it came from ``source``."""
         self._deliver(source, target, message)
 
 
 def close_notifier(engine: Any) -> None:
-    """PySyncObj leaves the two ends of a pipe open for ever when it is destroyed."""
+    """Close both ends of the pipe that PySyncObj leaks when it is destroyed."""
     notifier = getattr(engine, "_SyncObj__pipeNotifier", None)
     if notifier is not None:
         os.close(notifier._PipeNotifier__pipeR)
@@ -244,7 +245,7 @@ def close_notifier(engine: Any) -> None:
 
 @contextmanager
 def virtual_engine(seed: int = 1) -> Iterator[Clock]:
-    """PySyncObj on virtual time and seeded random numbers, for as long as the context lasts."""
+    """Run PySyncObj on virtual time and seeded random numbers within the context."""
     clock = Clock()
     with engine_time(clock), pytest.MonkeyPatch.context() as patch:
         patch.setattr(pysyncobj.syncobj, "random", random.Random(seed))

@@ -1,8 +1,7 @@
-"""Random schedules: one seed, one sequence of everything that may happen to a cluster, checked after each step.
+"""Random schedules: a seed determines a sequence of events and faults, and invariants are checked after each step.
 
-Messages arrive in the order in which they were sent and are lost only when a connection breaks; nodes are killed or
-lose power and start again; disks take their time; clocks jump. At the end all is well again, and the cluster must come
-to rest with every promise kept.
+Messages arrive in order and are lost only when a connection breaks. Nodes crash, lose power and restart; disks lag;
+clocks jump. Finally all faults are healed, and the cluster must converge with every guarantee intact.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ DAMAGES = [
     (log, state, term) for log in (False, True) for state in (False, True) for term in (False, True)
     if log or state or term
 ]  # fmt: skip
-REST_S_MAX = 60.0  # virtual: after that a cluster that has not come to rest is stuck
+REST_S_MAX = 60.0  # virtual time; a cluster that has not converged by then is stuck
 
 
 class Schedule:
@@ -66,13 +65,13 @@ class Schedule:
         self._weights = [WEIGHTS[name] for name in actions]
 
     def run(self, steps: int) -> None:
-        """Raises Violation, or whatever a node raises that finds itself in a state that must not be."""
+        """Run the schedule. Raises Violation, or the error of a node that detects an impossible state."""
         for _ in range(steps):
             self.step += 1
             self.random.choices(self._actions, self._weights)[0]()
         self._come_to_rest()
 
-    # --- what may happen -----------------------------------------------------------------------------------------
+    # --- events --------------------------------------------------------------------------------------------------
 
     def _live(self) -> list[str]:
         return sorted(self.cluster.nodes)
@@ -155,7 +154,7 @@ class Schedule:
         self.reads = [(at, read) for at, read in self.reads if at != name]
 
     def _damage(self) -> None:
-        """A node dies and loses parts of its data, unless so many rejoin that another would leave no majority."""
+        """Crash a node and make it lose data, unless one more rejoining node would leave no majority."""
         cluster = self.cluster
         assert isinstance(cluster, GuardedCluster)
         live = [name for name in self._live() if cluster.states[name].mark.stage is None]
@@ -167,7 +166,7 @@ class Schedule:
         log, state, term = self.random.choice(DAMAGES)
         cluster.damage(name, log=log, state=state, term=term)
         if term:
-            del self.checker.terms[name]  # it was forgotten; that no harm comes of it is what is checked
+            del self.checker.terms[name]  # the term was lost; the test checks that this does no harm
 
     def _start(self) -> None:
         dead = [name for name in self.cluster.names if name not in self.cluster.nodes]
@@ -192,7 +191,7 @@ class Schedule:
         if name is not None and isinstance(self.cluster, GuardedCluster):
             self.reads.append((name, self.cluster.ask(name, list(self.answered_at))))
 
-    # --- what must hold ------------------------------------------------------------------------------------------
+    # --- invariants ----------------------------------------------------------------------------------------------
 
     def _began(self, name: str) -> None:
         self.checker.restarted(name, self.cluster.applied_index(name))
@@ -202,7 +201,7 @@ class Schedule:
         cluster, checker = self.cluster, self.checker
         term, leads = cluster.term(name), cluster.is_leader(name)
         begins_to_lead = leads and term not in checker.leaders
-        # What was seen before stands, as long as the last of it does: two equal last entries, two equal logs.
+        # Skip the checked prefix while its last entry is unchanged: equal entries imply equal prefixes (log matching).
         first, seen_term = (1, 0) if begins_to_lead or self.step % 64 == 0 else self.seen.get(name, (1, 0))
         log = cluster.log(name, first)
         if not log or (first > 1 and log[0][1] != seen_term):
@@ -237,7 +236,7 @@ class Schedule:
                     raise Violation("linearizable read", f"{name} reads without {sorted(missing)}")
 
     def _come_to_rest(self) -> None:
-        """Start and connect all nodes, and do one more write."""
+        """Start and connect all nodes, write once more, and check the final state."""
         cluster = self.cluster
         for name in cluster.names:
             if name not in cluster.nodes:
@@ -267,7 +266,7 @@ class Schedule:
         self.checker.finish(states, promises)
 
     def _members(self) -> list[str]:
-        """Who has to have everything in the end."""
+        """Return the nodes that must have all writes at the end."""
         return self.cluster.names
 
     def _all_are_back(self) -> bool:

@@ -1,4 +1,4 @@
-"""Segments with forgotten data leave the log, however short it is."""
+"""Segments that contain erased data are deleted, however short the log is."""
 
 from __future__ import annotations
 

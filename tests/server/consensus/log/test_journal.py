@@ -1,4 +1,4 @@
-"""The journal: what is durable survives, an unfinished write is cut, damage is refused, never accepted."""
+"""The journal keeps durable entries, truncates torn writes and rejects corruption."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def segment(path: Path, number: int = 1) -> Path:
 
 
 def end_of(path: Path) -> int:
-    """Where a segment's last record ends: zeros may follow."""
+    """Return the offset where a segment's last record ends, ignoring the padding."""
     return len(path.read_bytes().rstrip(b"\0"))
 
 
@@ -79,7 +79,7 @@ def test_small_entries_are_written_over_zeros_which_are_no_part_of_the_log(tmp_p
 
 
 def test_what_may_not_be_on_the_disk_is_written_again(tmp_path: Path) -> None:
-    """An fsync that succeeds after one that failed proves nothing about what was written before."""
+    """A successful fsync after a failed one proves nothing about the data written earlier."""
 
     def written_bytes() -> int:
         return int(Path("/proc/self/io").read_text().partition("wchar:")[2].split()[0])
@@ -207,7 +207,7 @@ def test_damage_before_the_tail_is_refused_with_file_and_offset(tmp_path: Path) 
 
 
 def test_a_log_that_is_kept_as_a_file_proves_nothing_about_this_one(tmp_path: Path) -> None:
-    """Its records are whole, and say that what was before them had been durable."""
+    """The entry holds another log's segment, whose intact records claim that the data before them was durable."""
     stored = open_journal(tmp_path / "stored")
     for _ in range(4):
         fill(stored, 2)
@@ -272,7 +272,7 @@ def test_an_empty_new_segment_is_used_again(tmp_path: Path) -> None:
     before = contents(journal)
     last = journal._segment
     journal.close()
-    segment(tmp_path, last + 1).write_bytes(b"RAFT")  # a crash right after the file was made
+    segment(tmp_path, last + 1).write_bytes(b"RAFT")  # a crash right after the file was created
     journal = open_journal(tmp_path, segment_bytes=1024)
     assert contents(journal) == before
     fill(journal, 1)
@@ -299,8 +299,8 @@ def test_term_and_vote_survive_one_damaged_copy_and_refuse_two(tmp_path: Path) -
 
 
 def test_a_new_journal_is_safe_name_by_name(tmp_path: Path) -> None:
-    """A power cut during the first start once left a term file without a slot, which was taken for damage; and the
-    folder's own name was never synced, so that a cut before the first checkpoint could take log and votes with it."""
+    """Regression: a power failure during the first start left a term file without a slot, which looked like corruption.
+    The directory entry was not synced either, so log and votes could vanish before the first checkpoint."""
     seen: list[tuple[str, Path]] = []
     term = tmp_path / "journal" / "term"
 
@@ -324,7 +324,7 @@ def test_whatever_slot_is_damaged_no_older_vote_comes_back(tmp_path: Path, slot:
         journal.setCurrentTerm(term, "n1")
     journal.close()
     path = tmp_path / "journal" / "term"
-    for offset in range(40):  # every byte that says anything, and some behind
+    for offset in range(40):  # every meaningful byte, and some padding
         damage(path, slot * 4096 + offset)
         journal = open_journal(tmp_path)
         assert (journal.getCurrentTerm(), journal.getVotedForNodeId()) == (8, "n1")
@@ -370,7 +370,8 @@ def test_the_term_never_goes_back(tmp_path: Path) -> None:
 def test_any_sequence_keeps_what_was_durable(
     tmp_path_factory: pytest.TempPathFactory, steps: list[tuple[str, int]]
 ) -> None:
-    """A model of the log: what was flushed comes back, whatever else happened and wherever the tail is torn."""
+    """Compare the journal with a model: flushed entries survive, whatever else happens and wherever the tail is
+    torn."""
     path = tmp_path_factory.mktemp("journal")
     journal, model, durable, term = open_journal(path, segment_bytes=700, tail_bytes_max=500), [], 0, 1
     history: dict[tuple[int, int], bytes] = {}
@@ -397,7 +398,7 @@ def test_any_sequence_keeps_what_was_durable(
             found = contents(journal)
             if step == "restart":
                 assert found[:durable] == model[:durable]
-            # What was removed or not flushed may be there again, but only as it once was.
+            # Truncated or unflushed entries may reappear, but only with their original data.
             assert all(history[(index, found_term)] == data for index, found_term, data in found)
             model, durable = found, len(found)
             term = max([term, *(entry[1] for entry in found)])
@@ -405,13 +406,13 @@ def test_any_sequence_keeps_what_was_durable(
 
 
 def tear(path: Path, amount: int, journal: Journal) -> None:
-    """Cut bytes off the newest segment, down to its header: an unfinished last write."""
+    """Simulate a torn write by truncating the newest segment, at most down to its header."""
     paths = sorted((path / "journal").glob("*.segment"))
     if paths:
         size = paths[-1].stat().st_size
         os.truncate(paths[-1], max(min(size, segments.SEGMENT_HEADER_BYTES), size - amount))
         if len(paths) == 1:
-            (path / "journal" / BEGUN).unlink(missing_ok=True)  # it is written when the first write has ended
+            (path / "journal" / BEGUN).unlink(missing_ok=True)  # it is created only after the first write
 
 
 def test_segments_are_verified_while_the_log_is_written(tmp_path: Path) -> None:
@@ -429,7 +430,7 @@ def test_segments_are_verified_while_the_log_is_written(tmp_path: Path) -> None:
     journal.flush()
     for path, last in journal.durable_files:
         whole, end = path.read_bytes(), end_of(path)
-        for at in (3, 40, 90, end - 1):  # the header; a record's header, its bytes, its end
+        for at in (3, 40, 90, end - 1):  # the segment header; a record's header, data and last byte
             damaged = bytearray(whole)
             damaged[at] ^= 4
             path.write_bytes(damaged)
@@ -443,7 +444,7 @@ def test_segments_are_verified_while_the_log_is_written(tmp_path: Path) -> None:
 
 
 def test_a_vote_that_finds_no_room_gets_some(tmp_path: Path) -> None:
-    """btrfs and ZFS need room to write over what is there; here a limit stands for the full disk."""
+    """btrfs and ZFS need free space even to overwrite data. A file size limit simulates the full disk."""
     journal = open_journal(tmp_path)
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
 

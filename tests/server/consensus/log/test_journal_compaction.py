@@ -1,4 +1,4 @@
-"""The log's beginning: cut by whole segments, or set anew by a snapshot; a crash in between leaves a log that opens."""
+"""The log is compacted by whole segments or reset by a state snapshot. A crash at any point leaves a valid log."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ def test_a_cut_keeps_whole_segments_and_what_is_not_below(tmp_path: Path) -> Non
 
 
 def test_segments_are_deleted_one_by_one(tmp_path: Path) -> None:
-    """A disk need not keep deletions in order: of several that are synced together, a power cut may leave the first
-    segment and not the second, and a log with a gap is refused."""
+    """A disk may reorder deletions that are synced together. A power failure could then leave the first segment but not
+    the second, and a log with a gap is rejected."""
     journal = long_journal(tmp_path)
     gone = journal.cut(keep_segments=2, below=60)
     deleted: list[int] = []
@@ -73,7 +73,7 @@ def test_a_crash_while_segments_are_deleted_leaves_a_log(tmp_path: Path) -> None
     journal = long_journal(tmp_path)
     gone = journal.cut(keep_segments=2, below=60)
     kept = contents(journal)
-    journal.unlink(gone[:2])  # the crash comes before the others
+    journal.unlink(gone[:2])  # crash before the other segments are deleted
     journal.close()
     journal = open_journal(tmp_path, segment_bytes=SEGMENT, commit_floor=60)
     assert contents(journal)[-len(kept) :] == kept

@@ -1,5 +1,5 @@
-"""A log of a million small entries costs no more memory than its tail cache may have, while it is written and after it
-was loaded. Each in a process of its own, of which the system says how much memory it has and had."""
+"""A log of a million small entries stays within the tail cache's memory limit, both when written and when loaded. Each
+case runs in a separate process, so that its peak memory can be measured."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from raftfs.limits import JOURNAL_TAIL_BYTES_MAX
 MIB = 1024 * 1024
 ENTRIES = 1_000_000
 SEGMENT_BYTES = 2 * MIB
-SLACK_BYTES = 8 * MIB  # what the system counts in pages of 2 MiB, and what an allocator keeps
+SLACK_BYTES = 8 * MIB  # for 2 MiB huge pages and memory that the allocator retains
 
 BEGINNING = f"""
 import json, re, sys

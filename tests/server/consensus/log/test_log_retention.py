@@ -1,4 +1,4 @@
-"""When the log is not cut: while a copy of the state is in use, and while the disk has no room for the state."""
+"""Compaction is deferred while a state snapshot needs the log, and while there is no space for a checkpoint."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ async def write(group: Members, count: int) -> None:
 
 
 async def test_a_log_that_is_held_is_not_made_durable_again_and_again(tmp_path: Path) -> None:
-    """Each of these syncs the whole state database; one after each entry, writes took a second."""
+    """A checkpoint syncs the whole state database. With one after each entry, writes took a second."""
     async with members(tmp_path, "a", SHORT) as group:
         node, state = group.nodes["a"], group.states["a"]
         await write(group, 30)

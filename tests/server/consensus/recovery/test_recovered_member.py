@@ -1,7 +1,6 @@
-"""A member that was recovered into a cluster of one, and the members that it had before: they never talk again.
+"""A member that was recovered as a one-node cluster never communicates with its former peers again.
 
-Together the old ones are a majority of the old cluster, and may go on as that; so nothing of theirs may reach the
-recovered one, and nothing of its may reach them.
+The former peers are a majority of the old cluster and may continue as that cluster, so no message may pass either way.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from tests.support.ports import free_address
 
 
 class Peer:
-    """The peer port of a node, and whom it is connected to, in either direction."""
+    """A node's peer port, which records the members that it connects to or receives messages from."""
 
     def __init__(self, me: str, uuid: str, members: Configuration, index: int, listen: str) -> None:
         roster = Roster(me=me, uuid=uuid, configuration=members, index=index)
@@ -26,7 +25,7 @@ class Peer:
 
 
 async def meet(recovered: tuple[str, Configuration], old: Configuration, at: dict[str, str]) -> list[Peer]:
-    """Let the old members n1 and n2, and n3 as it is now, connect to each other. Return all three."""
+    """Let the old members n1 and n2 and the recovered n3 try to connect to each other. Return all three."""
     peers = [Peer(name, f"uuid-{name[1]}", old, 2, at[name]) for name in ("n1", "n2")]
     peers.append(Peer("n3", recovered[0], recovered[1], 20, at["n3"]))
     for peer in peers:
@@ -38,7 +37,7 @@ async def meet(recovered: tuple[str, Configuration], old: Configuration, at: dic
             for peer in peers[:2]:
                 while not (peer.port.refusal("n3") or peer.port.connected("n3")):  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
-        await asyncio.sleep(0.2)  # for whatever must not come
+        await asyncio.sleep(0.2)  # give unwanted connections time to appear
     finally:
         for peer in peers:
             await peer.port.stop()
@@ -46,7 +45,7 @@ async def meet(recovered: tuple[str, Configuration], old: Configuration, at: dic
 
 
 def placed(*members: tuple[str, str, str, bool]) -> Configuration:
-    """Members: name, address, UUID, whether it votes."""
+    """Build a configuration from (name, address, UUID, is voter) tuples."""
     return Configuration(
         tuple(MemberRecord(name, at, f"http://{at}", uuid, votes) for name, at, uuid, votes in members)
     )
@@ -66,7 +65,7 @@ async def test_old_members_and_the_recovered_one_refuse_each_other(at: dict[str,
 
 
 async def test_not_even_where_new_members_have_their_names_and_addresses(at: dict[str, str]) -> None:
-    """n1 and n2 were added anew, but the machines were started with their old data: the recovered node dials them."""
+    """n1 and n2 were added again, but their machines started with the old data, and the recovered node dials them."""
     old = placed(*((name, at[name], f"uuid-{name[1]}", True) for name in at))
     grown = placed(("n3", at["n3"], "new", True), ("n1", at["n1"], "new-1", True), ("n2", at["n2"], "", False))
     n1, n2, n3 = await meet(("new", grown), old, at)
@@ -81,7 +80,7 @@ async def test_not_even_where_new_members_have_their_names_and_addresses(at: dic
 
 
 async def test_with_the_old_uuid_the_old_members_would_take_it_for_theirs(at: dict[str, str]) -> None:
-    """What the new UUID is for: with the old one, they listen to the recovered node as soon as it has cause to dial."""
+    """This is why recovery assigns a new UUID: with the old one, they would admit the node as soon as it dials them."""
     old = placed(*((name, at[name], f"uuid-{name[1]}", True) for name in at))
     grown = placed(("n3", at["n3"], "uuid-3", True), ("n1", at["n1"], "new-1", True), ("n2", at["n2"], "", False))
     n1, _, _ = await meet(("uuid-3", grown), old, at)

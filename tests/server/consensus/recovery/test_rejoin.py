@@ -1,6 +1,6 @@
-"""A member that lost a part of its data takes no part until it holds again what it promised. Why each rule is there.
+"""A member that lost data does not participate until it has recovered it, and each rejoin rule is necessary.
 
-More seeds: ``RAFTFS_SCHEDULES=1000-3000 pytest -m "" tests/server/consensus/recovery/test_rejoin.py``.
+For more seeds, run ``RAFTFS_SCHEDULES=1000-3000 pytest -m "" tests/server/consensus/recovery/test_rejoin.py``.
 """
 
 from __future__ import annotations
@@ -20,39 +20,39 @@ from tests.server.consensus.harness.cluster import ELECTION_S
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedMaker, Proposal
 from tests.support.stages import batches
 
-__all__ = ["quiet"]  # a fixture, for every test here
+__all__ = ["quiet"]  # an autouse fixture
 
 
 class Votes(Rejoin):
-    """Without the rule that a member which rejoins gives no vote."""
+    """Disables the rule that a rejoining member grants no vote."""
 
     def ignores(self, message: m.Message) -> bool:
         return self.stage == "terms" and super().ignores(message)
 
 
 class Hears(Rejoin):
-    """Without the rule that a member ignores all messages before it knows the terms."""
+    """Disables the rule that a member ignores all messages until it knows the terms."""
 
     def ignores(self, message: m.Message) -> bool:
         return not self.takes_part and isinstance(message, m.VoteRequest | m.PreVote | m.TimeoutNow)
 
 
 class AsksFew(Rejoin):
-    """Without the rule that every other member must tell its term."""
+    """Disables the rule that every other member must report its term."""
 
     def _terms_suffice(self) -> bool:
         return bool(self._terms)
 
 
 class StopsAtCommit(Rejoin):
-    """Without the rule that the log must reach the end of the leader's, and not its commit index."""
+    """Disables the rule that the log must reach the leader's last index, not just its commit index."""
 
     def _log_target(self, target: Any) -> int:
         return target.commit_index or 0
 
 
 class ForgetsDamage(Rejoin):
-    """Without any rule."""
+    """Disables all rejoin rules."""
 
     def __init__(self, context: Context, mark: RejoinMark, **options: Any) -> None:
         mark.set_stage(None)
@@ -60,14 +60,14 @@ class ForgetsDamage(Rejoin):
 
 
 class Counts(Raft):
-    """Without the rule that acknowledgements of a member that rejoins are not counted."""
+    """Disables the rule that a rejoining member's acknowledgements do not count."""
 
     def _emit_ack(self, peer: str, term: int, seq: int, index: int, *, reset: bool = False) -> None:
         self._emit(peer, m.AppendAck(term, seq, index, reset))
 
 
 class Confirms(ReadIndex):
-    """Without the rule that it confirms no ReadIndex probe."""
+    """Disables the rule that a rejoining member confirms no ReadIndex probe."""
 
     def receive_probe(self, peer: str, message: m.Probe) -> None:
         if message.term >= self._state.term:
@@ -113,7 +113,7 @@ def test_schedules_miss_the_votes_that_are_not_withheld(rejoin: type[Rejoin]) ->
 
 
 def stand(cluster: GuardedCluster, name: str) -> None:
-    """Let a node stand for election after a long silence: pre-votes, then votes."""
+    """Let a node campaign after an election timeout: pre-votes, then votes."""
     cluster.clock.advance(ELECTION_S)
     for _ in range(2):
         cluster.tick(name)
@@ -172,8 +172,8 @@ def test_a_damaged_member_stands_for_no_election(guarded: GuardedMaker) -> None:
 
 
 def a_member_forgets_the_term_in_which_it_voted(cluster: GuardedCluster) -> Proposal:
-    """``a`` leads, is cut off, and does not know yet that ``c`` was elected by ``b`` and has acknowledged a write. Then
-    ``b`` loses its term and hears ``a`` alone."""
+    """The partitioned leader ``a`` does not know that ``b`` has elected ``c``, which has acknowledged a write. Then
+    ``b`` loses its term and is connected only to ``a``."""
     cluster.elect("a")
     cluster.run(0.5)
     cluster.network.isolate("a")
@@ -215,7 +215,7 @@ def test_a_deposed_leader_would_count_it(guarded: GuardedMaker) -> None:
     a_member_forgets_the_term_in_which_it_voted(cluster)
     write = cluster.put("a", "old")
     cluster.run(0.3)
-    assert write.acknowledged  # and c leads with another entry in its place
+    assert write.acknowledged  # although c leads with a different entry at that index
     assert cluster.log("a")[:3] != cluster.log("c")[:3]
 
 
@@ -275,8 +275,8 @@ def test_with_the_terms_of_a_few_two_lead_one_term(guarded: GuardedMaker) -> Non
 
 
 def an_entry_is_acknowledged_and_lost_before_it_is_committed(cluster: GuardedCluster) -> Proposal:
-    """Of five, ``a`` leads and ``b`` acknowledges an entry, which no third one has yet. ``b`` loses it, comes back, and
-    has not written it again when it is killed. Then the third one acknowledges it, and it is committed."""
+    """In a cluster of five, ``b`` acknowledges an entry that only the leader ``a`` also has. ``b`` loses the entry, and
+    is killed before it has written it again. Then a third member acknowledges the entry, which commits it."""
     cluster.elect("a")
     cluster.run(0.5)
     for name in "cde":
@@ -350,7 +350,7 @@ def test_a_leader_that_has_only_a_damaged_member_left_steps_down(guarded: Guarde
     cluster.damage("b", log=True)
     before = cluster.put("a", "while b is away")
     cluster.run(0.3)
-    cluster.held_disks = {"b"}  # so that it does not get done
+    cluster.held_disks = {"b"}  # so that its rejoin cannot finish
     cluster.restart("b")
     cluster.run(0.3)
     cluster.crash("c")
@@ -401,7 +401,7 @@ def test_a_term_that_another_lost_as_well_is_no_hindrance_where_a_majority_knows
 
 
 def test_of_three_two_without_their_terms_wait_for_each_other(guarded: GuardedMaker) -> None:
-    """A majority has forgotten its votes: nothing that they say can be safe."""
+    """A majority has forgotten its votes, so no reported term is safe to adopt."""
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)

@@ -21,7 +21,8 @@ from tests.server.consensus.recovery.test_rejoin import stand
 
 
 class ImagedCluster(GuardedCluster):
-    """A cluster whose members keep their known positions, exchange them when they connect, and can be rolled back."""
+    """A cluster whose members store known positions, exchange them on connecting, and can be rolled back to an
+    image."""
 
     def __init__(self, names: str, *arguments: Any, **options: Any) -> None:
         self.known = {name: KnownPositions(name) for name in names}
@@ -76,7 +77,7 @@ Maker = Callable[..., ImagedCluster]
 
 @pytest.fixture
 def imaged(tmp_path: Path) -> Iterator[Maker]:
-    """Make a cluster that is led by ``a``."""
+    """A factory for clusters that are led by ``a``."""
     clusters: list[ImagedCluster] = []
     with virtual_engine() as clock:
 
@@ -152,7 +153,7 @@ def test_restarts_and_power_failures_are_no_rollback(imaged: Maker) -> None:
     ("names", "order"), [("ab", "b"), ("ab", "a"), ("ab", "ab"), ("abc", "abc"), ("abc", "cba"), ("abcde", "dbeac")]
 )
 def test_a_majority_that_is_rolled_back_continues_from_the_newest_log(imaged: Maker, names: str, order: str) -> None:
-    """The images are taken in ``order``, with one write between two of them."""
+    """The images are taken in ``order``, with one write after each."""
     cluster = imaged(names)
     for name in order:
         cluster.take_image(name)

@@ -1,4 +1,4 @@
-"""Two processes with one data directory, and a member with an outdated list of members, over real sockets."""
+"""Cloned data directories and outdated configurations, over real sockets."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ async def test_a_successor_of_a_process_that_does_not_respond_is_no_clone(
     gone, b = await start("a", members), await start("b", members)
     await connect(b, "a")
     await until(lambda: len(gone._peers["b"].incoming) == 3)  # asyncio leaks a connection that races with close()
-    # Like a machine that has lost power: it accepts and sends nothing more, and its connections stay open.
+    # Simulate a power failure: the process accepts and sends nothing, but its connections stay open.
     gone._server.close()  # type: ignore[union-attr]
     for task in gone._peers["b"].tasks:
         task.cancel()

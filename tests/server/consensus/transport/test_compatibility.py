@@ -1,4 +1,4 @@
-"""Who may work with whom."""
+"""Compatibility between the releases of two members."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftfs.server.consensus.transport.peer_port import Hello, Welcome
 
 
 def code(newest: int, active: int) -> Versions:
-    """Code of a release, on a database."""
+    """Return the versions of a release that supports formats up to ``newest``, with the format ``active`` in use."""
     return Versions(protocol_min=1, protocol_max=1, format_min=max(1, newest - 1), format_max=newest, format=active)
 
 
@@ -26,10 +26,10 @@ def test_the_same_code_agrees_with_itself() -> None:
     ("mine", "theirs"),
     [
         (code(5, 5), code(5, 5)),
-        (code(6, 5), code(5, 5)),  # an upgrade under way
+        (code(6, 5), code(5, 5)),  # an upgrade in progress
         (code(6, 6), code(6, 5)),  # one has not applied the switch yet
         (code(6, UNDECIDED), code(5, 5)),  # a new member
-        (code(7, 6), code(6, 5)),  # the other one lags behind with its log, not with its code
+        (code(7, 6), code(6, 5)),  # the other member's log lags, not its release
         (code(6, UNDECIDED), code(5, UNDECIDED)),  # a new cluster
     ],
 )

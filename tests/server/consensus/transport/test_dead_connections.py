@@ -1,4 +1,4 @@
-"""Connections of the peer port that died without a word: a machine that lost power sends no goodbye."""
+"""Half-open connections to the peer port, as a machine that loses power leaves them behind."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.support.ports import free_address, peer_transport
 
 
 async def greet(port: int) -> tuple[Welcome | None, asyncio.StreamWriter]:
-    """Connect as member b, and stay."""
+    """Connect as member b, and leave the connection open."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     raw = msgspec.msgpack.encode(Hello("c", "b", "a", "raft", our_versions()))
     writer.write(len(raw).to_bytes(4, "big") + raw)

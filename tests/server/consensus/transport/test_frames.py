@@ -1,4 +1,4 @@
-"""Frames of every length, cut into pieces of every length, come out as they went in."""
+"""Frames of any length arrive intact, however the byte stream is split."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_frames_come_out_as_they_went_in(seed: int) -> None:
     )
     receive(connection, b"".join(struct.pack(">I", len(frame)) + frame for frame in frames), rng)
     assert not connection.closed
-    assert got == frames  # compared at the end: none was written over by what came after it
+    assert got == frames  # compared at the end, to show that later data overwrote no frame
 
 
 def test_a_frame_over_the_limit_is_not_waited_for() -> None:
@@ -60,8 +60,8 @@ def test_what_is_queued_when_the_other_process_dies_leaves_no_error(new_loop) ->
             )
             peer, _ = listener.accept()
         peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        peer.close()  # the kernel answers with a reset, as for a killed process
-        connection.send(bytes(2 * SHORT))  # finds that out
+        peer.close()  # the kernel responds with a reset, as for a killed process
+        connection.send(bytes(2 * SHORT))  # discovers the reset
         connection.send(b"short")
         await lost.wait()
         connection.send(b"late")

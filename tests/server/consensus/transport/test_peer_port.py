@@ -1,4 +1,4 @@
-"""The peer port over real sockets: members are heard, everything else is closed and changes nothing."""
+"""The peer port over real sockets: members are accepted, and all other connections are closed without effect."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def pair(
 
 async def until(condition: Callable[[], bool]) -> None:
     async with asyncio.timeout(20):
-        while not condition():  # noqa: ASYNC110 - conditions of foreign objects, which set no event
+        while not condition():  # noqa: ASYNC110  # the observed objects set no event
             await asyncio.sleep(0.01)
 
 
@@ -99,7 +99,7 @@ async def test_requests_carry_megabytes_both_ways_many_at_once() -> None:
 
 
 async def retried(call: Callable[[], Awaitable[bytes]]) -> bytes:
-    """The bulk connection may come a moment after the other one."""
+    """Retry ``call``, because the bulk connection may be established a moment after the Raft connection."""
     async with asyncio.timeout(20):
         while True:
             try:
@@ -219,7 +219,7 @@ async def greet(port_of: PeerTransport, **changes: object) -> None:
 
 
 async def test_a_refusal_is_told_of_once_for_each_name_and_reason(caplog: pytest.LogCaptureFixture) -> None:
-    """A removed member dials for ever, and would fill the logs of all others."""
+    """A removed member dials forever and would flood the other members' logs."""
     transport = peer_transport("a", {"a": free_address(), "b": "127.0.0.1:1"})
     await transport.start()
     try:

@@ -1,4 +1,4 @@
-"""Who is listened to, under which name, and when a node without data may vote."""
+"""The roster decides which data directory is admitted under which name, and when an empty node may vote."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_a_replaced_member_is_another_directory() -> None:
 
 
 def test_who_is_removed_is_heard_until_that_is_committed() -> None:
-    """If it never is, another log wins, and it may be that member's: it must be heard to replace ours."""
+    """If the removal is never committed, that member's log may be the one that replaces ours."""
     found = roster(records(a="ua", b="ub", c="uc"))
     found.follow(6, records(a="ua", c="uc"))
     found.note_committed(5)
@@ -87,7 +87,7 @@ def gone(name: str) -> bool:
 
 
 def newcomers(*uuids: str, fresh: bool = True) -> Roster:
-    """``b`` listens and is bound to ``ub``; these other directories come under its name."""
+    """Return a roster whose learner ``b`` is bound to ``ub``, after other directories have tried to use its name."""
     found = roster(records(a="ua").with_member(learner("b", "ub")))
     for uuid in uuids:
         assert found.admit("b", uuid, fresh) is not None
@@ -107,7 +107,7 @@ def test_a_listener_whose_directory_is_away_may_be_another_one() -> None:
 def test_a_learner_started_without_its_disk_gets_its_name_back_with_it() -> None:
     found = newcomers("empty")
     found.follow(6, found.with_bindings(gone))
-    found.follow(7, found.configuration.with_member(learner("c")))  # what came after it keeps the former one
+    found.follow(7, found.configuration.with_member(learner("c")))  # later entries keep the former UUID
     assert found.admit("b", "ub", False) is not None
     assert found.with_bindings().get("b").uuid == "empty", "the empty one is connected"
     found.follow(8, found.with_bindings(gone))
@@ -125,7 +125,7 @@ def test_nobody_takes_a_name_over_with_data_nor_that_of_one_who_votes() -> None:
 
 
 def test_a_learner_whose_copies_count_keeps_its_name_for_its_disk() -> None:
-    """Its machine started before the disk was mounted. The empty directory would stand for chunks that only it has."""
+    """Its machine started before the disk was mounted. The empty directory would be credited with its chunks."""
     counts = {"b"}
     known = records(a="ua").with_member(learner("b", "ub"))
     found = Roster(me="a", uuid="ua", configuration=known, index=5, has_copies=counts.__contains__)
@@ -145,8 +145,8 @@ def test_a_listener_that_comes_back_keeps_its_name() -> None:
 
 def test_one_that_came_before_the_change_has_to_come_again() -> None:
     found = newcomers("new")
-    found.follow(6, records(a="ua", b="ub"))  # it votes now
-    found.follow(7, records(a="ua").with_member(learner("b", "uc")))  # replaced, and bound to another one
+    found.follow(6, records(a="ua", b="ub"))  # b becomes a voter
+    found.follow(7, records(a="ua").with_member(learner("b", "uc")))  # replaced by another directory
     assert found.with_bindings(gone).get("b") == learner("b", "uc")
 
 
@@ -157,14 +157,14 @@ def test_what_another_member_shows_says_where_members_are_and_not_who_counts() -
     assert set(found.other_members) == {"b", "c"}
     assert found.configuration == records(a="ua", b="ub")
     assert found.admit("c", "uc", False) is None
-    found.learn(7, records(a="ua", x="ux"))  # older than what is known
+    found.learn(7, records(a="ua", x="ux"))  # older than the known configuration
     assert set(found.other_members) == {"b", "c"}
     found.follow(10, records(a="ua", b="ub"))  # c was removed again, and this log knows it
     assert set(found.other_members) == {"b"}
 
 
 def test_what_another_member_showed_and_then_lost_is_forgotten() -> None:
-    """The entry that it showed was replaced by another: the member that it named is none."""
+    """Another entry was committed at that index, so the member that the configuration added never joined."""
     found = roster(records(a="ua", b="ub"))
     lost = records(a="ua", b="ub", c="uc")
     found.learn(9, lost)
@@ -173,7 +173,7 @@ def test_what_another_member_showed_and_then_lost_is_forgotten() -> None:
     found.note_committed(9)
     assert set(found.other_members) == {"b"}
     assert found.admit("c", "uc", False) is not None
-    found.learn(9, lost)  # by one that has not heard yet
+    found.learn(9, lost)  # from a member that has not caught up yet
     assert set(found.other_members) == {"b"}
     found.learn(10, lost)
     assert set(found.other_members) == {"b", "c"}
@@ -183,7 +183,7 @@ def test_a_node_without_data_votes_only_when_everybody_has_none() -> None:
     found = roster(records(a="", b="", c=""), index=0, fresh=True)
     assert not found.may_vote
     found.admit("b", "ub", True)
-    found.admit("c", "uc", False)  # has data: a cluster is there already, and may have known this node
+    found.admit("c", "uc", False)  # it has data: the cluster already exists and may have known this node
     assert not found.may_vote
     assert found.awaited == ["c"]
     found.admit("c", "uc", True)
@@ -192,7 +192,7 @@ def test_a_node_without_data_votes_only_when_everybody_has_none() -> None:
 
 
 def test_a_binding_that_is_lost_with_its_entry_is_made_again() -> None:
-    """The new member has got entries by then, and is no stranger for that."""
+    """The new member has received entries by then, which must not get it rejected."""
     added = records(a="ua", c="uc").with_member(learner("b"))
     found = roster(added)
     assert found.admit("b", "ub", True) is None
@@ -220,8 +220,8 @@ def test_a_founder_is_remembered() -> None:
 
 
 def test_who_joins_does_not_vote_by_its_file() -> None:
-    """It has learned a term, or a part of the log, and no configuration yet. Its file names another newcomer: together
-    they are a majority of that file, and none of the cluster."""
+    """The node has learned a term or part of the log, but no configuration yet. Its file lists another new node; the
+    two are a majority of that file, but not of the cluster."""
     found = roster(records(a="", b="", c=""), index=0)
     found.admit("b", "ub", True)
     found.admit("c", "uc", False)
