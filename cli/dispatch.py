@@ -1,8 +1,5 @@
-"""Finds the command for the words of a command line, and turns errors into messages and exit codes.
-
-Only the module of the given command is imported. ``--help``, which shows a line about each command, imports all of
-them.
-"""
+"""Dispatches a command line to its command, and turns errors into messages and exit codes. Only the module of the
+requested command is imported, except for ``--help``, which lists all commands."""
 
 from __future__ import annotations
 
@@ -73,14 +70,13 @@ _PANELS: Final = {
         "frontend": "commands.servers.node_and_frontend.frontend_app",
     },
 }
-"""The commands in the order of ``--help``, the most useful ones first, each with its module and its name there. A
-function is a command, a typer app is a group of commands."""
+"""The import path of each command (a function) or command group (a typer app), in ``--help`` order."""
 
 _COMMANDS: Final = {word: found for panel in _PANELS.values() for word, found in panel.items()}
 
 
 class _Commands(Mapping[str, Any]):
-    """The typer command for each name, created when it is first used."""
+    """Maps command names to typer commands, importing each on first use."""
 
     def __init__(self) -> None:
         self._made: dict[str, Any] = {}
@@ -184,7 +180,7 @@ def run(arguments: list[str]) -> int:
         arguments = [
             "mount",
             *arguments,
-        ]  # mount(8) calls it like this for a line of /etc/fstab with the type fuse.raftfs
+        ]  # mount(8) passes these arguments for an /etc/fstab entry of type fuse.raftfs
     if arguments[:1] == ["help"]:
         arguments = [*arguments[1:], "--help"]
     try:

@@ -1,8 +1,5 @@
-"""The entry point of the ``raftfs`` command.
-
-Some commands must start very quickly: ``raftfs cat PATH`` and ``raftfs ls PATH``, which scripts often call, and the
-servers. In their usual forms they are run here, without importing the code of the other commands.
-"""
+"""The entry point of the ``raftfs`` command. The usual forms of ``cat``, ``ls``, ``node run`` and ``frontend run`` must
+start quickly, so they take a fast path here that does not import the other commands."""
 
 from __future__ import annotations
 
@@ -21,7 +18,6 @@ from raftfs_cli.terminal.file_names import in_store, printable, shown_name
 
 
 def main() -> None:
-    """Run the command line of this process, and exit with its code."""
     own_process()
     if Path(sys.argv[0]).name == "umount.fuse.raftfs":
         from raftfs_cli import unmount
@@ -29,7 +25,7 @@ def main() -> None:
         sys.exit(unmount.run(sys.argv[1:]))
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
-            stream.reconfigure(errors="backslashreplace")  # names that the terminal cannot show are escaped
+            stream.reconfigure(errors="backslashreplace")  # escape names that the terminal cannot display
     if "COMP_WORDS" in os.environ:
         from raftfs_cli.arguments import completion
 
@@ -50,8 +46,7 @@ def run(arguments: list[str]) -> int:
 
 
 def _run_quickly(arguments: list[str]) -> int | None:
-    """Run a command line for which this module has a fast way, and return its exit code. Otherwise return None, and do
-    nothing."""
+    """Run the command line on the fast path and return its exit code, or return None if it needs the slow path."""
     match arguments:
         case ["node" | "frontend" as server, "run", "-c" | "--config", config, *more]:
             return _serve(server, config, bool(more)) if more in ([], ["--exit-with-stdin"]) else None
@@ -85,7 +80,7 @@ def _serve(server: str, config: str, exit_with_stdin: bool) -> int:
 
 
 def _without_endpoint(arguments: list[str]) -> tuple[list[str], str | None]:
-    """Return the command line without ``--endpoint``, and the value of that option. It may stand anywhere."""
+    """Return the arguments without ``--endpoint``, which may appear anywhere, and the value of that option."""
     for index, word in enumerate(arguments[:-1]):
         if word in ("-e", "--endpoint"):
             return arguments[:index] + arguments[index + 2 :], arguments[index + 1]
@@ -97,7 +92,7 @@ def _cat(path: str, endpoints: str | None) -> bool:
     if content is None:
         return False
     left = memoryview(content)
-    while left:  # an unbuffered file may accept only a part
+    while left:  # an unbuffered write may be partial
         left = left[sys.stdout.buffer.write(left) or 0 :]
     sys.stdout.buffer.flush()
     return True
@@ -120,7 +115,7 @@ def _report_error(command: str, error: BaseException) -> int:
 
 
 def __getattr__(name: str) -> Any:
-    """Return ``app``, the typer app with all commands, which is only imported when it is needed."""
+    """Import ``app``, the typer app with all commands, on first access."""
     if name != "app":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return import_module("raftfs_cli.dispatch").app

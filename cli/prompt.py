@@ -1,5 +1,4 @@
-"""The prompt of ``raftfs shell`` on a terminal, with line editing, completion, and a history that is kept for the next
-session."""
+"""The interactive prompt of ``raftfs shell``, with line editing, completion and a persistent history."""
 
 from __future__ import annotations
 
@@ -13,17 +12,16 @@ from typing import Final
 from raftfs.disk import portability
 from raftfs_cli.arguments.completion import local_paths, remote_paths
 
-assert sys.platform != "win32"  # whose console edits lines itself
+assert sys.platform != "win32"  # the Windows console has its own line editing
 
 _LINES_MAX: Final = 1000
 _LOCAL_FIRST: Final = ("put", "append", "upld", "upld+")
-"""Commands whose arguments are completed as local files, or, if none matches, as paths in the store."""
+"""Commands whose arguments are completed as local files first, and as store paths only if none matches."""
 
 
 @contextlib.contextmanager
 def editing(words: Sequence[str], connect: Callable[[], None]) -> Iterator[None]:
-    """Let TAB complete the first word from ``words``, and the others as paths. ``connect`` is called before a server is
-    asked for paths."""
+    """Enable TAB completion of commands (``words``) and paths. ``connect`` is called before querying a server."""
     found: list[str] = []
 
     def complete(text: str, number: int) -> str | None:
@@ -36,7 +34,7 @@ def editing(words: Sequence[str], connect: Callable[[], None]) -> Iterator[None]
     readline.set_completer_delims(" \t\n")
     readline.parse_and_bind("tab: complete")
     readline.set_history_length(_LINES_MAX)
-    # Without a writable home directory, the history is not kept.
+    # Without a writable home directory, the history is not saved.
     with contextlib.suppress(OSError, RuntimeError):
         readline.read_history_file(_history_file())
     try:
@@ -58,8 +56,7 @@ def _matches(before: Sequence[str], text: str, words: Sequence[str], connect: Ca
 
 
 def _history_file() -> Path:
-    """Return the history file, and create it, readable by its owner alone, if it is missing. Raises OSError, and
-    RuntimeError without a home directory."""
+    """Create the private history file if needed. Raises OSError, or RuntimeError if there is no home directory."""
     folder = portability.state_folder() / "raftfs"
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     file = folder / "shell_history"

@@ -1,9 +1,8 @@
 """``raftfs shell``: runs commands line by line, from a terminal or a pipe.
 
-There are two sets of commands. Those of the command line (``ls``, ``put``, ...) take the same arguments here. Those of
-the older system that raftfs replaces (CONN, LIST, UPLD, UPLD+, DWLD, DELF, QUIT) read missing arguments from the next
-line. Upper and lower case are the same. The session continues after an error; its exit code is that of the first
-command that failed.
+The regular commands (``ls``, ``put``, ...) take their usual arguments. The legacy commands of the system that raftfs
+replaces (CONN, LIST, UPLD, UPLD+, DWLD, DELF, QUIT) read missing arguments from the next line. Command names are
+case-insensitive. The session continues after an error, and exits with the code of the first failed command.
 """
 
 from __future__ import annotations
@@ -29,15 +28,15 @@ CONN [ENDPOINT]        connect to another server (http://HOST:PORT or HOST:PORT)
 QUIT                   exit the shell
 These raftfs commands are also available (see COMMAND --help):"""
 _TAKES_STDIN = ("put", "append")
-_NOT_HERE = ("shell", "node", "frontend")  # they would keep the terminal until they end
+_NOT_HERE = ("shell", "node", "frontend")  # they would occupy the terminal until they exit
 
 Runner = Callable[[list[str]], int]
 Ask = Callable[[str], str | None]
 
 
 class Shell:
-    """One session. ``run`` runs a command line and returns its exit code. ``ask`` reads a line, and returns None at the
-    end of the input. ``commands`` are those of the command line; ``options`` are added before each of them."""
+    """One shell session. ``run`` executes one of ``commands``, preceded by ``options``, and returns its exit code.
+    ``read`` returns the next line, or None at the end of the input."""
 
     def __init__(
         self, run: Runner, ask: Ask, commands: Collection[str], endpoints: list[str], options: Sequence[str] = ()
@@ -57,11 +56,10 @@ class Shell:
             "help": self._help,
             "?": self._help,
         }
-        self.code = exit_codes.OK  # the exit code of the session: that of the first command that failed
+        self.code = exit_codes.OK  # of the first command that failed
 
     def loop(self, prompt: str) -> int:
-        """Run commands until QUIT or the end of the input, and return the exit code of the session. ``prompt`` is empty
-        if the commands do not come from a terminal."""
+        """Run commands until QUIT or EOF, and return the exit code. ``prompt`` is empty for piped input."""
         while (line := self._ask(prompt)) is not None:
             try:
                 words = _split(line)
@@ -78,11 +76,10 @@ class Shell:
             code = self.execute(words)
             self._note_code(code)
             if code == exit_codes.INTERRUPTED and not prompt:
-                break  # Ctrl-C ends only the command on a terminal, but a whole script
+                break  # Ctrl-C aborts a whole script, but only the current command on a terminal
         return self.code
 
     def execute(self, words: list[str]) -> int:
-        """Run one command and return its exit code."""
         word, arguments = words[0].lower(), words[1:]
         try:
             if word in self._words:
@@ -104,7 +101,7 @@ class Shell:
         return self._run([*self._options, *options, *arguments])
 
     def _ask_name(self, arguments: list[str], question: str) -> str:
-        """Return the first argument, or without one, the next line. Raises InvalidRequest if that is empty."""
+        """Return the first argument, or else the next input line. Raises InvalidRequest if that line is empty."""
         if arguments:
             return arguments[0]
         answer = (self._ask(question) or "").strip()
@@ -115,7 +112,7 @@ class Shell:
     def _conn(self, arguments: list[str]) -> int:
         before = self._endpoints
         if arguments:
-            # "CONN HOST PORT" is how the older system wrote it.
+            # The legacy syntax is "CONN HOST PORT".
             address = ":".join(arguments)
             self._endpoints = [address if "://" in address else f"http://{address}"]
         code = self._run_command(["cluster", "status"])
@@ -148,17 +145,15 @@ class Shell:
 
     @property
     def words(self) -> list[str]:
-        """All words with which a line can begin, in lower case."""
         return sorted({*self._words, *self._commands, "quit"})
 
     def connect(self) -> None:
-        """Make the endpoints of this session those of requests outside of a command, such as for completion."""
+        """Use this session's endpoints for requests made outside a command, such as for completion."""
         connection.choose(self._endpoints)
 
 
 def _split(line: str) -> list[str]:
-    """Return the words of a line, as a shell of Unix reads them; on Windows, a backslash is part of a path. Raises
-    ValueError."""
+    """Split a line as a Unix shell does, except that on Windows a backslash is not an escape. Raises ValueError."""
     words = shlex.shlex(line, posix=True)
     words.whitespace_split = True
     if sys.platform == "win32":
@@ -167,13 +162,12 @@ def _split(line: str) -> list[str]:
 
 
 def ask_pipe(prompt: str) -> str | None:
-    """Return a line of standard input, which is not a terminal, so that no prompt is printed. None at the end."""
     line = sys.stdin.readline()
     return line.rstrip("\r\n") if line else None
 
 
 def ask_terminal(prompt: str) -> str | None:
-    """Read one line from the terminal. Ctrl-C discards the line; Ctrl-D ends the session, and returns None."""
+    """Read a line from the terminal. Ctrl-C discards the line; Ctrl-D returns None, which ends the session."""
     while True:
         try:
             return input(prompt)
@@ -193,7 +187,7 @@ def run_shell(run: Runner, commands: Collection[str], endpoints: list[str], opti
     if sys.platform == "win32":
         output.say("HELP lists the commands, QUIT exits.")
         return shell.loop(PROMPT)
-    from raftfs_cli import prompt  # imports readline, which writes to some terminals at once
+    from raftfs_cli import prompt  # importing readline immediately writes to some terminals
 
     output.say("HELP lists the commands, QUIT exits, and TAB completes names.")
     with prompt.editing(shell.words, shell.connect):

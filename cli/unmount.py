@@ -1,5 +1,4 @@
-"""The helper that ``umount`` runs as ``/sbin/umount.fuse.raftfs`` for mounts of raftfs. It waits until all files are
-saved, and names those that are not."""
+"""``/sbin/umount.fuse.raftfs``, the ``umount`` helper: waits for files to be saved, and lists those that are not."""
 
 from __future__ import annotations
 
@@ -14,11 +13,10 @@ _WAITS_S: Final = 10.0
 
 
 def run(words: list[str]) -> int:
-    """Unmount a directory. ``words`` are the directory and options of ``umount``. Returns the exit code of ``umount``,
-    or 1 if a file is not saved."""
+    """Run ``umount`` with these arguments and return its exit code, or 1 if a file was not saved."""
     from raftfs.mount.content.unsaved_files import default_folder, unsaved_in, wait_for_end
 
-    if "-t" in words:  # the type of the mount, which is always fuse.raftfs
+    if "-t" in words:  # the file system type, which is always fuse.raftfs
         at = words.index("-t")
         words = words[:at] + words[at + 2 :]
     done = subprocess.run(["umount", "--internal-only", *words], check=False)

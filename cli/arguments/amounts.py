@@ -1,4 +1,4 @@
-"""Parses sizes and times in arguments, such as ``10M`` and ``12h``."""
+"""Parsers for size and duration arguments, such as ``10M`` and ``12h``."""
 
 from __future__ import annotations
 
@@ -10,13 +10,12 @@ _SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400}
 
 
 def read_bytes(text: str) -> int | None:
-    """Return the bytes in a text: 1048576 for ``1M``. None if it is not a size."""
+    """Parse a size such as ``1M`` into bytes (1048576). Return None if it is invalid."""
     found = re.fullmatch(r"([0-9]{1,15})([KMGT]?)", text)
     return None if found is None else int(found[1]) * _BYTES[found[2]]
 
 
 def read_seconds(text: str, unit: str = "") -> int | None:
-    """Return the seconds in a text: 43200 for ``12h``. None if it is not a time. ``unit`` is the unit of a plain
-    number; without it, a plain number is not a time."""
+    """Parse a duration such as ``12h`` into seconds, or return None. A bare number requires a default ``unit``."""
     found = re.fullmatch(r"([0-9]{1,9})([smhdw]?)", text)
     return None if found is None or not (found[2] or unit) else int(found[1]) * _SECONDS[found[2] or unit]

@@ -1,8 +1,5 @@
-"""The options of all commands that send requests to servers, and the connection that they use.
-
-The options name the servers, the time limit, and how current an answer must be. Each is declared once here. Its value
-is also kept here instead of being passed to the command.
-"""
+"""The options shared by all client commands (endpoints, credentials, timeout, read consistency), and the connection
+that uses them. Each option is declared once, and its value is stored here instead of being passed to the command."""
 
 from __future__ import annotations
 
@@ -30,27 +27,24 @@ T = TypeVar("T")
 Level = Literal["linearizable", "bounded", "stale"]
 
 GROUP: Final = "Connection"
-"""Heading of these options in --help."""
 
 
 _FRESHNESS: Final = ("consistency", "max_staleness", "revision", "at")
 _chosen: dict[str, Any] = {}
-"""The values of these options on the present command line, by the options' names."""
+"""The values of the shared options on the current command line, by option name."""
 
 
 def forget() -> None:
-    """Forget all options, at the start of a new command line."""
     _chosen.clear()
 
 
 def choose(endpoints: list[str]) -> None:
-    """Use these endpoints from now on. An empty list stands for those of the environment, or the default."""
+    """Use these endpoints from now on. An empty list selects those from the environment, or the default."""
     _chosen["endpoint"] = endpoints
 
 
 def _keep_option(context: typer.Context, option: typer.CallbackParam, value: Any) -> Any:
-    """Keep the value of an option that is on the command line. The last one counts, before the command's name or
-    behind it."""
+    """Record an option given on the command line. The last occurrence wins, before or after the command name."""
     source = context.get_parameter_source(str(option.name))
     if source is not None and source.name == "COMMANDLINE":
         _chosen[str(option.name)] = value
@@ -139,23 +133,22 @@ def _reading(
 
 
 def asking(command: Callable[..., None]) -> Callable[..., None]:
-    """Add --json and the options for connections to a command."""
+    """Add --json and the connection options to a command."""
     return _with_options(command, _printing, _connecting, change=_shorten)
 
 
 def reading(command: Callable[..., None]) -> Callable[..., None]:
-    """Like ``asking``, with the options for how current an answer must be; see ``freshness``."""
+    """Like ``with_client_options``, plus the consistency and revision options that ``read_options`` returns."""
     return _with_options(command, _reading, _printing, _connecting, change=_shorten)
 
 
 def connecting(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the options for connections to ``raftfs`` itself, whose --help explains them in full."""
+    """Add the connection options with their full help text, as ``raftfs --help`` shows them."""
     return _with_options(command, _connecting)
 
 
 def accepting(command: Any) -> Callable[..., None]:
-    """Accept --json and the options for connections behind any other command, as before it, without a line in its
-    --help."""
+    """Make any command accept --json and the connection options, without listing them in its --help."""
     return _with_options(command, _printing, _connecting, change=_hide)
 
 
@@ -180,7 +173,6 @@ def _with_options(
 
 
 def _changed(parameter: inspect.Parameter, change: Callable[[Any], None]) -> inspect.Parameter:
-    """Return the same parameter with a changed copy of its option."""
     kind, option = get_args(parameter.annotation)
     option = copy(option)
     change(option)
@@ -188,7 +180,7 @@ def _changed(parameter: inspect.Parameter, change: Callable[[Any], None]) -> ins
 
 
 def _shorten(option: Any) -> None:
-    """Leave the first sentence about an option for connections. `raftfs --help` has the others."""
+    """Reduce the help of a connection option to its first sentence. ``raftfs --help`` shows the full text."""
     if option.rich_help_panel == GROUP:
         option.help = option.help.partition(". ")[0].removesuffix(".") + "."
         option.show_default = False
@@ -204,18 +196,16 @@ def group() -> None:
 
 
 def freshness() -> dict[str, Any]:
-    """Return the options for how current an answer must be, as arguments of the client's methods."""
+    """Return the consistency and revision options as keyword arguments for the client's read methods."""
     return {name: value for name, value in _chosen.items() if name in _FRESHNESS}
 
 
 def endpoints() -> list[str]:
-    """Return the URLs of --endpoint; an empty list if it is not given."""
     return [part.strip() for value in _chosen.get("endpoint", ()) for part in value.split(",") if part.strip()]
 
 
 def to_repeat() -> list[str]:
-    """Return the options before the command, without --endpoint, as words of a command line. ``raftfs shell`` adds them
-    to each of its commands."""
+    """Return the global options except --endpoint, as arguments that ``raftfs shell`` adds to each command."""
     valued = {name: str(value) for name, value in _chosen.items() if name not in ("endpoint", "direct")}
     words = [word for name, value in valued.items() for word in (f"--{name}", value)]
     words += ["--json"] if json_wanted() else []
@@ -223,7 +213,7 @@ def to_repeat() -> list[str]:
 
 
 def options() -> dict[str, Any]:
-    """Return the chosen options as arguments of ``AsyncClient``."""
+    """Return the connection options as keyword arguments for ``AsyncClient``."""
     chosen = {name: value for name, value in _chosen.items() if name not in ("endpoint", "timeout", *_FRESHNESS)}
     if "timeout" in _chosen:
         chosen["deadline_s"] = _chosen["timeout"]
@@ -231,7 +221,7 @@ def options() -> dict[str, Any]:
 
 
 def _lacks_local_server() -> bool:
-    """Return True if no server is named, and none listens at the default address on this machine."""
+    """Return True if no endpoint is configured and nothing is listening at the default local address."""
     if endpoints() or os.environ.get(environment.ENDPOINTS_VARIABLE):
         return False
     host, _, port = environment.ENDPOINT_DEFAULT.rpartition("/")[2].partition(":")
@@ -240,11 +230,8 @@ def _lacks_local_server() -> bool:
 
 
 def run(work: Callable[[AsyncClient], Awaitable[T]], *, talks: bool = True) -> T:
-    """Connect to the chosen endpoints, do ``work`` and return its result.
-
-    With ``talks``, a user at a terminal is told at once if no server runs on this machine and none is named, as
-    ``work`` may then retry for a while.
-    """
+    """Connect, run ``work`` and return its result. With ``show_hint``, tell a terminal user immediately if the default
+    local server is down, because ``work`` may retry for a while."""
     if talks and sys.stderr.isatty() and _lacks_local_server():
         say(f"no server is listening at {environment.ENDPOINT_DEFAULT} yet; {START_ONE}")
 

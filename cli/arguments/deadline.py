@@ -1,4 +1,4 @@
-"""The time limit of a command that waits for work of the cluster, such as a new member that is catching up."""
+"""The deadline for commands that wait for background work in the cluster, such as a new member catching up."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from raftfs_cli.arguments import connection
 
 
 class Patience:
-    """Counts the time from its creation. The limit is ``--timeout``, or without that, one hour without any progress."""
+    """A deadline that expires ``--timeout`` after its creation, or by default after one hour without progress."""
 
     def __init__(self) -> None:
         self._timeout_s: float | None = connection.options().get("deadline_s")
@@ -18,8 +18,8 @@ class Patience:
         self._seen: object = None
 
     async def pause(self, pause_s: float, seen: object, awaited: str) -> None:
-        """Sleep before the next check. ``seen`` is the progress of the work, as any value that changes with it. Raises
-        DeadlineExceeded, with ``awaited`` in its message, when the time is over."""
+        """Sleep until the next poll, or raise DeadlineExceeded with ``pending`` in its message. ``progress`` is any
+        value that changes as the work advances."""
         now_s = asyncio.get_running_loop().time()
         if seen != self._seen:
             self._seen, self._moved_s = seen, now_s

@@ -1,4 +1,4 @@
-"""The values of ``--revision`` and ``--at``: a revision number or a time, or the name of a snapshot."""
+"""Resolution of ``--revision`` and ``--at``, which take a revision number, a time or a snapshot name."""
 
 from __future__ import annotations
 
@@ -13,15 +13,14 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
 
 AT_VALUES: Final = 'a time (2h, "2 hours ago", "yesterday 14:00", 2026-12-01) or a snapshot name'
-"""The accepted values of ``--at``, for its help text."""
 
 At = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Like --revision, but takes {AT_VALUES}.")]
-"""The option of a command that has a --revision of its own."""
+"""The --at option for commands that declare their own --revision."""
 
 
 async def resolve(client: AsyncClient, revision: int | str | None, at: str | None) -> int | None:
-    """Return the revision that ``--revision`` or ``--at`` selects, or None without both. A number or a time takes
-    precedence over a snapshot of that name. Raises InvalidRequest."""
+    """Return the revision that ``--revision`` or ``--at`` selects, or None if neither is given. A number or a time
+    takes precedence over a snapshot with the same name. Raises InvalidRequest."""
     if revision is not None and at is not None:
         raise InvalidRequest("--revision and --at cannot be used together", outcome="not_applied")
     if not names_snapshot(revision, at):

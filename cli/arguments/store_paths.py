@@ -1,4 +1,4 @@
-"""Arguments that are paths in the store: with or without ``raftfs:``, with completion, and with patterns."""
+"""Arguments that are store paths: the optional ``raftfs:`` prefix, shell completion and glob patterns."""
 
 from __future__ import annotations
 
@@ -20,28 +20,23 @@ if TYPE_CHECKING:
 Given = TypeVar("Given", str, "list[str]", None)
 
 _WILD: Final = re.compile(r"[*?]")
-"""Characters that make a word a pattern. A ``[`` alone does not: many names contain one, and `rm` of such a file must
-not remove others."""
+"""A ``[`` alone is not a wildcard: many names contain one, and ``rm`` of such a file must not remove others."""
 
 
 def argument(*, metavar: str | None = None, help: str | None = None) -> Any:
-    """Declare an argument that is a path in the store, or several."""
     return typer.Argument(metavar=metavar, help=help, autocompletion=remote_paths, callback=plain)
 
 
 def plain(given: Given) -> Given:
-    """Return the paths without ``raftfs:``. Raises InvalidPath."""
+    """Return the paths without their ``raftfs:`` prefix. Raises InvalidPath."""
     if given is None or isinstance(given, str):
         return given if given is None else in_store(given) or given
     return [in_store(word) or word for word in given]
 
 
 async def expand(client: AsyncClient, words: Iterable[str], **freshness: Any) -> list[str]:
-    """Return the paths for words that may be patterns.
-
-    A word that is the name of an existing file stands for itself. Otherwise ``*`` and ``?`` match characters, ``**``
-    matches any directories, and ``[ab]`` is valid together with these. Raises NotFound if a pattern matches nothing.
-    """
+    """Expand glob patterns to paths; the name of an existing file is taken literally. ``*``, ``?`` and ``**`` are
+    supported, and ``[ab]`` in combination with them. Raises NotFound if a pattern matches nothing."""
     found: list[str] = []
     options = {name: value for name, value in freshness.items() if name == "revision" or value == "stale"}
     for word in words:
@@ -57,8 +52,7 @@ async def expand(client: AsyncClient, words: Iterable[str], **freshness: Any) ->
 
 
 async def _pattern(client: AsyncClient, word: str, options: dict[str, Any]) -> str | None:
-    """Return the pattern for a word, in which existing names are escaped; None if the word is the name of an existing
-    file."""
+    """Return ``word`` as a glob with existing path components escaped, or None if it names an existing file."""
     parts = word.split("/")
     for number, part in enumerate(parts):
         if _WILD.search(part) and not await _exists(client, "/".join(parts[: number + 1]), options):

@@ -1,7 +1,7 @@
-"""Finds out where ``put``, ``get``, ``mv`` and ``cp`` write each source, by the rules of cp, before anything is sent.
+"""Resolves the target of each source of ``put``, ``get``, ``mv`` and ``cp`` by the rules of cp, before any transfer.
 
 Sources go *into* the target if it ends with a slash, if there are several sources, or if the target is an existing
-directory. Otherwise the only source gets the target's name. Missing directories above the target are created.
+directory. Otherwise the single source gets the target's name. Missing parent directories are created.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ STDIO = "-"
 
 @dataclass(frozen=True)
 class Upload:
-    """One source of ``put``, a local path or ``-``, and its normal path in the store."""
+    """One source of ``put`` (a local path or ``-``) and its normalized target path in the store."""
 
     source: str
     target: str
@@ -32,19 +32,18 @@ class Upload:
 
 
 def split(arguments: list[str], default_target: str) -> tuple[list[str], str]:
-    """Return the sources and the target of a command line. With a single argument, the target is ``default_target``."""
     return (arguments[:-1], arguments[-1]) if len(arguments) > 1 else (arguments, default_target)
 
 
 def local_sources(words: list[str]) -> list[str]:
-    """Return the local files that words name. Shells of Windows leave ``*.txt`` and ``~`` to the program."""
+    """Expand ``*.txt`` and ``~`` on Windows, where shells leave that to the program."""
     if sys.platform == "win32":
         words = [name for word in words for name in sorted(glob.glob(os.path.expanduser(word))) or [word]]
     return words
 
 
 def is_into(sources: list[str], target: str) -> bool:
-    """Return True if the arguments alone show that the target is a directory into which the sources go."""
+    """Return True if the arguments alone show that the target is a directory to place the sources in."""
     return len(sources) > 1 or target.endswith("/") or target == ""
 
 
@@ -56,11 +55,8 @@ def plan_uploads(
     recursive: bool,
     on_error: Callable[[str, Exception], object] | None = None,
 ) -> list[Upload]:
-    """Check all sources and return the target of each.
-
-    Raises OSError, IsADirectory (without ``recursive``), InvalidPath and InvalidRequest. If one of several sources
-    exists but cannot be sent, ``on_error`` is called instead.
-    """
+    """Validate all sources and return the target of each. Raises OSError, IsADirectory (without ``recursive``),
+    InvalidPath and InvalidRequest, but calls ``on_error`` instead if one of several sources exists and is unusable."""
     target, uploads = paths.normalize(target), []
     for source in sources:
         try:
@@ -74,8 +70,7 @@ def plan_uploads(
 
 
 def is_mistakable(sources: list[str], target: str) -> bool:
-    """Return True if the target of ``put``, a path in the store, is also the name of a local file like the sources. The
-    user may have meant it as one more source."""
+    """Return True if the target of ``put`` also names a local file, so the user may have meant it as a source."""
     if target.startswith("/") or not os.path.exists(target):
         return False
     here = [source for source in sources if source != STDIO]
@@ -84,7 +79,7 @@ def is_mistakable(sources: list[str], target: str) -> bool:
 
 
 def refuse_twice(goals: Iterable[object]) -> None:
-    """Raise InvalidRequest if two sources have the same target, as cp and mv do: the second would replace the first."""
+    """Raise InvalidRequest if two sources have the same target. cp and mv also reject this, to prevent an overwrite."""
     seen = set()
     for goal in goals:
         if goal in seen:
@@ -101,7 +96,7 @@ def _plan_upload(source: str, target: str, into: bool, recursive: bool) -> Uploa
     directory = stat.S_ISDIR(mode)
     if directory and not recursive:
         raise IsADirectory(f"{source} is a directory")
-    # "dir/." and ".." stand for the entries of a directory, without its name.
+    # "dir/." and ".." mean the contents of a directory, so no name is appended to the target.
     name = os.path.basename(source.rstrip(f"/{os.sep}"))
     if into and name not in ("", ".", ".."):
         target = paths.normalize(paths.join(target, name))
@@ -109,8 +104,7 @@ def _plan_upload(source: str, target: str, into: bool, recursive: bool) -> Uploa
 
 
 def refuse_local(arguments: Iterable[str]) -> None:
-    """Raise InvalidRequest if an argument of ``mv`` or ``cp`` names an existing local file. Both work inside the store,
-    so the user most likely meant another command."""
+    """Raise InvalidRequest if an argument names an existing local file: the user probably meant put or get."""
     for word in arguments:
         if not word.startswith("/") and os.path.lexists(word):
             raise InvalidRequest(
@@ -120,8 +114,8 @@ def refuse_local(arguments: Iterable[str]) -> None:
 
 
 def within_store(arguments: list[str]) -> list[str] | None:
-    """Return the paths of ``mv`` or ``cp`` if all are in the store: ``raftfs:`` stands before all of them, or before
-    none. Returns None if only some have it. Raises InvalidRequest for a local file, and InvalidPath."""
+    """Return the store paths for ``mv`` or ``cp`` if all or none of the arguments have the ``raftfs:`` prefix,
+    otherwise None. Raises InvalidRequest for a local file, and InvalidPath."""
     named = [in_store(word) for word in arguments]
     if None not in named:
         return [path for path in named if path is not None]
@@ -132,8 +126,8 @@ def within_store(arguments: list[str]) -> list[str] | None:
 
 
 def goes_to_store(arguments: list[str]) -> bool:
-    """For arguments of which only some begin with ``raftfs:``: return True if the target is in the store and all
-    sources are local, False for the other direction. Raises InvalidRequest for other mixtures."""
+    """Return True if only the target has the ``raftfs:`` prefix, and False if only the sources have it. Raises
+    InvalidRequest for any other mixture."""
     *sources, target = (in_store(word) is not None for word in arguments)
     if target in sources:
         raise InvalidRequest("cannot mix local sources and sources in the store: copy them with separate commands")
@@ -141,12 +135,11 @@ def goes_to_store(arguments: list[str]) -> bool:
 
 
 def opened(source: str) -> str | None:
-    """Return the directory if ``source`` stands for its entries: ``/a`` for ``/a/.``. Else None."""
+    """Return ``/a`` for ``/a/.``, which means the contents of that directory, or None for any other source."""
     return source[:-2] or paths.ROOT if source.endswith("/.") else None
 
 
 def remote_target(source: str, target: str, *, into: bool) -> str:
-    """Return the path to which ``mv`` and ``cp`` write a source in the store."""
     name = paths.split(paths.normalize(source))[1]
     if not name:
         raise InvalidRequest("the root directory cannot be moved or copied: specify its entries instead")
@@ -154,8 +147,7 @@ def remote_target(source: str, target: str, *, into: bool) -> str:
 
 
 def local_target(source: str, target: str, *, into: bool) -> Path:
-    """Return the local path to which ``get`` writes a source. The entries of the root, or of ``dir/.``, go directly
-    into the target."""
+    """Return the local path that ``get`` writes. The contents of the root or of ``dir/.`` go directly in ``target``."""
     if opened(source) is not None:
         return Path(target)
     name = paths.split(paths.normalize(source))[1]

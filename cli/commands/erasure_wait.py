@@ -1,4 +1,4 @@
-"""Waiting until the bytes of forgotten versions have left all members, for ``history`` and ``cluster wait``."""
+"""Waits until forgotten versions have been erased from all members, for ``history`` and ``cluster wait``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _POLL_S: Final = 1.0
 
 
 async def wait_until_erased(client: AsyncClient, *, ignores_snapshots: bool = False) -> ClusterStatus:
-    """Show the progress until all members are finished. Raises Conflict if snapshots keep forgotten versions then."""
+    """Print progress until all members have finished. Raises Conflict if snapshots still hold forgotten versions."""
     from raftfs.client.erasure_status import ErasureWatch
 
     watch, patience, lines = ErasureWatch(), Patience(), list[str]()

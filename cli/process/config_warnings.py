@@ -1,8 +1,5 @@
-"""Finds values in a configuration that are allowed but most likely mistakes.
-
-A server logs them and starts nevertheless, as it may have run with them for a long time. `node check` and `frontend
-check` refuse them.
-"""
+"""Finds configuration values that are valid but probably unintended. A server only logs them, because it may have run
+with them for a long time; ``node check`` and ``frontend check`` reject them."""
 
 from __future__ import annotations
 
@@ -20,12 +17,11 @@ _FOR_A_SHELL: Final = re.compile(r"^~|\$\{?[A-Za-z_]")
 
 
 def of_node(config: NodeSettings) -> list[str]:
-    """Return a warning for each suspicious value, in words for users."""
     found = [*_check_paths(config)]
     for member in config.members:
         found += _check_address(f"peer of {member.id}", member.peer)
         found += _check_url(f"url of {member.id}", member.url)
-        # With client_listen there is usually a reverse proxy, which may serve the API below a path.
+        # With client_listen there is usually a reverse proxy, which may serve the API under a path prefix.
         if config.client_listen is None and urlsplit(member.url).path.strip("/"):
             found.append(
                 f"url of {member.id}: {member.url} includes a path, but a node serves its API at the root: remove "
@@ -39,7 +35,6 @@ def of_node(config: NodeSettings) -> list[str]:
 
 
 def of_frontend(config: FrontendSettings) -> list[str]:
-    """Return a warning for each suspicious value, in words for users."""
     urls = [problem for url in config.nodes for problem in _check_url("nodes", url)]
     return [*_check_paths(config), *_check_address("listen", config.listen), *urls]
 

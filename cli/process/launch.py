@@ -1,7 +1,5 @@
-"""Runs a server in this process, from reading its configuration to its end, for ``node run`` and ``frontend run``.
-
-To start quickly, it does not use typer, and imports only what the chosen server needs.
-"""
+"""Loads the configuration and runs a server in this process, for ``node run`` and ``frontend run``. For a fast start,
+this module avoids typer and imports only what the chosen server needs."""
 
 from __future__ import annotations
 
@@ -18,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def run_node(config: Path, log_format: str = "plain", exit_with_stdin: bool = False) -> None:
-    """Run a node until a signal. Raises ConfigError, and other errors that end a node."""
+    """Run a node until a signal arrives. Raises ConfigError, or the error that stopped the node."""
     with importing_server():
         from raftfs.settings import NodeSettings
 
@@ -37,8 +35,7 @@ def run_node(config: Path, log_format: str = "plain", exit_with_stdin: bool = Fa
 
 
 def run_frontend(given: Path | Mapping[str, Any], log_format: str = "plain", exit_with_stdin: bool = False) -> None:
-    """Run a frontend until a signal. ``given`` is a configuration file, or the keys of FrontendConfig. Raises
-    ConfigError and InvalidRequest."""
+    """Run a frontend from a file or FrontendConfig keys until a signal. Raises ConfigError and InvalidRequest."""
     with importing_server():
         import asyncio
 

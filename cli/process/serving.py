@@ -1,4 +1,4 @@
-"""Runs one server in the foreground: its log, its start, signals, messages to systemd, and its end."""
+"""Runs one server in the foreground: logging, start-up, signal handling, systemd notifications and shutdown."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ from raftfs_cli.process.systemd import ServiceManager
 
 log = logging.getLogger("raftfs")
 
-_START_S: Final = 10.0  # other servers of this machine may start at the same time, so wait with further imports
+_START_S: Final = 10.0  # other servers on this machine may be starting at the same time
 _STOP_S_MAX: Final = 10.0
 _GARBAGE_OBJECTS: Final = 10_000
 _GARBAGE_PERIOD_S: Final = 15.0
-"""So many new objects start the garbage collector. By Python's default it would start with each few dozen requests, and
-look through those that are being answered."""
+"""The interval between full collections. The threshold above is higher than Python's default, with which a collection
+would run every few dozen requests and scan the requests in flight."""
 
 _M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
 
 
 class Runnable(Protocol):
-    """A node, a frontend, a gateway or a mount, which works inside its ``async with`` block. ``loading`` is True while
-    it reads its data at the start."""
+    """A node, frontend, gateway or mount that serves inside its ``async with`` block. ``loading`` is True while it
+    reads its data at start-up."""
 
     loading: bool
 
@@ -49,10 +49,10 @@ class Runnable(Protocol):
     ) -> None: ...
 
     def describe(self) -> str:
-        """Return the server's state in one line for people."""
+        """Return a one-line, human-readable status."""
 
     def reload(self) -> None:
-        """Read certificate files again, on SIGHUP. If they are invalid, log an error and keep the old ones."""
+        """Reload the certificate files on SIGHUP. If they are invalid, log an error and keep the old certificates."""
 
 
 Server = TypeVar("Server", bound=Runnable)
@@ -70,12 +70,12 @@ def serve(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_
     except (RaftfsError, OSError):
         raise
     except Exception:
-        log.exception("the server failed")  # with the traceback, as this goes to a log
+        log.exception("the server failed")  # include the traceback, because this goes to a log
         raise
 
 
 def _allow_many_files() -> None:
-    """Raise the soft limit for open files, which is often far below the hard one. Many connections need many files."""
+    """Raise the soft limit on open files, which is often far below the hard limit. Each connection needs one."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = 4 * limits.HTTP_CONNECTIONS_MAX
     if hard != resource.RLIM_INFINITY:
@@ -85,32 +85,30 @@ def _allow_many_files() -> None:
 
 
 def _keep_freed_memory() -> None:
-    """Have the C library keep some memory for the next buffers. By itself, glibc gives that of each large one back, and
-    the kernel takes longer to clear new pages than the server needs to fill them."""
+    """Make glibc retain some freed memory for reuse. By default it returns each large buffer to the kernel, which takes
+    longer to zero new pages than the server takes to fill them."""
     if sys.platform == "linux" and (set_option := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
         set_option(_M_MMAP_THRESHOLD, 1024 * 1024)
         set_option(_M_TRIM_THRESHOLD, 16 * 1024 * 1024)
 
 
 async def collect_garbage(period_s: float = _GARBAGE_PERIOD_S) -> None:
-    """Run a full garbage collection periodically, until cancelled. Python's own trigger counts objects, not bytes, so
-    the reference cycles of failed requests would keep their buffers for minutes, or for hours once they are in an older
-    generation."""
+    """Run a full garbage collection periodically. Python's trigger counts objects, not bytes, so the reference cycles
+    of failed requests would hold their buffers for minutes, or for hours in an older generation."""
     while True:
         await asyncio.sleep(period_s)
         gc.collect()
 
 
 async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:
-    """Start the server, wait for its end or a signal, and stop it in order. A signal also ends a start that is under
-    way."""
+    """Run the server until it exits or a signal arrives, then stop it gracefully. A signal also aborts start-up."""
     me = asyncio.current_task()
     assert me is not None
     told = asyncio.Event()
     with contextlib.closing(ServiceManager()) as manager:
 
         def stop(number: signal.Signals) -> None:
-            if told.is_set():  # do not wait for an orderly stop
+            if told.is_set():  # skip the graceful shutdown
                 log.warning("%s received again: exiting immediately", number.name)
                 os._exit(128 + number)
             log.info("%s: stopping", number.name)
@@ -122,7 +120,7 @@ async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[ob
         asyncio.get_running_loop().add_signal_handler(
             signal.SIGHUP, log.info, "SIGHUP: ignored, because the server is still starting"
         )
-        if exit_with_stdin:  # after the signal handlers are set, as standard input may have ended already
+        if exit_with_stdin:  # after the signal handlers are installed, because standard input may already be closed
             threading.Thread(target=_stop_at_end_of_stdin, name="stdin-watch", daemon=True).start()
         starting = asyncio.create_task(manager.ask_for_time(lambda: server.loading, server.describe), name="start")
         try:
@@ -137,11 +135,10 @@ async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[ob
 async def _serve_until_end(
     manager: ServiceManager, running: Server, end: Callable[[Server], Awaitable[object]]
 ) -> None:
-    """Wait for the end of a server that serves now, and keep systemd informed."""
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, _reload, manager, running)
     manager.ready()
     gc.collect()
-    gc.freeze()  # objects from the start live on, so the garbage collector can skip them
+    gc.freeze()  # objects created at start-up are long-lived, so the garbage collector can skip them
     gc.set_threshold(_GARBAGE_OBJECTS)
     informing = asyncio.create_task(manager.keep_informed(running.describe), name="service-manager")
     collecting = asyncio.create_task(collect_garbage(), name="garbage-collector")
@@ -155,7 +152,7 @@ async def _serve_until_end(
 
 @contextlib.asynccontextmanager
 async def importing_later(work: Callable[[], None]) -> AsyncIterator[None]:
-    """Run ``work``, which imports further modules, in a thread some seconds after the start."""
+    """Run ``work``, which imports more modules, in a thread a few seconds after start-up."""
 
     async def work_later() -> None:
         await asyncio.sleep(_START_S)
@@ -180,7 +177,7 @@ def _stop_at_end_of_stdin() -> None:
         pass
     os.kill(os.getpid(), signal.SIGTERM)
     time.sleep(_STOP_S_MAX)
-    os._exit(1)  # without its parent, no other process would end a server that hangs
+    os._exit(1)  # the parent is gone, so nothing else would kill a hung server
 
 
 class _JsonLines(logging.Formatter):
@@ -217,6 +214,6 @@ def set_up_logging(level: str, log_format: str, server: str) -> None:
             )
         )
     logging.basicConfig(level=level, handlers=[handler], force=True)
-    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False  # no line names them
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False  # no log format uses these fields
     logging.captureWarnings(True)
-    logging.getLogger("raftfs.audit").setLevel(logging.INFO)  # whatever the log level is
+    logging.getLogger("raftfs.audit").setLevel(logging.INFO)  # regardless of the configured level

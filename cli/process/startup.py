@@ -1,8 +1,5 @@
-"""Settings of the whole process with which commands and servers start faster.
-
-They are only used if the process belongs to the ``raftfs`` command. A program that uses the library or runs a server
-itself makes these decisions, so ``raftfs`` contains none of them.
-"""
+"""Process-wide settings that speed up start-up. They apply only if the process is the ``raftfs`` command: a program
+that embeds the library or a server makes its own choices, so the ``raftfs`` package contains none of them."""
 
 from __future__ import annotations
 
@@ -19,19 +16,16 @@ _is_own_process = False
 
 
 def own_process() -> None:
-    """Note that this process belongs to the ``raftfs`` command, and not to a program that calls its functions."""
     global _is_own_process
     _is_own_process = True
 
 
 def is_own_process() -> bool:
-    """Return True if this process belongs to the ``raftfs`` command."""
     return _is_own_process
 
 
 @contextmanager
 def importing_client() -> Iterator[None]:
-    """For ``with`` blocks that import the client library: makes the import faster."""
     if not _is_own_process or "aiohttp" in sys.modules:
         yield
         return
@@ -42,12 +36,11 @@ def importing_client() -> Iterator[None]:
 
 @contextmanager
 def importing_server() -> Iterator[None]:
-    """For ``with`` blocks that import the server's modules: makes the import faster."""
     import mimetypes
 
     # Otherwise pydantic searches all installed packages for plugins.
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
-    mimetypes.knownfiles.clear()  # aiohttp would read these lists of file types, which servers do not use
+    mimetypes.knownfiles.clear()  # aiohttp would read these MIME type tables, which servers do not use
     with without_garbage():
         _import_aiohttp()
         yield
@@ -55,8 +48,7 @@ def importing_server() -> Iterator[None]:
 
 @contextmanager
 def without_garbage() -> Iterator[None]:
-    """Pause the garbage collector while modules are imported. Their many objects stay, so searching them for garbage
-    takes time and finds nothing."""
+    """Pause garbage collection during imports, which create many long-lived objects and no garbage."""
     gc.disable()
     try:
         yield
@@ -67,12 +59,11 @@ def without_garbage() -> Iterator[None]:
 
 @contextmanager
 def without_cryptography() -> Iterator[None]:
-    """For the import of a node: prevent PySyncObj from importing much of ``cryptography``, which it only uses for
-    passwords between members. Members of raftfs use certificates. PySyncObj works without it."""
+    """Stop PySyncObj from importing ``cryptography``, which it needs only for passwords; raftfs uses certificates."""
     if "cryptography" in sys.modules:
         yield
         return
-    sys.modules["cryptography"] = None  # type: ignore[assignment]  # importing it fails
+    sys.modules["cryptography"] = None  # type: ignore[assignment]  # makes the import fail
     try:
         yield
     finally:
@@ -80,9 +71,8 @@ def without_cryptography() -> Iterator[None]:
 
 
 def _import_aiohttp() -> None:
-    """Import aiohttp without reading the CAs of this machine. aiohttp creates two TLS contexts at its import, and would
-    read all CAs for each. Servers and clients use contexts of their own (``raftfs.server.frontend.upstream``,
-    ``raftfs.client.http.transport``)."""
+    """Import aiohttp without loading the system CAs, which it would do for each of the two TLS contexts that it
+    creates. raftfs uses its own (``raftfs.server.frontend.upstream``, ``raftfs.client.http.transport``)."""
     kept = {name: os.environ.get(name) for name in _CAS_OF_THIS_MACHINE}
     os.environ.update(dict.fromkeys(_CAS_OF_THIS_MACHINE, os.devnull))
     try:

@@ -1,7 +1,7 @@
-"""Messages to systemd about a server (``sd_notify(3)``): that it is ready, its state, signs of life, and that it stops.
+"""systemd notifications (``sd_notify(3)``): readiness, status, watchdog pings and shutdown.
 
-Each message is a datagram with lines ``KEY=value`` to the socket in ``NOTIFY_SOCKET``. Without this variable, nothing
-is sent. A message must never delay the server: if the socket does not accept it at once, it is dropped.
+Each is a datagram of ``KEY=value`` lines to ``NOTIFY_SOCKET``; nothing is sent if that variable is unset. A
+notification must never block the server, so it is dropped if the socket cannot accept it immediately.
 """
 
 from __future__ import annotations
@@ -19,25 +19,23 @@ from raftfs.errors import ConfigError
 
 log = logging.getLogger("raftfs.systemd")
 
-_STATUS_S: Final = 1.0  # how often to check for a new state
-_EXTENSION_S: Final = 30  # time that a loading server asks for each time
-_BEATS: Final = 3  # signs of life within the time after which systemd considers the server hung
+_STATUS_S: Final = 1.0  # how often to check for a new status
+_EXTENSION_S: Final = 30  # requested repeatedly while a server loads its data
+_BEATS: Final = 3
 
 
 class ServiceManager:
-    """The connection to the service manager that started this process, if there is one. ``environment`` is that of the
-    process."""
+    """Sends notifications to the service manager that started this process, if there is one."""
 
     def __init__(self, environment: Mapping[str, str] = os.environ) -> None:
         self._socket: socket.socket | None = None
         self._status = ""
         self.watchdog_s = _watchdog_s(environment)
-        """The service manager kills the process after this time without a sign of life. None if it has no watchdog."""
+        """The service manager kills the process after this long without a ping. None if there is no watchdog."""
         if name := environment.get("NOTIFY_SOCKET"):
             self._socket = _connect(name)
 
     def ready(self) -> None:
-        """Report that the server accepts connections."""
         self._send("READY=1")
 
     def stopping(self) -> None:
@@ -45,7 +43,7 @@ class ServiceManager:
 
     @contextlib.contextmanager
     def reloading(self) -> Iterator[None]:
-        """For the ``with`` block that handles SIGHUP. ``systemctl reload`` waits for its end."""
+        """Report a reload for the duration of the block. ``systemctl reload`` waits until the block exits."""
         self._send("RELOADING=1", f"MONOTONIC_USEC={time.monotonic_ns() // 1000}")
         try:
             yield
@@ -53,16 +51,14 @@ class ServiceManager:
             self._send("READY=1")
 
     async def ask_for_time(self, loads: Callable[[], bool], describe: Callable[[], str]) -> None:
-        """Until cancelled, ask for more time while a server reads its data (``loads``). Reading much data may take
-        longer than its unit allows for a start."""
+        """Keep extending the start timeout while the server loads its data, which can take longer than allowed."""
         while self._socket is not None:
             await asyncio.sleep(_STATUS_S)
             if loads():
                 self._send(f"EXTEND_TIMEOUT_USEC={_EXTENSION_S * 1_000_000}", f"STATUS={_describe_safely(describe)}")
 
     async def keep_informed(self, describe: Callable[[], str]) -> None:
-        """Until cancelled, send the state that ``describe`` returns (one line for people) and signs of life. These come
-        from the event loop, so they stop if it hangs."""
+        """Send status changes and watchdog pings until cancelled. The pings stop if the event loop hangs."""
         if self._socket is None:
             return
         period_s = _STATUS_S if self.watchdog_s is None else min(_STATUS_S, self.watchdog_s / _BEATS)
@@ -92,14 +88,13 @@ class ServiceManager:
 def _describe_safely(describe: Callable[[], str]) -> str:
     try:
         return describe()
-    except Exception:  # a bug here must not let the watchdog kill a server that works
+    except Exception:  # a bug here must not make the watchdog kill a healthy server
         log.exception("internal error while building the server's status line")
         return "serving; status unavailable, see the log"
 
 
 def _connect(name: str) -> socket.socket:
-    """Return a socket that is connected to ``name``, a path or an abstract name that begins with ``@``. Raises
-    ConfigError."""
+    """Connect to ``name``, a socket path or an abstract name that starts with ``@``. Raises ConfigError."""
     if name[0] not in "/@":
         raise ConfigError(f"NOTIFY_SOCKET={name} is neither a path nor an abstract name (@...)")
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)

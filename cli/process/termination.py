@@ -1,5 +1,4 @@
-"""Lets signals that ask a command to end (SIGTERM, SIGHUP) clean up like Ctrl-C, so that no unfinished files are left
-behind."""
+"""Makes SIGTERM and SIGHUP run the same cleanup as Ctrl-C, so that no partial files are left behind."""
 
 from __future__ import annotations
 
@@ -16,23 +15,21 @@ from raftfs_cli.process.startup import is_own_process
 
 T = TypeVar("T")
 
-_ASKING = [signal.SIGTERM]  # without SIGQUIT, which is for a program that hangs
+_ASKING = [signal.SIGTERM]  # not SIGQUIT, which is meant for a hung program
 if sys.platform != "win32":
     _ASKING.append(signal.SIGHUP)
 _CLEAN_UP_S_MAX: Final = 5.0
-"""The process ends after this time in any case. A thread that waits for standard input, for example, cannot be
-cancelled."""
+"""The process exits after this time regardless: a thread blocked on standard input cannot be cancelled."""
 
-_ended_by: int | None = None  # the signal that ended the command
+_ended_by: int | None = None
 
 
 @contextmanager
 def in_order() -> Iterator[None]:
-    """For the ``with`` block that runs a command, if this process is the command's own. At the end, the process dies by
-    the same signal, so that its parent sees the cause."""
+    """In a CLI process, unwind the block on a termination signal, then die by that signal so the parent sees it."""
     if is_own_process():
         for number in _ASKING:
-            if signal.getsignal(number) is signal.SIG_DFL:  # not if it is ignored, as under nohup
+            if signal.getsignal(number) is signal.SIG_DFL:  # leave ignored signals alone, as under nohup
                 signal.signal(number, _end_by_signal)
     try:
         yield
@@ -44,13 +41,13 @@ def in_order() -> Iterator[None]:
 def _end_by_signal(number: int, frame: object = None) -> NoReturn:
     global _ended_by
     _ended_by = number
-    signal.signal(number, signal.SIG_DFL)  # a second signal ends the process at once
+    signal.signal(number, signal.SIG_DFL)  # a second signal kills the process immediately
     raise SystemExit(128 + number)
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
     """Like ``asyncio.run``, but signals cancel the work."""
-    if not is_own_process() or sys.platform == "win32":  # whose event loops know no signals but that of Ctrl-C
+    if not is_own_process() or sys.platform == "win32":  # Windows event loops support only Ctrl-C
         return asyncio.run(work)
     before = {number: signal.getsignal(number) for number in (signal.SIGINT, *_ASKING)}
     heard = {number: handler for number, handler in before.items() if handler is not signal.SIG_IGN}

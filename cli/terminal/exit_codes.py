@@ -1,4 +1,4 @@
-"""The exit codes of the ``raftfs`` command. ``docs/how-to/cli.md`` lists them, too."""
+"""The exit codes of the ``raftfs`` command, which are documented in ``docs/how-to/cli.md``."""
 
 from __future__ import annotations
 
@@ -22,8 +22,7 @@ INTERRUPTED: Final = 130
 BROKEN_PIPE: Final = 141
 
 NOT_TO_RESTART: Final = (USAGE, OTHER_VERSION, DAMAGED, FSYNC_FAILED)
-"""Exit codes after which a server must not be restarted: it would end in the same way again, or could lose data.
-systemd gets them as ``RestartPreventExitStatus=``."""
+"""For systemd's ``RestartPreventExitStatus=``: a restarted server would fail in the same way, or could lose data."""
 
 _ERRORS: Final[dict[int, tuple[type[Exception], ...]]] = {
     UNKNOWN_OUTCOME: (errors.UnknownOutcome,),
@@ -41,7 +40,6 @@ _ERRORS: Final[dict[int, tuple[type[Exception], ...]]] = {
 
 
 def of_error(error: Exception) -> int:
-    """Return the exit code for an error."""
     if getattr(error, "outcome", None) == "unknown":
         return UNKNOWN_OUTCOME
     return next((code for code, kinds in _ERRORS.items() if isinstance(error, kinds)), FAILURE)

@@ -1,4 +1,4 @@
-"""Names of files in the store: how they are printed, and how they are told from local files."""
+"""Printing of store file names, and parsing of the ``raftfs:`` prefix that distinguishes them from local paths."""
 
 from __future__ import annotations
 
@@ -9,18 +9,15 @@ from raftfs import paths
 from raftfs.errors import InvalidPath
 
 _STEERING: Final = r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
-"""Control characters, line separators, characters that change the direction of text, and halves of surrogate pairs."""
+"""Control characters, line separators, bidirectional text controls and lone surrogates."""
 
 
 IN_STORE: Final = "raftfs:"
 
 
 def in_store(word: str) -> str | None:
-    """Return the path in the store if ``word`` begins with ``raftfs:``, else None.
-
-    That is ``/a`` for ``raftfs:/a``, and also for ``raftfs:///a``, as programs with fsspec write it. Raises InvalidPath
-    if it names a server.
-    """
+    """Return ``/a`` for ``raftfs:/a`` or the fsspec form ``raftfs:///a``, or None if ``word`` lacks the prefix. Raises
+    InvalidPath if ``word`` includes a server name."""
     if not word.startswith(IN_STORE):
         return None
     path = word[len(IN_STORE) :]
@@ -32,8 +29,6 @@ def in_store(word: str) -> str | None:
 
 
 class Named(Protocol):
-    """An ``Entry``, or another object with the same three fields."""
-
     @property
     def path(self) -> str: ...
     @property
@@ -43,14 +38,14 @@ class Named(Protocol):
 
 
 def shown_name(entry: Named, top: str) -> str:
-    """Return the name of an entry in a list of ``top``, a normal path. A directory's name ends with a slash."""
+    """Return an entry's path relative to ``top``, a normalized path. A directory's name ends with a slash."""
     below = paths.below(entry.path, top) or entry.name
     return f"{below}/" if entry.type == "directory" else below
 
 
 def printable(text: str, kept: str = "\n\t") -> str:
-    """Escape characters with which names from other users could control the terminal, or break a line of output in two.
-    All other characters stay, so that a printed name can be used as an argument."""
+    """Escape the characters with which another user's file name could control the terminal or split a line of output.
+    All others are unchanged, so that a printed name can be reused as an argument."""
     return re.sub(_STEERING, lambda found: found[0] if found[0] in kept else _escaped(found[0]), text)
 
 

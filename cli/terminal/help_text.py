@@ -1,5 +1,4 @@
-"""The text of ``--help``: two columns, which fit on a terminal of 80. The command reference is made of the same
-parts."""
+"""Formats ``--help`` in two columns for an 80-column terminal. The command reference is built from the same rows."""
 
 from __future__ import annotations
 
@@ -19,7 +18,7 @@ _PLACEHOLDERS: Final = {int: "N", float: "N", str: "TEXT", Path: "PATH"}
 
 
 class Part(NamedTuple):
-    """An argument or option as it is shown: ``-e, --endpoint URL`` with what it means, under a heading."""
+    """One row of a help table: a name such as ``-e, --endpoint URL``, its description, and the table's heading."""
 
     heading: str
     name: str
@@ -27,7 +26,7 @@ class Part(NamedTuple):
 
 
 class _Helpful:
-    """Shows its own help. That of typer has a column for types, which leaves little room for the text."""
+    """Replaces typer's help, whose type column leaves too little space for the descriptions."""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         command: Any = self
@@ -42,19 +41,17 @@ class _Helpful:
 
 
 WORDS: Final = "raftfs.words"
-"""the key in a command's ``meta`` for the words behind its name, for options whose order counts"""
+"""The key in ``ctx.meta`` for a command's unparsed arguments, needed by options whose order matters."""
 
 
 class Command(_Helpful, TyperCommand):
-    """A command."""
-
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         ctx.meta[WORDS] = [*args]
         return super().parse_args(ctx, args)
 
 
 class Group(_Helpful, TyperGroup):
-    """A group of commands, which shows its help if none is given."""
+    """A command group that prints its help if no subcommand is given."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if not args and not ctx.resilient_parsing:
@@ -64,7 +61,6 @@ class Group(_Helpful, TyperGroup):
 
 
 def usage(command: Any) -> list[str]:
-    """Return what can stand behind the name of a command."""
     arguments = [part.name for part in parts(command) if part.heading == ARGUMENTS]
     return ["[OPTIONS]", *arguments, *(["COMMAND"] if hasattr(command, "commands") else [])]
 
@@ -75,8 +71,7 @@ def summary(command: Any) -> str:
 
 
 def parts(command: Any, parameters: Iterable[Any] | None = None) -> Iterator[Part]:
-    """Yield what is shown of a command's arguments and options. Without ``parameters``, those are left out that typer
-    has added, such as --help."""
+    """Yield a row for each visible argument and option. By default, omit those added by typer, such as --help."""
     declared = inspect.signature(command.callback, eval_str=True).parameters if command.callback else {}
     for each in command.params if parameters is None else parameters:
         known = declared.get(each.name)
@@ -89,20 +84,19 @@ def parts(command: Any, parameters: Iterable[Any] | None = None) -> Iterator[Par
 
 
 def _commands(group: Any) -> Iterator[Part]:
-    """Yield the commands of a group, under the headings that they have."""
     for command in getattr(group, "commands", {}).values():
         if not command.hidden:
             yield Part(_heading(command, "Commands"), command.name, summary(command))
 
 
 def _paragraphs(text: str, width: int) -> list[str]:
-    """Return the paragraphs, filled. Indented ones are examples and tables, whose lines stay."""
+    """Wrap each paragraph, except indented ones, which are examples and tables."""
     paragraphs = text.split("\n\n") if text else []
     return [part if part.startswith("    ") else _fill(part, width, "  ", "  ") for part in paragraphs]
 
 
 def _tables(shown: Iterable[Part], width: int) -> list[str]:
-    """Return a table for each heading. All have columns of the same width."""
+    """Return one table per heading, all with the same column widths."""
     tables: dict[str, list[Part]] = {}
     for part in shown:
         tables.setdefault(part.heading, []).append(part)
@@ -119,7 +113,7 @@ def _tables(shown: Iterable[Part], width: int) -> list[str]:
 
 
 def _fill(text: str, width: int, start: str, later: str = "    ") -> str:
-    """Break lines between words, and never within the name of an option."""
+    """Wrap between words, and never inside an option name."""
     return textwrap.fill(
         text, width, initial_indent=start, subsequent_indent=later, break_on_hyphens=False, break_long_words=False
     )
@@ -131,7 +125,7 @@ def _heading(shown: Any, otherwise: str) -> str:
 
 def _argument(argument: Any) -> str:
     name = str(argument.metavar or argument.name.upper())
-    if " " in name:  # it says of several arguments how often each may stand there
+    if " " in name:  # a metavar for several arguments already shows how often each may occur
         return name
     if argument.nargs == -1 and "..." not in name:
         name += "..."
@@ -146,7 +140,7 @@ def _option(option: Any, declared: inspect.Parameter | None) -> str:
 
 
 def _placeholder(declared: inspect.Parameter) -> str:
-    """Return what stands for a value: ``TEXT`` for ``Annotated[list[str] | None, ...]``."""
+    """Return the placeholder for an option's value: ``TEXT`` for ``Annotated[list[str] | None, ...]``."""
     kind = get_args(declared.annotation)[0]
     if get_origin(kind) in (Union, UnionType):
         kind = next(each for each in get_args(kind) if each is not NoneType)

@@ -1,4 +1,4 @@
-"""The output of commands: results on standard output, as text or JSON, and messages and errors on standard error."""
+"""Command output: results go to standard output as text or JSON, and messages and errors go to standard error."""
 
 from __future__ import annotations
 
@@ -34,20 +34,19 @@ _command = ""
 
 
 def want_json(value: bool) -> None:
-    """Choose whether results and errors are printed as JSON from now on."""
     global _json_wanted
     _json_wanted = value
 
 
 def choose_json(value: bool) -> bool:
-    """Handle the option ``--json`` of a command. Without it, a ``--json`` before the command stays valid."""
+    """Handle a command's ``--json`` option. Its absence does not cancel a ``--json`` before the command."""
     if value:
         want_json(value)
     return value
 
 
 def begin(command: str) -> None:
-    """Name the command, such as ``put``, for which errors are reported from now on."""
+    """Set the command, such as ``put``, for which errors are reported from now on."""
     global _command
     _command = command
 
@@ -58,8 +57,7 @@ Json = Annotated[
 
 
 def emit(*lines: str) -> None:
-    """Print lines of a result, and escape line breaks in them. Ends the command quietly if its reader has closed the
-    pipe."""
+    """Print result lines with line breaks escaped. Exit quietly if the reader has closed the pipe."""
     with reader_may_leave():
         for line in lines:
             sys.stdout.write(printable(line, kept="\t") + "\n")
@@ -67,7 +65,7 @@ def emit(*lines: str) -> None:
 
 
 def emit_names(names: Iterable[str]) -> None:
-    """Print names unchanged, each followed by a NUL character, which no name contains."""
+    """Print names unescaped, each terminated by NUL, which no name contains."""
     with reader_may_leave():
         sys.stdout.flush()
         sys.stdout.buffer.write("".join(f"{name}\0" for name in names).encode())
@@ -75,8 +73,8 @@ def emit_names(names: Iterable[str]) -> None:
 
 
 def result(value: Any, *lines: str, to_stderr: bool = False) -> None:
-    """Print the result of a command: ``lines``, or with --json ``value``, which may contain models and dataclasses.
-    With ``to_stderr``, standard output carries a file, so the result goes to standard error."""
+    """Print ``lines``, or with --json ``value``, which may contain models and dataclasses. Pass ``to_stderr`` if
+    standard output carries file content."""
     shown = [json.dumps(value, default=_as_json)] if _json_wanted else lines
     if to_stderr:
         say("\n".join(shown))
@@ -85,7 +83,6 @@ def result(value: Any, *lines: str, to_stderr: bool = False) -> None:
 
 
 def json_wanted() -> bool:
-    """Return True if this command line has --json."""
     return _json_wanted
 
 
@@ -94,19 +91,17 @@ def _as_json(value: Any) -> Any:
 
 
 class JsonEntries:
-    """Prints a JSON document with a long list, ``{"entries": [...], ...}``, as the entries arrive."""
+    """Streams a JSON document of the form ``{"entries": [...], ...}`` as its entries arrive."""
 
     def __init__(self) -> None:
         self._before = '{"entries": ['
 
     def add(self, entries: Iterable[Any]) -> None:
-        """Print more entries."""
         if text := ", ".join(map(json.dumps, entries)):
             self._write(text)
             self._before = ", "
 
     def end(self, **more: Any) -> None:
-        """Print the end of the list, and the fields after it."""
         if self._before == ", ":
             self._before = ""
         self._write(f"], {json.dumps(more)[1:]}\n")
@@ -119,11 +114,10 @@ class JsonEntries:
 
 @contextlib.contextmanager
 def reader_may_leave() -> Iterator[None]:
-    """For ``with`` blocks that write to standard output. Ends the command quietly if its reader has closed the pipe."""
     try:
         yield
     except BrokenPipeError:
-        # Python flushes its buffer at exit, and would report the error once more. So write the rest to /dev/null.
+        # Python flushes standard output at exit and would report the error again, so redirect it to /dev/null.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         raise typer.Exit(exit_codes.BROKEN_PIPE) from None
 
@@ -135,7 +129,7 @@ def say(line: str) -> None:
 
 
 def columns(rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
-    """Return the rows as lines with aligned columns. The columns whose numbers are in ``right`` are right-aligned."""
+    """Return the rows as lines with aligned columns. ``right`` holds the indexes of the right-aligned columns."""
     texts = [[str(cell) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*texts, strict=True)]
     flush_right = set(right)
@@ -154,7 +148,6 @@ def table(heads: Sequence[str], rows: Sequence[Sequence[object]], right: Iterabl
 
 
 def human_bytes(count: int) -> str:
-    """Return a size for people: "1.5 KiB" for 1536."""
     size = float(count)
     for unit in ("B", "KiB", "MiB", "GiB"):
         if size < 1024:
@@ -164,17 +157,16 @@ def human_bytes(count: int) -> str:
 
 
 def local_time(ms: int | None) -> str:
-    """Return a time in milliseconds since the epoch as local time, for people."""
+    """Format milliseconds since the epoch as local time."""
     return "never" if ms is None else datetime.fromtimestamp(ms / 1000).strftime("%Y-%m-%d %H:%M:%S")
 
 
 def recorded_time(ms: int) -> str:
-    """Like ``local_time``, for a time that the cluster assigns. The root directory has none, which is stored as 0."""
+    """Like ``local_time``, for a timestamp assigned by the cluster. The root directory has none, stored as 0."""
     return local_time(ms) if ms else "-"
 
 
 def day(ms: int | None) -> str:
-    """Return the date of a time in milliseconds since the epoch, in UTC."""
     return "never" if ms is None else datetime.fromtimestamp(ms / 1000, UTC).strftime("%Y-%m-%d")
 
 
@@ -192,7 +184,7 @@ def report(error: BaseException) -> int:
 
 
 def cut_short(command: str, error: BaseException) -> int:
-    """Like ``report``, for a command that ran without typer, which also handles interrupts."""
+    """Like ``report_error``, for a command that ran without typer. Also handles interrupts and broken pipes."""
     if isinstance(error, KeyboardInterrupt):
         return exit_codes.INTERRUPTED
     begin(command)
@@ -217,7 +209,7 @@ def _explain(error: BaseException) -> tuple[int, dict[str, Any] | None]:
     if isinstance(error, _UsageError):
         return error.exit_code, _usage_problem(error)
     if isinstance(error, OSError):
-        if error.errno in (errno.ENOSPC, errno.EDQUOT):  # say which disk it is: not that of the store
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):  # make clear that the local disk is full, not the store's
             where = "" if error.filename is None else f": {error.filename}"
             detail = f"no space left on the local disk{where}"
         else:
@@ -238,8 +230,8 @@ def _explain(error: BaseException) -> tuple[int, dict[str, Any] | None]:
 
 
 def _describe_bug(error: BaseException) -> str:
-    """Return an unexpected error in one line. Validation errors are described without the wording of their library."""
-    if "pydantic" in sys.modules:  # otherwise it cannot be the source, and importing it takes long
+    """Describe an unexpected error in one line, without the wording of pydantic or msgspec for validation errors."""
+    if "pydantic" in sys.modules:  # otherwise pydantic cannot be the source, and importing it is slow
         from pydantic import BaseModel, ValidationError
 
         from raftfs.models.validation import wrong_fields
@@ -260,7 +252,7 @@ def _problem(error: RaftfsError) -> dict[str, Any]:
 
 
 def _with_option_name(error: RaftfsError) -> str:
-    """Return the error's detail. If it is about a field of a request, name the option that sets the field instead."""
+    """Return the error's detail, with request field names replaced by the options that set them."""
     options = _OPTIONS.get(_command, {}) if error.code == "invalid_request" else {}
     return re.sub(r"(^|; |: )(\w+)(?=: must )", lambda found: found[1] + options.get(found[2], found[2]), error.detail)
 
@@ -273,11 +265,11 @@ _OPTIONS: Final = {
     "token": {"expires_s": "--expires", "requests_per_s": "--rate"},
     "undelete": {"revision": "--revision"},
 }
-"""For each command, the options by the fields of a request that they set."""
+"""For each command, maps request fields to the options that set them."""
 
 
 def _situation(error: RaftfsError) -> str:
-    """Return the error's code, or another word if the code alone does not tell what to do."""
+    """Return the key into ``_HINTS``: the error's code, or a more specific key if the code is ambiguous."""
     if error.code == "unavailable" and f"cannot reach {ENDPOINT_DEFAULT}:" in error.detail:
         return "no_answer_here"
     if error.code == "is_a_directory" and error.outcome == "not_applied" and _command != "rm":
@@ -286,8 +278,7 @@ def _situation(error: RaftfsError) -> str:
 
 
 def _next_step(code: str) -> str:
-    """Return a hint what to do about an error. A server that wrote the error's ``detail`` does not know the command
-    line."""
+    """Return a hint to append to an error. The server that wrote the error does not know the command line."""
     step = _NEXT_STEPS.get(f"{_command} {code}") or _NEXT_STEPS.get(code)
     return f" ({step})" if step else ""
 
@@ -333,7 +324,7 @@ def _usage_problem(error: _UsageError) -> dict[str, Any]:
 
 
 def _option_place(error: _UsageError) -> str | None:
-    """Return where an option belongs that this command does not have, but ``raftfs`` itself has."""
+    """Return a message if the unknown option is a global one that must precede the command, otherwise None."""
     option, context = getattr(error, "option_name", None), getattr(error, "ctx", None)
     if option is None or context is None:
         return None

@@ -1,4 +1,4 @@
-"""Shows the progress of ``put`` and ``get``: a bar on a terminal, and one line for each finished file in a pipe."""
+"""Transfer progress: a bar on a terminal, or one line per finished file in a pipe."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Quiet = Annotated[bool, typer.Option("--quiet", "-q", help="Do not show progress
 
 
 class Meter:
-    """Adds up the transfers of one command. With ``talks``, it also prints messages for the user."""
+    """Aggregates and displays the progress of all transfers of one command."""
 
     def __init__(self, verb: str, show: Report | None, lines: bool, talks: bool) -> None:
         self._verb = verb
@@ -34,7 +34,7 @@ class Meter:
             output.say(line)
 
     def transfer(self) -> Report:
-        """Return a callback for the progress of one more transfer."""
+        """Register a transfer and return its progress callback."""
         number = len(self._transfers)
         before = resumed_bytes = 0
 
@@ -63,7 +63,6 @@ class Meter:
         self._show(Progress(path, sum(each.done_bytes for each in all_), total, done_files, total_files))
 
     def summary(self, files: int, size: int) -> str:
-        """Return the last line: number of files, size, time and rate."""
         seconds = max(time.monotonic() - self._started_s, 1e-3)
         rate = output.human_bytes(int(size / seconds))
         return f"{plural(files, 'file')}, {output.human_bytes(size)} in {seconds:.1f} s ({rate}/s)"
@@ -71,13 +70,12 @@ class Meter:
 
 @contextmanager
 def metering(verb: str, *, quiet: bool, to_stdout: bool = False) -> Iterator[Meter]:
-    """Yield a ``Meter`` for one command. With ``to_stdout``, standard output carries the file itself, so that no lines
-    are printed there."""
+    """Yield a ``ProgressMeter``. With ``to_stdout``, standard output is reserved, so no lines are printed there."""
     quiet = quiet or output.json_wanted()
     lines = not quiet and not to_stdout and not sys.stdout.isatty()
     if quiet or not sys.stderr.isatty():
         yield Meter(verb, None, lines, talks=not quiet)
         return
-    # With redirect_stdout, rich would print lines for standard output on the bar's terminal.
+    # With redirect_stdout, rich would send standard output to the terminal that shows the bar.
     with bar(lambda path: output.printable(path.rsplit("/", 1)[-1][-40:]), redirect_stdout=False) as show:
         yield Meter(verb, show, lines, talks=True)

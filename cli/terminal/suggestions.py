@@ -1,4 +1,4 @@
-"""Command names of other programs, and the commands of raftfs that do the same."""
+"""Suggestions for unknown commands, including the command names of other tools."""
 
 from __future__ import annotations
 
@@ -21,11 +21,9 @@ HERE: Final = {
     "start": ("dev up",), "up": ("dev up",), "run": ("dev up",), "stop": ("dev down",), "down": ("dev down",),
     "whoami": ("token whoami",), "check": ("doctor",), "health": ("doctor",), "version": ("--version",),
 }  # fmt: skip
-"""Names that users may type, with the commands that they probably mean."""
 
 
 def explain(word: str, commands: Collection[str]) -> str:
-    """Return an error message for an unknown command, with a suggestion if there is one."""
     said, meant = f"unknown command {word!r}", HERE.get(word.lower())
     if meant is not None:
         return f"{said}: use {_join_commands(meant)}"

@@ -1,4 +1,4 @@
-"""One cluster of real processes for the tests of the command, and ways to run the command."""
+"""A multi-process cluster for the command-line tests, and fixtures that run the command."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.clusters import CALM
 
 @dataclass(frozen=True)
 class Done:
-    """What a command line left: its exit code, standard output and standard error."""
+    """The exit code, standard output and standard error of a command line."""
 
     code: int
     out: str
@@ -29,7 +29,7 @@ Raftfs = Callable[..., Done]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Tests that ask for the cluster of this folder need real processes."""
+    """Mark the tests that use this directory's ``cluster`` fixture, because they start real processes."""
     for item in items:
         if Path(__file__).parent in item.path.parents and "cluster" in getattr(item, "fixturenames", ()):
             item.add_marker(pytest.mark.cluster)
@@ -37,14 +37,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    """Not for the whole session: heartbeats take time from the tests that follow."""
+    """Scoped to the module, because the cluster's heartbeats would slow down later tests."""
     with LocalCluster(nodes=3, **CALM) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def home(cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An empty current directory, and the cluster as what the environment names."""
+    """An empty working directory, with RAFTFS_ENDPOINTS pointing to the cluster."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("RAFTFS_ENDPOINTS", cluster.url)
     return tmp_path
@@ -52,7 +52,7 @@ def home(cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 
 @pytest.fixture
 def raftfs(home: Path, capfd: pytest.CaptureFixture[str]) -> Raftfs:
-    """Run a command line in this process: quick, and with the code and the output of a real one."""
+    """Run a command line in this process, which is fast and gives the same exit code and output as a subprocess."""
 
     def call(*words: str) -> Done:
         capfd.readouterr()
@@ -65,7 +65,7 @@ def raftfs(home: Path, capfd: pytest.CaptureFixture[str]) -> Raftfs:
 
 @pytest.fixture
 def process(home: Path) -> Callable[..., Done]:
-    """Run a command line in a process of its own, with standard input."""
+    """Run a command line in a subprocess, with the given standard input."""
 
     def call(*words: str, stdin: str = "") -> Done:
         done = subprocess.run(

@@ -1,4 +1,4 @@
-"""What the words of a command line are taken for."""
+"""Command dispatch: command names, global options, help and the fast path."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_who_types_nothing_is_shown_the_commands(capsys: pytest.CaptureFixture[s
 
 
 def test_without_a_cluster_it_says_how_to_start_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    # In a network of its own, where surely nothing listens at the default address.
+    # Use a separate network namespace, where nothing can be listening at the default address.
     words = ["unshare", "--user", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up; exec "$@"', "sh"]
     done = subprocess.run(
         [*words, *raftfs_command(), "--timeout", "0.5", "ls"], capture_output=True, text=True, check=False,

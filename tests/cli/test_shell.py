@@ -1,4 +1,4 @@
-"""The shell's two vocabularies, carried out by a recorder in place of the command line."""
+"""The shell's regular and legacy commands, with a recorder in place of the real command line."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ COMMANDS = ("ls", "stat", "cat", "put", "get", "append", "mv", "cluster", "shell
 
 
 class Recorder:
-    """Takes the command lines that a session carries out; those with a ``failing`` word fail."""
+    """Records the command lines that a session runs. A line that contains a key of ``failing`` returns that code."""
 
     def __init__(self, failing: dict[str, int]) -> None:
         self.lines: list[list[str]] = []
@@ -25,7 +25,7 @@ class Recorder:
 
 
 def session(text: str, endpoints: list[str] | None = None, **failing: int) -> tuple[list[list[str]], int]:
-    """Carry out a script; returns the command lines and the exit code."""
+    """Run a script in a shell session, and return the executed command lines and the exit code."""
     lines: Iterator[str] = iter(text.splitlines())
     recorder = Recorder(failing)
     code = Shell(recorder, lambda question: next(lines, None), COMMANDS, endpoints or []).loop(PROMPT)

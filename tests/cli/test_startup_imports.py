@@ -1,4 +1,4 @@
-"""What a process loads before it does its work, which decides how soon it starts."""
+"""The modules that each kind of process imports, which determine its start-up time."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HEAVY = {
     "raftfs.models", "raftfs.server.service", "raftfs.server.state", "raftfs.testing", "rich", "ssl", "tomli_w",
     "typer", "uvloop", "yarl",
 }  # fmt: skip
-"""Our dependencies, packages of ours, and what of Python's takes long. A test names those that its process needs."""
+"""Dependencies, raftfs packages and slow standard modules. Each test lists the ones that its process needs."""
 
 LIBRARY = {
     "aiohttp", "asyncio", "dataclasses", "inspect", "multidict", "pydantic", "raftfs.models", "ssl", "yarl",
@@ -26,7 +26,7 @@ LIBRARY = {
 
 
 def loaded(code: str, *arguments: str) -> set[str]:
-    """Of ``HEAVY``, what a program has loaded when it ends."""
+    """Run a program and return the ``SLOW_IMPORTS`` that it has imported when it exits."""
     report = "import atexit, sys; atexit.register(lambda: print('loaded', *sys.modules, file=sys.stderr))"
     done = subprocess.run(
         [sys.executable, "-c", f"{report}; {code}", *arguments],

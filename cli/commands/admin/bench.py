@@ -1,7 +1,6 @@
-"""``raftfs bench``: measure how fast a cluster reads and writes small files for programs that use the client library.
+"""``raftfs bench``: measure small-file throughput and latency through the client library, including its overhead.
 
-Each client writes a file, waits for the answer, and writes the next; afterwards all clients read the files. The cost of
-the library is included. It can limit the rate if all clients share one process; then the result says so.
+Each client writes one file at a time, then all clients read. A client process that limits the throughput is reported.
 """
 
 from __future__ import annotations
@@ -28,15 +27,14 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
 
 Work = Literal["put", "get"]
-_START_S = 0.5  # from the order to start until the start, so that all processes start together
-_BUSY = 0.9  # share of a CPU core from which on the client process may be what limits the rate
+_START_S = 0.5  # lets all processes start at the same moment
+_BUSY = 0.9  # above this fraction of a core, the client process may be the bottleneck
 
 
 @dataclass(frozen=True)
 class Plan:
-    """The work of one process. ``clients`` are the numbers of its clients, which work at the same time. Each has
-    ``files`` files of its own in the directory ``top``. ``options`` are those of ``AsyncClient``, and ``begin_s`` is
-    the start in ``time.monotonic``."""
+    """The workload of one benchmark process. Each of the concurrent ``clients`` has its own ``files`` in ``directory``.
+    ``options`` are passed to ``AsyncClient``, and ``begin_s`` is the start time on the monotonic clock."""
 
     options: dict[str, Any]
     top: str
@@ -51,8 +49,7 @@ class Plan:
 
 @dataclass(frozen=True)
 class Sample:
-    """The result of one process: the seconds of each successful call, the seconds until the end of the last call, the
-    number of errors, the first error, and the share of a CPU core that the process used."""
+    """The measurements of one benchmark process. ``latencies_s`` covers only successful calls."""
 
     latencies_s: list[float]
     seconds: float
@@ -108,8 +105,7 @@ def bench(
 
 
 def _files_per_client(size: int, clients: int) -> int:
-    """Return the number of files for each client. The clients replace them again and again, so this number limits the
-    data that stay in the history."""
+    """Return the number of files that each client overwrites in a loop. This bounds the data left in the history."""
     return max(1, min(limits.BENCH_FILES_MAX, limits.BENCH_FILES_BYTES_MAX // (size * clients)))
 
 
@@ -121,7 +117,7 @@ async def _remove_directory(client: AsyncClient, top: str) -> None:
 
 
 def _measure(plan: Plan, processes: int) -> list[dict[str, Any]]:
-    """Measure writes, then reads. Raises the error of a call if no call succeeded."""
+    """Measure writes, then reads. Raises the first error if no call succeeded."""
     shares = [range(number, len(plan.clients), processes) for number in range(processes)]
     plans = [replace(plan, clients=share) for share in shares]
     if processes == 1:
@@ -129,10 +125,10 @@ def _measure(plan: Plan, processes: int) -> list[dict[str, Any]]:
     from concurrent.futures import ProcessPoolExecutor
     from multiprocessing import get_context
 
-    # Not a fork, which would inherit the connections of this process.
-    quiet = (signal.SIGINT, signal.SIG_DFL)  # Ctrl-C ends them without a traceback
+    # Spawn instead of fork, which would inherit the connections of this process.
+    quiet = (signal.SIGINT, signal.SIG_DFL)  # Ctrl-C terminates the workers without a traceback
     with ProcessPoolExecutor(processes, get_context("spawn"), signal.signal, quiet) as pool:
-        list(pool.map(time.sleep, [_START_S] * processes))  # until all processes have started
+        list(pool.map(time.sleep, [_START_S] * processes))  # wait until all processes have started
         found = []
         for work in ("put", "get"):
             begin_s = time.monotonic() + _START_S
@@ -170,7 +166,6 @@ def _row(result: dict[str, Any]) -> tuple[object, ...]:
 
 
 def _run(plan: Plan) -> Sample:
-    """Do the work of one process."""
     return asyncio.run(_run_clients(plan))
 
 
@@ -209,7 +204,6 @@ async def _run_clients(plan: Plan) -> Sample:
 
 
 def _make_put(plan: Plan, fs: AsyncClient, number: int, block: bytes) -> Callable[[], Awaitable[None]]:
-    """Return a function that writes the next file of a client."""
     count = 0
 
     async def put() -> None:
@@ -221,8 +215,6 @@ def _make_put(plan: Plan, fs: AsyncClient, number: int, block: bytes) -> Callabl
 
 
 def _make_get(plan: Plan, fs: AsyncClient, names: Sequence[str]) -> Callable[[], Awaitable[None]]:
-    """Return a function that reads a random file."""
-
     async def get() -> None:
         name = random.choice(names)
         data = await fs.read(paths.join(plan.top, name), consistency=plan.consistency)
@@ -234,6 +226,6 @@ def _make_get(plan: Plan, fs: AsyncClient, names: Sequence[str]) -> Callable[[],
 
 
 def _unique_content(mark: str, block: bytes, size_bytes: int) -> bytes:
-    """Return ``size_bytes`` bytes in which each chunk is unique. Equal chunks would be sent and stored only once."""
+    """Return ``size_bytes`` bytes in which every chunk is unique, to defeat deduplication."""
     marks = [f"{mark} {at} ".encode() for at in range(0, size_bytes, len(block))]
     return b"".join(mark + block[len(mark) :] for mark in marks)[:size_bytes]

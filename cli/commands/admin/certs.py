@@ -1,4 +1,4 @@
-"""``raftfs certs``: make a CA and certificates for a cluster, for operators who have none."""
+"""``raftfs certs``: create a CA and TLS certificates for operators who do not have their own PKI."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 _STATUS_HEADS: Final = ("ID", "ROLE", "REACHABLE", "APPLIED", "LAG", "MISSING", "FORMATS", "URL", "PEER")
 _POLL_S: Final = 0.5
-_QUIET_S: Final = 3.0  # before the first reason for waiting is shown, and between two of them
+_QUIET_S: Final = 3.0  # minimum time before the first "waiting" message, and between two of them
 
 app = typer.Typer(help="Show cluster status, and manage members, placement and settings.")
 
@@ -239,7 +239,7 @@ def _parse_setting(text: str) -> tuple[str, int | None]:
 
 
 class _Reasons:
-    """Shows why a command waits, at a pace that can be read."""
+    """Prints why a command is waiting, throttled to a readable rate."""
 
     def __init__(self) -> None:
         self._shown, self._shown_s = "", time.monotonic()
@@ -251,7 +251,7 @@ class _Reasons:
 
 
 def _change_and_wait(change: Callable[[AsyncClient], Awaitable[Member]], wait: bool) -> None:
-    """Make the change, and show the progress of the new member until it votes."""
+    """Apply a membership change and, with ``wait``, print the new member's progress until it becomes a voter."""
 
     async def work(client: AsyncClient) -> Member:
         patience, said = Patience(), ""
@@ -403,7 +403,6 @@ def _placement_lines(found: PlacementReport) -> list[str]:
 
 
 def _span(ms: int) -> str:
-    """Return a time span in words: "1:30:00"."""
     return str(timedelta(seconds=abs(ms) // 1000))
 
 

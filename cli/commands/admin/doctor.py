@@ -1,4 +1,4 @@
-"""``raftfs doctor``: find problems of a cluster, and say what to do about them."""
+"""``raftfs doctor``: diagnose a cluster and suggest a fix for each problem."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def doctor(
     try:
         found = connection.run(lambda client: _diagnose(client, here))
     except (Unavailable, DeadlineExceeded):
-        for line in (line for finding in here for line in _finding_lines(finding)):  # may explain why no server answers
+        for line in (line for finding in here for line in _finding_lines(finding)):  # may explain the outage
             output.say(line)
         raise
     output.result(found.as_json(), *_report_lines(found))
@@ -49,7 +49,6 @@ async def _diagnose(client: AsyncClient, here: list[Finding]) -> Diagnosis:
 
 
 def _check_config(config: Path) -> list[Finding]:
-    """Return the problems in the configuration of a node on this machine, and in the files that it names."""
     from raftfs.client.doctor import Finding
     from raftfs.server.offline.check import check_files
     from raftfs.settings import NodeSettings

@@ -1,4 +1,4 @@
-"""``raftfs follow``: keep a second site as the first one is, tell how far it is, and change their roles."""
+"""``raftfs follow``: asynchronous replication to a standby, with lag reports, failover, switchover and failback."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _GOES_WITH: Final = {
     "--change-paths": _FOLLOWING,
     "--delete-before": _FOLLOWING,
 }
-"""Option that chooses what to do → the others that it takes, besides those for connections."""
+"""For each option that selects a mode, the options allowed with it (besides the connection options)."""
 
 
 def _text(*names: str, metavar: str, help: str) -> Any:
@@ -118,7 +118,7 @@ def follow(
 async def _run(
     client: AsyncClient, *, mode: str | None, given: dict[str, Any], secrets: dict[str, Any], how: dict[str, Any]
 ) -> None:
-    """``given``: the options by name. ``secrets``: those for the target. ``how``: the arguments of ``follow``."""
+    """Run ``mode``. ``given`` has all options, ``secrets`` the target's credentials, ``how`` the follow arguments."""
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s")
     logging.getLogger("raftfs.follow").setLevel(logging.INFO)
     to, paths, has_source = given["--to"], given["PATH"] or ["/"], given["--from"] is not None
@@ -137,7 +137,7 @@ async def _run(
 
 
 def _choose_mode(given: set[str]) -> str | None:
-    """Return the option that chooses what to do; None for following. Raises BadParameter."""
+    """Return the option that selects the mode, or None for normal replication. Raises BadParameter."""
     mode = next((name for name in _GOES_WITH if name in given), None)
     if mode is not None and (others := given - {mode} - _GOES_WITH[mode]):
         raise typer.BadParameter(f"{mode} cannot be combined with {', '.join(sorted(others))}")
@@ -149,7 +149,7 @@ def _choose_mode(given: set[str]) -> str | None:
 
 
 def _connect(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
-    """Return a client for the target. The source's token and certificate are never shown there."""
+    """Return a client for the target. The source's token and certificate are never sent to the target."""
     from raftfs.client.options import exactly, resolve_endpoints
 
     options = replace(source.options, endpoints=resolve_endpoints(url), ca=ca or source.options.ca, **secrets)
@@ -158,7 +158,7 @@ def _connect(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -
 
 @dataclass
 class _Sites:
-    """Two clusters. ``has_source``: the user has named the source, so it can be reached."""
+    """A source cluster and its standby. ``has_source`` is True if --from was given, so the source is reachable."""
 
     source: AsyncClient
     target: AsyncClient
@@ -249,7 +249,7 @@ async def _use_bucket(
 
 
 async def _ask_source(source: AsyncClient, forget: str | None) -> None:
-    """Show the reports that a site has, after deleting one."""
+    """Print the lag reports stored on a cluster, after deleting the report for the target ``forget``, if given."""
     from raftfs.follow import forget_target, read_status
 
     if forget is not None:
@@ -263,7 +263,6 @@ async def _ask_source(source: AsyncClient, forget: str | None) -> None:
 
 
 def _last_report(status: FollowStatus) -> tuple[Lag, float] | tuple[None, None]:
-    """Return the lag of a target as a replicator has reported it, and the age of that report."""
     return next(((one.lag, one.age_s) for one in status.lags if one.target == status.cluster_id), (None, None))
 
 
@@ -302,7 +301,7 @@ def _describe_failure(failure: FailedPath) -> str:
 
 
 def _show(marker: Marker, failures: list[FailedPath], *more: str, **fields: object) -> None:
-    """Print a marker, and the files that were skipped. ``more``: further lines; ``fields``: the same for --json."""
+    """Print a standby marker and the skipped files. ``more`` adds lines of text, and ``fields`` adds JSON fields."""
     what = f"{', '.join(marker.paths)} of the cluster {marker.source}"
     role = f"is promoted; it used to replicate {what}" if marker.is_promoted else f"replicates {what}"
     if marker.is_returning:

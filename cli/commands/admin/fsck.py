@@ -1,4 +1,4 @@
-"""``raftfs fsck``: read all data of a running cluster, or of one stopped node, and repair damage."""
+"""``raftfs fsck``: verify all data of a running cluster or of one stopped node, and repair corruption."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def _check_cluster() -> None:
 
 
 async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
-    """Let every member read all its data. Then give members with damage some time for the repair."""
+    """Have every member verify all its data, then allow a limited time for repairs."""
     patience, said, left = Patience(), "", round(limits.FSCK_REPAIR_S_MAX / limits.FSCK_POLL_S)
     reports = await client.cluster_scrub(start=True)
     while any(report.running for report in reports) or (left > 0 and any(map(_may_change, reports))):
@@ -100,8 +100,8 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
 
 
 def _may_change(report: ScrubReport) -> bool:
-    """Return True if the report of a member may still change. A node that gets a new database restarts, and cannot be
-    reached for a moment."""
+    """Return True if repairs are pending, or if the member is unreachable, as it briefly is while it restarts with a
+    new database."""
     return not report.reachable or _open_damages(report) > report.lost_chunks + report.lost_contents
 
 

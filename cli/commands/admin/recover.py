@@ -1,5 +1,4 @@
-"""``raftfs recover``: make a cluster of one from a surviving node, after a majority of the members was lost for
-good."""
+"""``raftfs recover``: turn a surviving node into a single-node cluster after a permanent loss of quorum."""
 
 from __future__ import annotations
 
@@ -95,7 +94,6 @@ def recover(
 
 @contextmanager
 def _log_errors_only() -> Iterator[None]:
-    """Print only errors of the server's code, without its log messages."""
     logger = logging.getLogger("raftfs")
     before = logger.level
     logger.setLevel(logging.ERROR)
@@ -106,7 +104,7 @@ def _log_errors_only() -> Iterator[None]:
 
 
 def stopped_node(config: Path | None, data_dir: Path | None) -> tuple[Path, NodeSettings | None]:
-    """Return the data directory of a node, and its configuration if that is given."""
+    """Return a node's data directory, and its settings if --config is given."""
     from raftfs.settings import NodeSettings
 
     if (config is None) == (data_dir is None):
@@ -194,8 +192,6 @@ def _show_done(done: Recovery) -> None:
 
 
 def _survey_lines(survey: Survey, last: Recovery | None) -> list[str]:
-    """Return the report of a survey: the node's log and members, changes that may not have been committed, and data
-    that are lost."""
     lines = [
         f"node {survey.id} of cluster {survey.cluster_id}, uuid {survey.uuid}, data in {survey.data_dir}",
         f"log: term {survey.term}; last entry (term {survey.last_term}, index {survey.last_index}); applied up to "
@@ -283,7 +279,6 @@ def _shorten(lines: Iterable[str]) -> list[str]:
 
 
 def _utc(time_ms: int | None) -> str:
-    """Return a time in milliseconds since 1970 in UTC, for people."""
     if time_ms is None:
         return "-"
     return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3] + " UTC"

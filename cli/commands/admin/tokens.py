@@ -1,4 +1,4 @@
-"""``raftfs token``: create, list and revoke tokens, and show your own rights."""
+"""``raftfs token``: create, list and revoke access tokens, and show the caller's permissions."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def revoke(
     """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
     works after the token has been revoked."""
     asks = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.json_wanted()
-    is_guarded = connection.run(_has_access_control)  # first, as the caller may revoke its own token
+    is_guarded = connection.run(_has_access_control)  # checked first, because the caller may revoke its own token
     revoked: dict[str, list[ShareEntry]] = {}
     kept: dict[str, list[ShareEntry]] = {}
     for name in names:
@@ -193,7 +193,6 @@ def whoami() -> None:
 
 
 async def _has_access_control(client: AsyncClient) -> bool:
-    """Return True if the cluster has access control."""
     return (await client.whoami()).name is not None
 
 
@@ -206,7 +205,7 @@ def _warn_if_open(is_guarded: bool) -> None:
 
 
 def _keep_token(file: Path) -> tuple[str, str]:
-    """Return the token in a file, and its SHA-256 in hexadecimal. A missing file gets a new token."""
+    """Return the token in ``file`` and its SHA-256 in hex. If the file is missing, create it with a new token."""
     from raftfs.net.tokens import digest_of, keep_token
 
     token = keep_token(file)

@@ -1,4 +1,4 @@
-"""``raftfs tx``, ``raftfs meta`` and ``raftfs quota``: transactions, metadata, and limits for directories."""
+"""``raftfs tx``, ``raftfs meta`` and ``raftfs quota``: transactions, metadata and directory quotas."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``raftfs ls --deleted``: removed files and directories that can be brought back."""
+"""``raftfs ls --deleted``: list deleted files and directories that can be restored."""
 
 from __future__ import annotations
 
@@ -17,8 +17,6 @@ _HEADS = ("DELETED", "SIZE", "REVISION", "PATH")
 
 
 def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> None:
-    """Print what was removed below a directory, page by page, the newest first."""
-
     async def show(client: AsyncClient) -> None:
         as_json, before, revision, heads = output.JsonEntries() if output.json_wanted() else None, None, 0, True
         while True:

@@ -1,4 +1,4 @@
-"""``raftfs diff``: compare two versions of a file, two files, or two directories, in the store or on this machine."""
+"""``raftfs diff``: compare two versions of a file, two files or two directories, either local or in the store."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from raftfs_cli.terminal.file_names import in_store
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient, SyncSummary
 
-_DIFFERENT: Final = 1  # the exit code of diff for files that differ
+_DIFFERENT: Final = 1  # the same exit code as diff(1)
 
 
 @connection.asking
@@ -63,7 +63,7 @@ def diff(
                 raise InvalidRequest(
                     f"{old} is a directory: specify a past state (such as --at yesterday) or a second directory"
                 )
-            from raftfs.client.synchronization import remote_sync  # few commands hash files
+            from raftfs.client.synchronization import remote_sync  # imported lazily: few commands hash files
 
             return _show_changes(await remote_sync.compare(client, paths.normalize(sides[0].path), revision))
         if new is None or not await _is_directory(client, sides[0]):
@@ -95,7 +95,7 @@ async def _is_directory(client: AsyncClient, place: Place) -> bool:
 
 
 async def _is_or_was_directory(client: AsyncClient, path: str, revision: int | None) -> bool:
-    """Return True if ``path`` is a directory now, or, if it was removed, at ``revision``. Raises NotFound."""
+    """Return True if ``path`` is a directory or, if it is deleted, was one at ``revision``. Raises NotFound."""
     try:
         return (await client.stat(path)).type == "directory"
     except NotFound:
@@ -105,7 +105,7 @@ async def _is_or_was_directory(client: AsyncClient, path: str, revision: int | N
 
 
 async def _compare_files(client: AsyncClient, old: Place, new: Place, *, is_itself: bool, revision: int | None) -> bool:
-    """Return True if both files are equal. Differences are printed by the program diff."""
+    """Print the output of diff(1) for two files, and return True if they are equal."""
     program = shutil.which("diff")
     if program is None:
         raise ConfigError("comparing files requires the diff program: install diffutils")
@@ -139,13 +139,13 @@ async def _compare_files(client: AsyncClient, old: Place, new: Place, *, is_itse
 
 
 async def _compare_trees(client: AsyncClient, old: Place, new: Place) -> bool:
-    """Return True if both directories are equal. The differences are the changes that ``raftfs sync`` would make."""
+    """Print the changes that ``raftfs sync`` would make, and return True if the directories are equal."""
     how: dict[str, Any] = {"delete": True, "dry_run": True}
     skipped = Skipped("compared")
     found: SyncSummary
     if new.local is not None:
         found = await client.sync_put(new.local, old.path, on_error=skipped.add, **how)
-    elif old.local is not None:  # in this direction, too, as it names what cannot be compared
+    elif old.local is not None:  # also a dry-run upload, because that reports the local files that cannot be compared
         back = await client.sync_put(old.local, new.path, on_error=skipped.add, **how)
         found = replace(back, added=[*back.removed, *back.kept], removed=back.added, kept=[])
     else:
@@ -154,7 +154,7 @@ async def _compare_trees(client: AsyncClient, old: Place, new: Place) -> bool:
 
 
 def _show_changes(found: SyncSummary, skipped: Sequence[dict[str, str]] = ()) -> bool:
-    """Print the differences. Return True if there are none."""
+    """Print the differences, and return True if there are none."""
     removed = sorted({*found.removed, *found.kept})
     marks = dict.fromkeys(found.added, "+") | dict.fromkeys(removed, "-")
     marks |= dict.fromkeys({*found.changed} | ({*found.added} & {*removed}), "~")

@@ -1,5 +1,4 @@
-"""``raftfs edit``: edit a file of the store in a text editor, without losing the user's text or overwriting changes
-that others make meanwhile."""
+"""``raftfs edit``: edit a stored file without losing the user's text or overwriting concurrent changes."""
 
 from __future__ import annotations
 
@@ -27,11 +26,11 @@ if TYPE_CHECKING:
 
 _EDITOR: Final = "notepad" if sys.platform == "win32" else "vi"
 _OPEN_S_MIN: Final = 2.0
-"""An editor that ends earlier was probably not used: it may have passed the file to a window that is still open."""
+"""An editor that exits sooner may have handed the file to a window that is still open."""
 
 
 class NotSaved(RaftfsError):
-    """The user's text is in a file on this machine, but not in the store."""
+    """The user's edits are in a local file but not in the store."""
 
     code = "not_saved"
     title = "The file was not saved"
@@ -74,14 +73,14 @@ def edit(path: Annotated[str, store_paths.argument(help="A file. If it does not 
 
 
 def _make_directory() -> Path:
-    """Create a directory for one file, which survives a restart of this machine. Raises OSError."""
+    """Create a directory for one edited file, in a location that survives a reboot. Raises OSError."""
     top = portability.state_folder() / "raftfs" / "edits"
     top.mkdir(mode=0o700, parents=True, exist_ok=True)
     return Path(tempfile.mkdtemp(dir=top))
 
 
 async def _fetch(client: AsyncClient, path: str, copy: Path) -> Entry | None:
-    """Copy the present file to ``copy``, and return its entry. None if there is no file."""
+    """Download the current file to ``copy`` and return its entry, or None if the file does not exist."""
     try:
         entry = await client.stat(path)
     except NotFound:
@@ -95,9 +94,9 @@ async def _fetch(client: AsyncClient, path: str, copy: Path) -> Entry | None:
 
 def _run_editor(copy: Path) -> None:
     command = os.environ.get("VISUAL") or os.environ.get("EDITOR") or _EDITOR
-    is_windows = sys.platform == "win32"  # where many editors are started by a script, for which it takes a shell
+    is_windows = sys.platform == "win32"  # many Windows editors are launched by a script, which needs a shell
     words: str | list[str] = f'{command} "{copy}"' if is_windows else [*shlex.split(command), str(copy)]
-    before = signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C goes to the editor as well, and is left to it
+    before = signal.signal(signal.SIGINT, lambda *_: None)  # the editor also gets Ctrl-C, and handles it
     try:
         code = subprocess.run(words, shell=is_windows, check=False).returncode
     except OSError as error:
@@ -127,5 +126,4 @@ def _put_command(copy: Path, path: str) -> str:
 
 
 def _remove_copy(copy: Path) -> None:
-    """Remove the copy, and other files that the editor has left in its directory."""
     shutil.rmtree(copy.parent, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""``raftfs history``, ``undelete`` and ``snapshot``: old versions, removed files, and snapshots of the tree."""
+"""``raftfs history``, ``undelete`` and ``snapshot``: old versions, deleted files and snapshots of the tree."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool
     async def ask(client: AsyncClient) -> Forgotten:
         try:
             exact = (await client.stat(path, revision=revision)).revision
-        except Pruned:  # a version that is still there may be older than the oldest readable revision
+        except Pruned:  # a retained version may be older than the oldest readable revision
             exact = revision
         return await client.forget(path, exact, as_replicator=as_replicator)
 
@@ -87,7 +87,7 @@ def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool
         *([done.detail] if done.detail else []),
     )
     if wait:
-        # Without a detail, no snapshot shows this version.
+        # An empty ``detail`` means that no snapshot contains this version.
         connection.run(lambda client: wait_until_erased(client, ignores_snapshots=not done.detail))
         if not output.json_wanted():
             output.say("erased from all members")

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from raftfs.client.api.leases import AsyncLease
 
 END_S_MAX: Final = 10.0
-"""Processes that have not ended this long after SIGTERM are killed."""
 
 _LOOK_S: Final = 0.05
 _PR_SET_CHILD_SUBREAPER: Final = 36
@@ -83,8 +82,8 @@ async def _run_under(lease: AsyncLease, command: list[str]) -> int:
 
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
-        if signal.getsignal(number) is not signal.SIG_IGN:  # ignored under nohup, and then the command ignores it, too
-            loop.add_signal_handler(number, stop, number)  # set before any process exists that could be left running
+        if signal.getsignal(number) is not signal.SIG_IGN:  # ignored under nohup; the command inherits that
+            loop.add_signal_handler(number, stop, number)  # installed first, so that no process can be left running
     loop.add_signal_handler(signal.SIGINT, children.interrupt)
     process = await asyncio.create_subprocess_exec(*command, env={**os.environ, LEASE_VARIABLE: lease.claim})
     loop.add_signal_handler(signal.SIGCHLD, children.reap, process.pid)
@@ -98,7 +97,7 @@ async def _run_under(lease: AsyncLease, command: list[str]) -> int:
     finally:
         lost.cancel()
         if stopped or not ended.done():
-            await children.end()  # before the lease is given back
+            await children.end()  # before the lease is released
     code = await ended
     return code if code >= 0 else 128 - code
 
@@ -124,12 +123,10 @@ def release(name: Name) -> None:
 
 
 class Children:
-    """All processes that a command has started, directly or through others. If the parent of such a process ends, this
-    process becomes its parent (a "subreaper"), so that none is lost.
+    """All descendants of a command. This process becomes a subreaper, so it adopts orphans and can still find them.
 
-    The command stays in the process group of this process. Ctrl-C, Ctrl-Z, ``fg`` and a pager behind a pipe therefore
-    work as without ``raftfs lease``. In a process group of its own, the command would lose the terminal. That group
-    would also miss the jobs of shells, which each get another one.
+    The command stays in this process group, so Ctrl-C, Ctrl-Z, ``fg`` and piped pagers keep working. In its own group
+    it would lose the terminal, and that group would still miss shell jobs, which each get a separate group.
     """
 
     def __init__(self) -> None:
@@ -137,7 +134,7 @@ class Children:
         self._others = _children_of({os.getpid()}, Stat.of_all())
 
     def reap(self, command: int) -> None:
-        """Reap adopted processes that have ended. ``command`` is left out, as asyncio waits for it."""
+        """Reap adopted processes that have exited, except ``command_pid``, which asyncio waits for."""
         processes = Stat.of_all()
         for child in _children_of({os.getpid()}, processes) - self._others - {command}:
             if processes[child].state == "Z":
@@ -145,12 +142,11 @@ class Children:
                     os.waitpid(child, os.WNOHANG)
 
     def send(self, number: int) -> None:
-        """Send a signal to all running processes."""
         for child in self._running_descendants():
             _send_signal(child, number)
 
     async def end(self) -> None:
-        """Send SIGTERM, later SIGKILL, and return when all processes have ended, except those of other users."""
+        """Send SIGTERM, later SIGKILL, and wait until all processes have exited, except those of other users."""
         kill_s = time.monotonic() + END_S_MAX
         asked: set[int] = set()
         while running := self._running_descendants():
@@ -163,14 +159,13 @@ class Children:
             await asyncio.sleep(_LOOK_S)
 
     def interrupt(self) -> None:
-        """Pass on a SIGINT, unless it came from Ctrl-C: then the command got it as well."""
+        """Forward SIGINT, unless it came from Ctrl-C, in which case the command has already received it."""
         with contextlib.suppress(OSError), open("/dev/tty", "rb", buffering=0) as terminal:
             if os.tcgetpgrp(terminal.fileno()) == os.getpgrp():
                 return
         self.send(signal.SIGINT)
 
     def _running_descendants(self) -> set[int]:
-        """Return the pids of all running descendants."""
         processes, found = Stat.of_all(), set[int]()
         parents = _children_of({os.getpid()}, processes) - self._others
         while parents:
@@ -180,8 +175,8 @@ class Children:
 
 
 def _send_signal(child: int, number: int) -> bool:
-    """Send a signal to a process. Return False if it belongs to another user. A process that has just ended counts as
-    signalled, as it may have left others."""
+    """Signal a process, and return False if it belongs to another user. A process that has just exited counts as
+    signalled, because it may have left children."""
     try:
         os.kill(child, number)
     except ProcessLookupError:

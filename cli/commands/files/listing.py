@@ -32,8 +32,6 @@ Null = Annotated[
 
 
 class _Shown(NamedTuple):
-    """The options of ``ls`` for its output."""
-
     long: bool
     human: bool
     by_time: bool
@@ -59,9 +57,7 @@ def ls(
         bool,
         typer.Option("--deleted", help="List deleted entries under PATH that can be restored, newest first."),
     ] = False,
-    everything: Annotated[
-        bool, typer.Option("--all", "-a", hidden=True)
-    ] = False,  # has no effect, but many users type it
+    everything: Annotated[bool, typer.Option("--all", "-a", hidden=True)] = False,  # no effect, but many users type it
 ) -> None:
     """List directories."""
     if null and (long or output.json_wanted()):
@@ -99,7 +95,7 @@ async def _show_path(client: AsyncClient, path: str, shown: _Shown, options: dic
 
 
 async def _show_paths(client: AsyncClient, given: list[str], shown: _Shown, options: dict[str, Any]) -> None:
-    """Print files first, then each directory under its path, as the ls of Unix does."""
+    """Print the files first, then each directory under a heading with its path, as Unix ls does."""
     found = [await client.stat(path, **connection.freshness()) for path in given]
     files = [entry for entry in found if entry.type == "file"]
     _emit_entries(files, "", shown)
@@ -119,7 +115,7 @@ async def _pages_of_all(client: AsyncClient, given: list[str], **options: Any) -
 
 
 async def _pages(client: AsyncClient, path: str, **options: Any) -> AsyncIterator[EntryList]:
-    """Yield all pages of a list, at one revision. The list of a file has the file itself."""
+    """Yield all pages of a listing at one revision. The listing of a file contains only that file."""
     from raftfs.client.api.listing import pages
     from raftfs.models import EntryList
 
@@ -135,7 +131,7 @@ async def _pages(client: AsyncClient, path: str, **options: Any) -> AsyncIterato
 
 
 async def _emit_json(pages: AsyncIterator[EntryList]) -> None:
-    """Print the entries page by page, as a whole list may not fit into memory."""
+    """Print the entries page by page, because a complete listing may not fit in memory."""
     shown, revision = output.JsonEntries(), 0
     async for page in pages:
         shown.add(entry.model_dump() for entry in page.entries)
@@ -148,7 +144,7 @@ def _modified_ms(entry: Entry) -> int:
 
 
 def _emit_entries(entries: list[Entry], top: str, shown: _Shown) -> None:
-    """Print entries relative to ``top``, the normal path that is listed; with their whole paths if it is empty."""
+    """Print entries relative to ``top``, the normalized path being listed, or with full paths if ``top`` is empty."""
     if not entries:
         return
     if shown.by_time:
@@ -189,7 +185,6 @@ def tree(path: Annotated[str, store_paths.argument(help="A directory.")] = "/") 
 
 
 def _draw(entries: list[Entry], top: str) -> list[str]:
-    """Return the lines below the top: one for each entry, sorted by name, with the branches that lead to it."""
     children: dict[str, list[Entry]] = {}
     for entry in entries:
         children.setdefault(paths.split(entry.path)[0], []).append(entry)
@@ -204,7 +199,7 @@ def _draw(entries: list[Entry], top: str) -> list[str]:
 
 
 def _sort_siblings(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
-    """Return siblings in reverse order of their names, each with True if it is the last one."""
+    """Return the siblings in reverse name order, each with a flag that is True for the last name."""
     ordered = sorted(siblings, key=lambda entry: entry.name, reverse=True)
     return [(entry, number == 0) for number, entry in enumerate(ordered)]
 
@@ -228,7 +223,7 @@ def stat(path: Annotated[str, store_paths.argument(help="A file or directory.")]
 
 
 class _DirectorySize:
-    """The size of a directory, with the entries that were counted so far."""
+    """The running totals of one directory during ``du``."""
 
     def __init__(self, path: str, depth: int) -> None:
         self.path, self.depth = path, depth
@@ -275,8 +270,7 @@ def du(
 
 
 def _add_entry(open_: list[_DirectorySize], entry: Entry) -> Iterator[_DirectorySize]:
-    """Add an entry to the directory that contains it, which is the last one in ``open_``. Yield the directories that
-    are complete: in a list, the entries of a directory follow it directly."""
+    """Add an entry to its parent and yield the finished directories; in a listing, contents follow their directory."""
     yield from _close_directories(open_, entry.path)
     if entry.type == "directory":
         open_.append(_DirectorySize(entry.path, len(open_)))
@@ -286,7 +280,6 @@ def _add_entry(open_: list[_DirectorySize], entry: Entry) -> Iterator[_Directory
 
 
 def _close_directories(open_: list[_DirectorySize], path: str | None) -> Iterator[_DirectorySize]:
-    """Remove the directories that do not contain ``path`` from ``open_``, and yield them."""
     while open_ and (path is None or not paths.is_inside(path, open_[-1].path)):
         complete = open_.pop()
         if open_:
@@ -361,7 +354,7 @@ def _emit(names: Iterable[str]) -> None:
 
 
 async def _search(client: AsyncClient, top: str, name: str | None) -> AsyncIterator[EntryList]:
-    """Yield the pages of entries below ``top``. The server compares the names, so that it sends few entries."""
+    """Yield pages of the entries under ``top``. The server filters by name, to keep the responses small."""
     pattern = None if name is None else f"**/{name}"
     try:
         async for page in _pages(client, top, recursive=True, glob=pattern, **connection.freshness()):
@@ -373,7 +366,7 @@ async def _search(client: AsyncClient, top: str, name: str | None) -> AsyncItera
 
 
 def _parse_range(text: str | None, read: Any, option: str) -> range | None:
-    """Return the numbers that ``+10M``, ``-10M`` or ``10M`` stands for."""
+    """Return the range of numbers that ``+10M``, ``-10M`` or ``10M`` selects."""
     if text is None:
         return None
     number = read(text.lstrip("+-"))

@@ -76,7 +76,7 @@ def rm(
 
 
 async def _expand_patterns(client: AsyncClient, words: list[str], *, recursive: bool, force: bool) -> list[str]:
-    """Return the paths to remove. All patterns are expanded before anything is removed."""
+    """Return the paths to delete. All patterns are expanded before anything is deleted."""
     found = []
     for word in words:
         try:
@@ -171,7 +171,7 @@ def compose(
     async def join(client: AsyncClient) -> AsyncIterator[Entry]:
         found: list[Any] = []
         for part in parts:
-            path, offset, length = _PART.fullmatch(part).groups()  # type: ignore[union-attr]  # it fits everything
+            path, offset, length = _PART.fullmatch(part).groups()  # type: ignore[union-attr]  # always matches
             new = await spooled(make_body(sys.stdin.buffer)) if part == "-" else None
             found.append(new or Slice(path, int(offset or 0), None if length is None else int(length)))
         yield await client.compose(target, found, parents=True)
@@ -181,8 +181,7 @@ def compose(
 
 
 async def _plan_targets(client: AsyncClient, arguments: list[str], *, contents: bool = False) -> list[tuple[str, str]]:
-    """Return each source of ``mv`` or ``cp`` with its target. With ``contents``, ``dir/.`` stands for the entries of
-    ``dir``."""
+    """Return the (source, target) pairs for ``mv`` or ``cp``. With ``contents``, ``dir/.`` means the entries of dir."""
     if len(arguments) < 2:
         raise InvalidRequest("two paths are required: SRC and DST")
     sources, target = targets.split(arguments, "")
@@ -199,7 +198,7 @@ async def _plan_targets(client: AsyncClient, arguments: list[str], *, contents: 
 
 
 async def _plan_contents(client: AsyncClient, folder: str, target: str) -> list[tuple[str, str]]:
-    """Return the sources and targets that add the entries of a directory to an existing one, as cp does."""
+    """Return the (source, target) pairs that merge a directory's entries into an existing directory, as cp does."""
     entries = [entry async for entry in client.list(folder)]
     if folder != paths.ROOT and not await is_directory(client, target):
         return [(folder, target)]
@@ -214,7 +213,7 @@ async def _plan_contents(client: AsyncClient, folder: str, target: str) -> list[
 
 
 def _change(changes: Callable[[AsyncClient], AsyncIterator[Entry | str]], word: str, field: str = "entries") -> None:
-    """Make changes one by one, and print them, also if a later one fails. ``field``: what --json calls them."""
+    """Apply changes one by one and print the completed ones, even if a later one fails. ``field`` is the JSON key."""
     done: list[Entry | str] = []
 
     async def make(client: AsyncClient) -> None:

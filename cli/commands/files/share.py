@@ -1,4 +1,4 @@
-"""``raftfs share``: links for people without a token, and paths that everybody may read."""
+"""``raftfs share``: share links for people without a token, and publicly readable paths."""
 
 from __future__ import annotations
 
@@ -107,7 +107,6 @@ def _parse_seconds(text: str | None) -> float | None:
 
 
 def _ask_password() -> str:
-    """Return the password that is typed at the terminal, or the first line of standard input."""
     if sys.stdin.isatty():
         return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
     line = sys.stdin.readline().rstrip("\r\n")

@@ -1,4 +1,4 @@
-"""``raftfs sync``: make one directory equal to another, on this machine, in the store, or in another store."""
+"""``raftfs sync``: synchronize two directories, each of which is local, in the store, or in another store."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _NAMED_MAX: Final = 10
 
 
 class Place(NamedTuple):
-    """One side of a sync: a local directory, or ``path`` in the store at ``url``. None is the store of --endpoint."""
+    """One side of a sync: a local directory, or ``path`` in the store at ``url`` (None selects --endpoint)."""
 
     local: Path | None = None
     path: str = ""
@@ -172,7 +172,7 @@ def _sync_both(
         async with _connect_to(client, there, other_token, is_alone=True) as store:
             return await store.sync_both(folder, there.path, progress=meter.transfer(), on_error=skipped.add, **how)
 
-    with metering("", quiet=quiet, to_stdout=True) as meter:  # the lines come at the end
+    with metering("", quiet=quiet, to_stdout=True) as meter:  # results are printed at the end
         done = connection.run(bring_together)
     lines = [] if quiet and not dry_run else _both_lines(done, "would " if dry_run else "")
     if not quiet and not dry_run:
@@ -220,7 +220,7 @@ def _both_lines(done: BothSummary, would: str) -> list[str]:
 
 
 def _read_patterns(words: Iterable[str]) -> list[str]:
-    """Return the patterns of --exclude, --include and --exclude-from in their order, as ``sync_put`` takes them."""
+    """Return the --exclude, --include and --exclude-from patterns in command-line order, formatted for ``sync_put``."""
     from raftfs.client.local.filters import read_patterns
 
     patterns: list[str] = []
@@ -240,7 +240,7 @@ def _read_patterns(words: Iterable[str]) -> list[str]:
 
 
 def read_place(word: str) -> Place:
-    """Return the place that an argument names. Raises InvalidPath."""
+    """Parse a local path, ``raftfs:/PATH`` or ``URL:/PATH``. Raises InvalidPath."""
     if (path := in_store(word)) is not None:
         return Place(path=path)
     if found := _URL.fullmatch(word):
@@ -276,7 +276,7 @@ async def _sync(
 
 
 def _connect_to(client: AsyncClient, place: Place, other_token: str | None, *, is_alone: bool) -> AsyncClient:
-    """Return a client for the store of a place. A token for one store is never sent to another."""
+    """Return a client for the store of one side. A token for one store is never sent to another."""
     from raftfs.client.options import exactly, resolve_endpoints
 
     if place.url is None:

@@ -78,14 +78,14 @@ def put(
 
 
 class NotAllSent(RaftfsError):
-    """The error at the end of ``put -r`` if some files were left out."""
+    """Raised at the end of ``put -r`` or ``sync`` if some files were skipped."""
 
     code = "not_all_sent"
     title = "Some files could not be transferred"
 
 
 class Skipped:
-    """Local files that could not be sent or compared (``done``). Each is printed at once, with the reason."""
+    """Collects the local files that could not be sent, synced or compared, and prints each with its reason."""
 
     def __init__(self, done: str = "sent") -> None:
         self.found: list[dict[str, str]] = []
@@ -102,8 +102,6 @@ class Skipped:
 
 @dataclass
 class _Sending:
-    """One ``put`` command."""
-
     sources: list[str]
     target: str
     recursive: bool
@@ -114,8 +112,8 @@ class _Sending:
     skipped: Skipped = field(default_factory=Skipped)
 
     async def run(self, client: AsyncClient) -> list[dict[str, Any]]:
-        """Send all sources, and return the entry that each became. All sources are checked before anything is sent.
-        With ``-r``, files that cannot be read, or whose names the store does not allow, are added to ``skipped``."""
+        """Validate all sources, upload them, and return the resulting entries. With ``-r``, unreadable files and files
+        with invalid names are added to ``skipped``."""
         from raftfs.client.api.transfer import each, is_about_local
 
         into = targets.is_into(self.sources, self.target)
@@ -144,7 +142,7 @@ class _Sending:
 
         await each([upload for upload in plan if not upload.directory], send, self.jobs)
         for upload in plan:
-            if upload.directory:  # one tree after the other, as each sends ``jobs`` files at a time
+            if upload.directory:  # one tree at a time, because each already uploads ``jobs`` files in parallel
                 await send(upload)
         return [results[upload] for upload in plan if upload in results]
 
@@ -163,7 +161,7 @@ class _Sending:
 
 
 def _standard_input() -> IO[bytes]:
-    """Return standard input without its buffer, so that a signal can end the command while it waits for data."""
+    """Return raw standard input, so that a signal can interrupt the command while it waits for data."""
     return getattr(sys.stdin.buffer, "raw", sys.stdin.buffer)
 
 
@@ -291,14 +289,13 @@ def _to_stdout(sources: list[str], quiet: bool) -> None:
 
 
 def _is_stdout(target: str) -> bool:
-    """Return True if a local path is another name of /dev/stdout. Then no other lines may be printed there."""
+    """Return True if a local path is an alias of /dev/stdout, in which case nothing else may be printed there."""
     from raftfs.client.local.files import descriptor
 
     return descriptor(target) == 1
 
 
 async def is_directory(client: AsyncClient, path: str) -> bool:
-    """Return True if there is a directory at this path in the store."""
     if paths.normalize(path) == paths.ROOT:
         return True
     try:

@@ -1,4 +1,4 @@
-"""``raftfs dev``: a local cluster of real processes, for trials and scripts."""
+"""``raftfs dev``: run a local multi-process cluster for evaluation and scripts."""
 
 from __future__ import annotations
 
@@ -69,8 +69,7 @@ def up(
 
 
 def _default_port() -> int | None:
-    """Return the default port, or None if another process uses one of the ports that the cluster needs; then free ports
-    are chosen."""
+    """Return the default base port, or None (which selects free ports) if a port in its range is in use."""
     from raftfs.testing.layout import Layout
     from raftfs.testing.ports import BLOCK_PORTS, is_free
 
@@ -88,7 +87,7 @@ def _up_detached(cluster: LocalCluster) -> None:
     try:
         cluster.up()
     except BaseException:
-        if not before:  # do not leave half a cluster behind, but keep servers that ran before
+        if not before:  # do not leave a partial cluster behind, but keep servers that were already running
             cluster.down()
         raise
 
@@ -114,7 +113,7 @@ def _run_in_foreground(cluster: LocalCluster, dir: Path) -> None:
 
 
 def _interrupt(number: int, frame: object) -> None:
-    # Stopping takes a limited time, and a second Ctrl-C would only leave servers running.
+    # Shutdown takes a bounded time, and a second Ctrl-C would only leave servers running.
     for each in (signal.SIGINT, signal.SIGTERM):
         signal.signal(each, signal.SIG_IGN)
     output.say(f"{signal.Signals(number).name}: stopping all servers ...")
@@ -122,7 +121,6 @@ def _interrupt(number: int, frame: object) -> None:
 
 
 def _report_changes(cluster: LocalCluster, dir: Path) -> None:
-    """Wait for a signal, and report every server that ends or starts meanwhile."""
     running = set(_running(cluster))
     while True:
         time.sleep(0.5)
@@ -215,13 +213,11 @@ def logs(
 
 
 def _emit_log(name: str, text: str, *, named: bool) -> None:
-    """Print lines of a log; with ``named``, each with the server's name."""
     for line in text.splitlines():
         output.result({"name": name, "line": line}, f"{name}: {line}" if named else line)
 
 
 def _read_complete_lines(path: Path, start: int) -> bytes:
-    """Return the complete lines of a log from byte ``start`` on."""
     if not path.exists():
         return b""
     with path.open("rb") as file:
@@ -237,7 +233,6 @@ def _open_cluster(dir: Path) -> LocalCluster:
 
 
 def _report_done(cluster: LocalCluster, *lines: str) -> None:
-    """Print what was done, or with --json the state of the cluster."""
     output.result(cluster.status() if output.json_wanted() else None, *lines)
 
 
@@ -254,8 +249,7 @@ def _parse_signal(name: str) -> signal.Signals:
 
 
 def _parse_settings(settings: list[str]) -> dict[str, Any]:
-    """Return ``["chunk_grace_s=5", "times.heartbeat_ms=20"]`` as nested dictionaries. A value that is not valid TOML is
-    taken as text."""
+    """Parse ``["times.heartbeat_ms=20"]`` into nested dictionaries. A value that is not valid TOML stays a string."""
     values: dict[str, Any] = {}
     for setting in settings:
         key, equals, value = setting.partition("=")
@@ -285,7 +279,6 @@ def _print_status(status: dict[str, Any]) -> None:
 
 
 def _show_next_steps(cluster: LocalCluster, dir: Path, *, foreground: bool) -> None:
-    """Print the addresses of all servers, and commands to try next."""
     _print_status(cluster.status())
     if output.json_wanted():
         return

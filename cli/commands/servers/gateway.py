@@ -1,4 +1,4 @@
-"""Options and functions for the commands that serve other protocols: ``s3`` and ``webdav``."""
+"""Options and helpers shared by the gateway commands ``s3`` and ``webdav``."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Insecure = Annotated[bool, typer.Option("--insecure", help="Allow connections fr
 
 
 def credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: bool) -> Credentials | None:
-    """Return the TLS credentials for the port, or None for a port without TLS. Raises BadParameter and ConfigError."""
+    """Return the listener's TLS credentials, or None without TLS. Raises BadParameter and ConfigError."""
     from raftfs.net.addresses import is_loopback
     from raftfs.net.tls import frontend_credentials
     from raftfs.settings import FrontendTLS
@@ -44,7 +44,7 @@ def credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: b
 
 
 def serve_gateway(server: GatewayServer, endpoints: Iterable[str], exit_with_stdin: bool) -> None:
-    """Serve until a signal. ``endpoints`` are those of the store, for the log."""
+    """Run a gateway until a signal arrives. ``endpoints`` are the cluster's URLs, used only in the log."""
     from raftfs_cli.process.serving import serve
 
     async def until_told(running: GatewayServer) -> None:

@@ -1,4 +1,4 @@
-"""``raftfs mount``: show the store as a directory, in the background like ``mount``, or in the foreground."""
+"""``raftfs mount``: mount the store with FUSE, in the background by default, or in the foreground."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ _KERNEL: Final = frozenset({
 _FOR_OTHERS: Final = frozenset({
     "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "_netdev", "nofail", "relatime", "hard",
 })  # fmt: skip
-"""Options in /etc/fstab that are for ``mount`` itself or for systemd, or that always hold."""
-_FILES_OF_TLS: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")  # OpenSSL reads these files again for new connections
-_TENTHS_DEFAULT: Final = 600  # the default of NFS
+"""fstab options that are meant for mount(8) or systemd, or that always apply."""
+_FILES_OF_TLS: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")  # OpenSSL rereads these paths for new connections
+_TENTHS_DEFAULT: Final = 600  # the NFS default
 
 
 _Revision = Annotated[
@@ -41,7 +41,7 @@ _Revision = Annotated[
 
 
 class _Options(NamedTuple):
-    """The options after ``-o``: arguments of ``AsyncClient``, options of the kernel, and numbers for the mount."""
+    """The parsed ``-o`` options: ``AsyncClient`` arguments, kernel mount options, numeric options and flags."""
 
     connection: dict[str, str]
     kernel: list[str]
@@ -119,7 +119,7 @@ def mount(
 
 
 def _past(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
-    """Return the arguments of ``Mount`` for --revision and --at. Only a snapshot name has to be looked up first."""
+    """Return the ``Mount`` arguments for --revision and --at. Only a snapshot name needs a lookup first."""
     if not revisions.names_snapshot(revision, at):
         return {"revision": None if revision is None else int(revision), "at": at}
     import asyncio
@@ -134,8 +134,7 @@ def _past(revision: str | None, at: str | None, arguments: dict[str, Any]) -> di
 
 
 def _show_unsaved(words: list[str]) -> None:
-    """List the files that could not be saved, of all mounts of this user or of some directories. The exit code tells
-    whether there are any."""
+    """List the unsaved files of the given mounts, or of all of this user's mounts. Exit with 1 if there are any."""
     from raftfs.mount.content.unsaved_files import default_folder, unsaved_in
 
     places = {str(Path(word).absolute()) for word in words}
@@ -147,7 +146,6 @@ def _show_unsaved(words: list[str]) -> None:
 
 
 def _parse_source(text: str) -> tuple[str, str]:
-    """Return the URLs and the path in the first argument of ``mount``."""
     if (path := in_store(text)) is not None:
         return "", path
     found = _SOURCE.fullmatch(text)
@@ -156,7 +154,6 @@ def _parse_source(text: str) -> tuple[str, str]:
 
 
 def _parse_options(options: str) -> _Options:
-    """Return the options after ``-o``. Raises ConfigError."""
     names = [name for name, _ in _split_options(options)]
     found = _Options({}, [], {}, soft="soft" in names, writeback="writeback" in names, copy_links="link" in names)
     for name, value in _split_options(options):
@@ -176,7 +173,7 @@ def _parse_options(options: str) -> _Options:
         elif name not in _FOR_OTHERS | {"soft", "writeback"} and not name.startswith(("x-", "comment")):
             raise ConfigError(f"-o {name}: unknown mount option")
     if os.getuid() == 0 and not {"allow_other", "allow_root"} & set(found.kernel):
-        found.kernel.append("allow_other")  # a mount of root is for all users, as far as the files' modes allow
+        found.kernel.append("allow_other")  # mounts made by root are accessible to all users, subject to file modes
     return found
 
 
@@ -188,8 +185,7 @@ def _split_options(options: str) -> Iterator[tuple[str, str]]:
 
 
 class _Background:
-    """Continues the command in a child process. The parent exits when the directory is mounted, or with the child's
-    exit code if that fails."""
+    """Forks the command into the background. The parent exits once mounted, or with the child's code on failure."""
 
     def __init__(self) -> None:
         heard, self._told = os.pipe()
@@ -203,8 +199,7 @@ class _Background:
         os.setsid()
 
     def ready(self) -> None:
-        """Let the parent exit, and detach from its terminal. From now on, log messages go to syslog, if there is
-        one."""
+        """Let the parent exit and detach from the terminal. From now on, log to syslog if it is available."""
         if Path("/dev/log").exists():
             handler = logging.handlers.SysLogHandler("/dev/log")
             handler.ident = "raftfs-mount: "

@@ -1,4 +1,4 @@
-"""``raftfs s3 run``: run an S3 endpoint in the foreground."""
+"""``raftfs s3 run``: run an S3 gateway in the foreground."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def run(
 
 
 def _receivers(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
-    """Return the receivers of ``--notify`` by name. Raises BadParameter and ConfigError."""
+    """Return the ``--notify`` webhooks by name. Raises BadParameter and ConfigError."""
     from raftfs.outgoing.webhook import Webhook
     from raftfs.s3.notify.rules import RECEIVER
 

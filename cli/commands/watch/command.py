@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from raftfs.outgoing.webhook import Webhook
     from raftfs_cli.commands.watch.position import Position
 
-_SAVE_S: Final = 60.0  # how often the position is written while nothing changes
+_SAVE_S: Final = 60.0  # how often the position is saved while there are no events
 
 
 @connection.asking
@@ -95,7 +95,7 @@ async def _act(
     client: AsyncClient, path: str, whom: str, since: int | None, count: int | None, secret: Path | None,
     settle_s: int | None, *, retry: bool,
 ) -> None:  # fmt: skip
-    """Run the command ``whom`` for each change, or with a ``secret`` post each event to the URL ``whom``."""
+    """Run ``action`` as a shell command for each change or, if ``secret`` is given, post each event to it as a URL."""
     from raftfs.client.synchronization.remote_sync import find_cluster_id
     from raftfs.outgoing.webhook import Webhook
     from raftfs_cli.commands.watch.exec_runner import CommandRunner, SettledFiles
@@ -142,14 +142,14 @@ async def _follow(
     client: AsyncClient, path: str, start: int | Bookmark, count: int | None, position: Position,
     handle: Callable[[WatchEvent], Awaitable[None]], between: Callable[[], Awaitable[None]] | None = None,
 ) -> None:  # fmt: skip
-    """Call ``handle`` for each event after ``start``, and store the position. ``between`` is called before each event,
-    and every few seconds without one."""
+    """Call ``handle`` for each event after ``start``, and save the position. ``on_tick`` is called before each event,
+    and every few seconds while there are none."""
     from raftfs.models import Bookmark
 
     seen, saved_s = 0, time.monotonic()
     async with aclosing(client._watch_positions(path, start)) as steps:
         async for reached, events in steps:
-            if isinstance(start, int):  # stored only now that the server has accepted it
+            if isinstance(start, int):  # saved only after the server has accepted it
                 position.advance(start := Bookmark(revision=start))
             for event in events:
                 if between is not None:
@@ -168,7 +168,6 @@ async def _follow(
 
 
 async def _start(client: AsyncClient, since: int | None, position: Position) -> int | Bookmark:
-    """Return the position after which this run begins."""
     if since is not None:
         return since
     if (stored := position.load()) is None:
@@ -178,7 +177,7 @@ async def _start(client: AsyncClient, since: int | None, position: Position) -> 
 
 @contextmanager
 def _with_advice() -> Iterator[None]:
-    """Add the way out to the errors that end a watch for good."""
+    """Add recovery instructions to the errors from which a watch cannot resume."""
     try:
         yield
     except (Diverged, Pruned) as error:
@@ -190,6 +189,6 @@ def _with_advice() -> Iterator[None]:
 
 async def _post(hook: Webhook, cluster: str, event: WatchEvent) -> None:
     body = event.model_dump_json(by_alias=True).encode()
-    # Without the timeline, a receiver would take the events after a rollback for duplicates.
+    # Without the timeline, a receiver would mistake the events after a rollback for duplicates.
     id = f"{cluster}-r{event.revision}" + ("" if event.timeline is None else f"-{event.timeline}")
     await hook.post(id, body, f"r{event.revision}", output.say)

@@ -1,4 +1,4 @@
-"""``raftfs watch --exec``: runs a shell command for changes, and retries it where it failed."""
+"""``raftfs watch --exec``: runs a shell command for each change, and retries failed runs."""
 
 from __future__ import annotations
 
@@ -21,10 +21,8 @@ if TYPE_CHECKING:
 
 
 class SettledFiles:
-    """Finds the files that a change wrote or moved in, once they have been unchanged for ``settle_s``.
-
-    A file that changed again is left to the event of that later change, so nothing has to be remembered about it.
-    """
+    """Finds the files that a change wrote or moved in, once they have been unchanged for ``settle_s``. A file that
+    changes again is handled with that later event, so no per-file state is needed."""
 
     def __init__(self, client: AsyncClient, settle_s: int) -> None:
         self._client, self._settle_s = client, settle_s
@@ -47,8 +45,8 @@ class SettledFiles:
 
 
 class CommandRunner:
-    """Runs ``command`` for one change at a time. ``retries``: None to skip a change for which it fails. ``settled``:
-    None to run it for every change."""
+    """Runs ``command`` for one change at a time. If ``retries`` is None, a failed change is skipped. If ``settled`` is
+    None, every change triggers the command."""
 
     def __init__(
         self, command: str, position: Position, retries: RetryQueue | None, settled: SettledFiles | None
@@ -57,7 +55,7 @@ class CommandRunner:
         self._next_retries_s = 0.0
 
     async def handle(self, event: WatchEvent) -> None:
-        """Run the command for those changes of an event that are not handled yet."""
+        """Run the command for each change of an event that has not been handled yet."""
         for number in range(self._position.handled_of(event), len(event.changes)):
             change = event.changes[number]
             if self._settled is None:
@@ -72,7 +70,7 @@ class CommandRunner:
             self._position.note_handled(event, number + 1)
 
     async def retry_due(self) -> None:
-        """Retry the jobs whose backoff is over. Retries and new changes take turns, so neither starves."""
+        """Retry the jobs whose backoff has elapsed. Retries alternate with new changes, so neither starves."""
         if self._retries is None or time.monotonic() < self._next_retries_s:
             return
         ends_s = time.monotonic() + limits.WATCH_HEARTBEAT_S
@@ -91,11 +89,11 @@ class CommandRunner:
             output.say(f"the command exited with code {code} for {job}{then}")
 
     async def _finish_superseded(self, job: Job) -> None:
-        """Make a last attempt at the failed jobs that must not run after this one."""
+        """Make a final attempt at the failed jobs that must not run after ``job``."""
         if not self._retries:
             return
         for failure in self._retries.overlapping(job):
-            if failure.job == job:  # the last run ended before it had stored its position
+            if failure.job == job:  # the previous process exited before saving its position
                 self._retries.remove(failure)
             elif job.supersedes(failure.job):
                 if await _run(self._command, failure.job):
@@ -111,7 +109,7 @@ class CommandRunner:
 
 
 async def _run(command: str, job: Job) -> int:
-    """Run the command and return its exit code. If this process has to end, the command gets SIGTERM."""
+    """Run the command and return its exit code. On cancellation, send SIGTERM to the command and wait for it."""
     about = {
         "RAFTFS_PATH": job.path,
         "RAFTFS_CHANGE": job.change,

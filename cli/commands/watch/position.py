@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 
 class _Stored(msgspec.Struct, frozen=True, array_like=True):
-    """All events up to ``revision`` on ``timeline`` are handled, and ``handled`` changes of the next event, which is on
-    ``next_timeline``. Older releases stored only the first two fields."""
+    """The on-disk position: all events up to ``revision`` on ``timeline`` are handled, as are the first ``handled``
+    changes of the next event, which is on ``next_timeline``. Older releases stored only the first two fields."""
 
     revision: int
     handled: int = 0
@@ -26,14 +26,14 @@ class _Stored(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Position:
-    """The position in ``file``. Every change of it is durable when the method returns."""
+    """A watch position persisted in ``file``. Every update is durable when the method returns."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
         self._stored: _Stored | None = None
 
     def load(self) -> Bookmark | None:
-        """Return the position that an earlier run stored, if any. Raises ConfigError if the file is damaged."""
+        """Return the position that an earlier run saved, if any. Raises ConfigError if the file is corrupt."""
         from raftfs.models import Bookmark
 
         try:
@@ -58,12 +58,11 @@ class Position:
             self._save(_Stored(bookmark.revision, timeline=bookmark.timeline))
 
     def handled_of(self, event: WatchEvent) -> int:
-        """Return how many changes of the next event are handled. After a rollback it can be a different event."""
+        """Return how many changes of the next event are handled. After a rollback, the next event may be different."""
         stored = self._stored
         return 0 if stored is None or stored.next_timeline not in (None, event.timeline) else stored.handled
 
     def note_handled(self, event: WatchEvent, count: int) -> None:
-        """Record that the first ``count`` changes of the next event are handled."""
         assert self._stored is not None
         self._save(msgspec.structs.replace(self._stored, handled=count, next_timeline=event.timeline))
 

@@ -1,4 +1,4 @@
-"""The queue of changes for which the command of ``raftfs watch --exec`` failed. It survives restarts."""
+"""The persistent queue of changes for which the ``raftfs watch --exec`` command failed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _IN_PLACE: Final = frozenset({"modified", "metadata"})
 
 
 class Job(msgspec.Struct, frozen=True):
-    """One run of the command: a change as ``raftfs.models.Change`` describes it, and the revision of its event."""
+    """One run of the command: the fields of a ``raftfs.models.Change``, and the revision of its event."""
 
     revision: int
     change: str
@@ -33,11 +33,10 @@ class Job(msgspec.Struct, frozen=True):
 
     @property
     def paths(self) -> tuple[str, ...]:
-        """The paths that the change affects."""
         return (self.path, self.source) if self.change == "renamed" and self.source else (self.path,)
 
     def supersedes(self, failed: Job) -> bool:
-        """Return True if a retry of an earlier job at the same place, after this one, could undo or repeat it."""
+        """Return True if retrying the earlier job ``failed`` after this job could undo or repeat this job's work."""
         vacated = {"removed": failed.path, "renamed": failed.source}.get(failed.change)
         if vacated and paths.is_inside(self.path, vacated):
             return True
@@ -48,7 +47,7 @@ class Job(msgspec.Struct, frozen=True):
 
 @dataclass(eq=False)
 class Failure:
-    """A job in the queue. ``due_s`` is a monotonic time."""
+    """A job in the retry queue. ``due_s`` is on the monotonic clock."""
 
     job: Job
     file: Path
@@ -57,18 +56,18 @@ class Failure:
 
 
 class RetryQueue:
-    """The failed jobs, each in a file of ``folder``. Those of an earlier run are due at once."""
+    """The failed jobs, stored one per file in ``directory``. Jobs from an earlier run are due immediately."""
 
     def __init__(self, folder: Path) -> None:
         self._folder, self._last = folder, 0
         self._failures: dict[Failure, None] = {}  # in the order of their changes
-        self._at: dict[str, list[Failure]] = {}  # by path
+        self._at: dict[str, list[Failure]] = {}
 
     def __len__(self) -> int:
         return len(self._failures)
 
     def load(self) -> None:
-        """Read the jobs of earlier runs. Raises ConfigError if a file is damaged."""
+        """Load the jobs of earlier runs. Raises ConfigError if a file is corrupt."""
         for file in self._files():
             try:
                 self._insert(Failure(msgspec.json.decode(file.read_bytes(), type=Job), file))
@@ -79,7 +78,6 @@ class RetryQueue:
             self._last = int(file.stem)
 
     def discard(self) -> None:
-        """Delete the jobs of earlier runs."""
         if files := self._files():
             output.say(f"discarding {plural(len(files), 'pending retry', 'pending retries')} from earlier runs")
             for file in files:
@@ -116,12 +114,12 @@ class RetryQueue:
                 del self._at[path]
 
     def due(self) -> list[Failure]:
-        """Return the jobs whose backoff is over, the oldest first."""
+        """Return the jobs whose backoff has elapsed, oldest first."""
         now_s = time.monotonic()
         return [failure for failure in self._failures if failure.due_s <= now_s]
 
     def overlapping(self, job: Job) -> list[Failure]:
-        """Return the jobs at, above or below the paths of another job, the oldest first."""
+        """Return the failed jobs at, above or below the paths of ``job``, oldest first."""
         found = {failure for path in job.paths for near in self._near(path, job) for failure in self._at.get(near, ())}
         return sorted(found, key=lambda failure: failure.file)
 

@@ -1,4 +1,4 @@
-"""TAB, pressed in real shells: the word that it completes is one that only the store knows."""
+"""Tab completion in real shells, with paths that exist only in the store."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ SHELLS = {
 
 
 class Terminal:
-    """A program at a terminal, with a user who types."""
+    """A pseudo-terminal for typing into a program and reading its output."""
 
     def __init__(self, terminal: int) -> None:
         self._terminal, self.shown = terminal, ""
 
     def wait(self, pattern: str) -> None:
-        """Until this has been shown since the last wait."""
+        """Wait until ``pattern`` appears in the output that follows the previous match."""
         ends_s = time.monotonic() + WAIT_S_MAX
         while (found := re.search(pattern, self.shown)) is None:
             ready = select.select([self._terminal], [], [], max(0.0, ends_s - time.monotonic()))[0]
@@ -50,13 +50,13 @@ class Terminal:
 
 @contextmanager
 def running(command: list[str], home: Path) -> Iterator[Terminal]:
-    """The program, at whose prompt one can type."""
+    """Start a program in a pseudo-terminal, and wait for its prompt."""
     environment = os.environ | {
         "HOME": str(home), "TERM": "xterm", "PS1": PROMPT, "COLUMNS": "200",
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
     }  # fmt: skip
     ours, theirs = pty.openpty()
-    command = ["setsid", "--ctty", *command]  # it has to be this terminal that the shell controls its jobs with
+    command = ["setsid", "--ctty", *command]  # the shell needs a controlling terminal for job control
     with subprocess.Popen(command, env=environment, cwd=home, stdin=theirs, stdout=theirs, stderr=theirs) as child:
         os.close(theirs)
         try:
@@ -72,7 +72,7 @@ def running(command: list[str], home: Path) -> Iterator[Terminal]:
 
 @pytest.fixture
 def only(raftfs: Raftfs, home: Path) -> str:
-    """A directory with one file of five bytes in a directory, the only thing there."""
+    """A store directory whose only content is a subdirectory with one five-byte file."""
     top = f"/{home.name}"
     (home / "five").write_text("12345")
     assert raftfs("put", "five", f"{top}/deep/well-known.txt").code == 0
@@ -83,13 +83,13 @@ def only(raftfs: Raftfs, home: Path) -> str:
 def test_a_shell_completes_commands_options_and_paths_of_the_store(name: str, only: str, home: Path) -> None:
     if shutil.which(name) is None:
         not_shown(f"completion in {name}, which is not installed")
-    (home / ".bashrc").write_text(f"PS1='{PROMPT}'\n")  # Debian's own file for all users sets another one
+    (home / ".bashrc").write_text(f"PS1='{PROMPT}'\n")  # overrides the prompt from Debian's system-wide bashrc
     with running(SHELLS[name], home) as shell:
         shell.type("raftfs --install-completion\r")
         shell.wait("completion installed in")
     with running(SHELLS[name], home) as shell:
         if name == "zsh":
-            shell.type("raftfs \t\x15")  # its first TAB only loads the completion; then the line is cleared
+            shell.type("raftfs \t\x15")  # the first TAB only loads the completion; then clear the line
         shell.type(f"raftfs sta\t --consis\t stale {only}/de\twe\t\r")
         shell.wait(r"size\W+5\b")
         shell.type(f"raftfs stat raftfs:{only}/de\twe\t\r")
@@ -100,7 +100,7 @@ def test_the_shell_of_raftfs_completes_too_and_remembers(only: str, home: Path) 
     with running([*raftfs_command(), "shell"], home) as shell:
         shell.type(f"sta\t{only}/de\twe\t\r")
         shell.wait(r"size\W+5\b")
-        shell.type(f"put fi\t{only}/\r")  # a file of this machine
+        shell.type(f"put fi\t{only}/\r")  # a local file
         shell.type(f"ls {only}\r")
         shell.wait(r"deep/\s+five")
     with running([*raftfs_command(), "shell"], home) as shell:

@@ -1,4 +1,4 @@
-"""A path or pattern that was built from an empty variable does not cover more than it says."""
+"""A path or pattern built from an empty shell variable must not match more than it says."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every command that reads a revision takes a time, too."""
+"""Every command that accepts a revision also accepts a time or a snapshot name."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.cli.conftest import Raftfs
 
 @pytest.fixture
 def then(raftfs: Raftfs, home: Path) -> str:
-    """A time, after which a file was changed, another one removed and a third one made."""
+    """A timestamp after which one file was modified, one was deleted and one was created."""
     (home / "old").write_text("old")
     (home / "new").write_text("newer")
     for name in ("changed", "gone"):

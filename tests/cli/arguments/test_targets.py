@@ -1,4 +1,4 @@
-"""Where things go: the rules of cp."""
+"""Target resolution for ``put``, ``get``, ``mv`` and ``cp``, which follows the rules of cp."""
 
 from __future__ import annotations
 

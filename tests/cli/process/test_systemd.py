@@ -1,4 +1,4 @@
-"""What systemd hears from a server: real sockets of its kind, and real servers at the other end."""
+"""systemd notifications, sent by real servers to real datagram sockets."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from raftfs_cli.process.systemd import ServiceManager
 from tests.support.ports import free_address
 
 WAIT_S_MAX = 60.0
-SILENCE_S = 1.0  # ten times as long as a server that lives would be silent in these tests
+SILENCE_S = 1.0  # ten times the ping interval of a healthy server in these tests
 
 
 class Manager:
-    """The end of the socket at which systemd sits."""
+    """The receiving end of the notification socket."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -33,12 +33,12 @@ class Manager:
         self._socket.bind("\0" + name[1:] if name.startswith("@") else name)
 
     def next(self, timeout_s: float = WAIT_S_MAX) -> list[str]:
-        """The lines of the next datagram. Raises TimeoutError."""
+        """Return the lines of the next datagram. Raises TimeoutError."""
         self._socket.settimeout(timeout_s)
         return self._socket.recv(65536).decode().splitlines()
 
     def until(self, good: Callable[[str], bool], timeout_s: float = WAIT_S_MAX) -> str:
-        """The first line that is good. Raises TimeoutError if nothing at all comes for so long."""
+        """Return the first matching line. Raises TimeoutError if no datagram arrives for ``timeout_s``."""
         while True:
             for line in self.next(timeout_s):
                 if good(line):
@@ -81,7 +81,7 @@ def test_a_node_says_that_it_serves_that_it_leads_that_it_lives_and_that_it_stop
         assert manager.next() == ["READY=1"]  # before anything else
         with urllib.request.urlopen(f"{url}/livez", timeout=WAIT_S_MAX) as answer:
             assert answer.status == 200
-        # A status is told once, perhaps beside the first sign of life; those go on.
+        # A status is sent only once, possibly with the first watchdog ping. The pings continue.
         assert "n1 of c" in manager.until(lambda line: line.startswith("STATUS=") and "leader, term" in line)
         manager.until(lambda line: line == "WATCHDOG=1")
     finally:
@@ -237,6 +237,6 @@ def test_a_socket_that_is_none_is_an_error(name: str) -> None:
 
 def test_a_manager_that_does_not_read_delays_nobody(manager: Manager) -> None:
     told = ServiceManager({"NOTIFY_SOCKET": manager.name})
-    for _ in range(10_000):  # far more than its queue holds
+    for _ in range(10_000):  # far more than the socket's queue holds
         told.ready()
     told.close()

@@ -1,4 +1,4 @@
-"""A signal that asks a command to end leaves nothing half made, and its parent sees the signal."""
+"""A command that receives a termination signal cleans up partial files, and its parent sees the signal."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.scripted_server import ScriptedServer, silence
 
 
 async def half_a_file(request: web.BaseRequest) -> web.StreamResponse:
-    """The answer to HEAD is whole, that to GET stops in the middle and stays open, also when the rest is asked for."""
+    """Respond to HEAD normally, but stall halfway through a GET, and also on a range request for the rest."""
     headers = {"ETag": '"r5"', "Raftfs-Revision": "9", "Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "2"}
     rest = "Range" in request.headers
     headers |= {"Content-Length": "500", "Content-Range": "bytes 500-999/1000"} if rest else {"Content-Length": "1000"}
@@ -35,7 +35,7 @@ async def test_a_download_that_is_ended_leaves_no_part(tmp_path: Path, number: s
     async with ScriptedServer([half_a_file]) as server:
         words = [*raftfs_command(), "get", "--quiet", "--endpoint", server.url, "/f", f"{tmp_path}/f"]
         running = await asyncio.create_subprocess_exec(*words, env=raftfs_environment(), stderr=subprocess.DEVNULL)
-        while not list(tmp_path.iterdir()):  # noqa: ASYNC110 - another process makes it
+        while not list(tmp_path.iterdir()):  # noqa: ASYNC110  # another process creates it
             await asyncio.sleep(0.01)
         running.send_signal(number)
         code = await running.wait()
@@ -44,7 +44,7 @@ async def test_a_download_that_is_ended_leaves_no_part(tmp_path: Path, number: s
 
 
 async def takes_all(request: web.BaseRequest) -> web.StreamResponse:
-    """Nothing is there, and the body of a PUT may be of any length."""
+    """Read a PUT body of any length without responding, and respond to other requests with 404."""
     if request.method == "PUT":
         return await silence(request)
     return web.Response(status=404, headers={"Raftfs-Error": "not_found"})
@@ -52,7 +52,7 @@ async def takes_all(request: web.BaseRequest) -> web.StreamResponse:
 
 @pytest.mark.parametrize("source", ["-", "/dev/stdin", "pipe"])
 async def test_while_nothing_more_comes_to_be_sent(tmp_path: Path, source: str) -> None:
-    """It ends by the signal itself: a thread that still waited would have to be cut off, with another exit code."""
+    """The process must die by the signal: a thread still blocked on input would force an exit with another code."""
     os.mkfifo(tmp_path / "pipe")
     pipe = os.open(tmp_path / "pipe", os.O_RDWR)
     async with ScriptedServer([takes_all]) as server:
@@ -101,7 +101,7 @@ def test_what_is_done_without_a_server_cleans_up_too() -> None:
 
 
 def test_a_signal_that_is_ignored_stays_so() -> None:
-    """As after nohup."""
+    """nohup ignores SIGHUP in this way."""
     with started("signal.signal(signal.SIGHUP, signal.SIG_IGN)") as program:
         os.kill(program.pid, signal.SIGHUP)
         program.terminate()

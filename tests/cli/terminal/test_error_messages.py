@@ -1,4 +1,4 @@
-"""What a person reads after a mistake, and whether it says what to do next."""
+"""Error messages for common user errors, and the hints that say what to do next."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Names are shown as they are, unless they would steer the terminal or break a line."""
+"""Names are printed unchanged, except for characters that would control the terminal or break a line."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A list of any length as one JSON document, which is printed as it comes."""
+"""A listing of any length is streamed as one JSON document."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``raftfs bench`` against a real cluster: what it counts was done, and nothing of it is left."""
+"""``raftfs bench`` against a real cluster."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_nobody_answers(raftfs: Raftfs) -> None:
 
 
 def test_no_two_chunks_of_what_it_sends_are_equal() -> None:
-    """Equal ones would be sent and kept only once, and the cluster look faster than it is."""
+    """Duplicate chunks would be deduplicated, which would inflate the measured throughput."""
     block = bytes(1000)
     sent = _unique_content("1-0 1", block, 2500) + _unique_content("1-0 2", block, 2500)[:2000]
     chunks = [sent[at : at + 1000] for at in (0, 1000, 2500, 3500)]

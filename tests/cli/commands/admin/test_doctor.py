@@ -1,4 +1,4 @@
-"""``raftfs doctor`` against real clusters with something really wrong, and its judgement on answers that none gives."""
+"""``raftfs doctor`` against real clusters with injected faults, and its checks on synthetic status responses."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.support.http_requests import status_of
 
 
 def doctor(cluster: LocalCluster, *options: str) -> tuple[int, dict[str, Any]]:
-    """Its exit code and its JSON, asked through the frontend."""
+    """Run ``raftfs doctor`` through the frontend, and return its exit code and JSON report."""
     ca = [] if cluster.ca is None else ["--ca", str(cluster.ca)]
     done = subprocess.run(
         [*raftfs_command(), "-e", cluster.url, *ca, "doctor", "--json", *options],
@@ -39,11 +39,11 @@ def doctor(cluster: LocalCluster, *options: str) -> tuple[int, dict[str, Any]]:
 
 
 OF_THE_MACHINE = ("disk", "fsync")
-"""What the doctor may rightly find on any machine that runs this: a disk that is nearly full, or busy."""
+"""Findings that can be correct on any test machine, whose disk may be nearly full or busy."""
 
 
 def nothing_wrong(cluster: LocalCluster) -> dict[str, Any]:
-    """The doctor's answer as soon as it finds nothing that has to do with the cluster."""
+    """Return the first report that has only host-dependent findings, or none."""
     seen: list[dict[str, Any]] = []
 
     def good() -> dict[str, Any] | None:
@@ -68,7 +68,7 @@ def follower(cluster: LocalCluster) -> str:
 
 
 def wait_for(cluster: LocalCluster, about: str, where: list[str]) -> dict[str, Any]:
-    """The doctor's answer as soon as its findings about one thing are at these places: a busy machine may be late."""
+    """Return the first report whose findings on ``about`` are exactly at ``where``. A busy machine may be slow."""
 
     def good() -> dict[str, Any] | None:
         code, answer = doctor(cluster)
@@ -95,7 +95,7 @@ def test_nothing_is_wrong_until_nodes_freeze_and_die() -> None:
         cluster.kill(frozen, SIGCONT)
         nothing_wrong(cluster)
 
-        # The leader last: before, the two that are left could elect the third, which would lead for a moment more.
+        # Kill the leader last. Otherwise the other two could elect the survivor, which would briefly remain leader.
         leader = cluster.leader()
         left, other = (node for node in cluster.nodes if node != leader)
         dead = [other, leader]
@@ -132,7 +132,7 @@ def test_nothing_is_wrong_while_files_are_written() -> None:
 
 
 def write_files(cluster: LocalCluster, stop: threading.Event) -> int:
-    """Write files with a chunk of their own each until ``stop``. Returns how many."""
+    """Write files with one unique chunk each until ``stop`` is set, and return their number."""
     count = 0
     with cluster.client() as client:
         while not stop.is_set():
@@ -164,7 +164,7 @@ def test_members_that_speak_tls_are_asked_too_and_a_configuration_is_looked_at(t
 
 
 def own_clock(offset: Path) -> list[str]:
-    """What to write before a command so that its clock is off by what the file says."""
+    """Return a command prefix that shifts the command's clock by the offset in the file."""
     try:
         words = ["unshare", "--mount", *clock.before(faketime(), offset)]
     except CannotRun as error:
@@ -188,7 +188,7 @@ def test_a_clock_that_is_wrong_is_found(tmp_path: Path) -> None:
         [finding] = found(wait_for(cluster, "clock", [late]), "clock")
         assert "behind" in finding["what"]
 
-        offset.write_text("+5184000")  # 60 days, and now it is to lead
+        offset.write_text("+5184000")  # 60 days ahead; this node is then made the leader
         with cluster.client() as client:
             assert client.cluster_status().time_ahead_ms == 0
             client.cluster_transfer(late)
@@ -198,7 +198,7 @@ def test_a_clock_that_is_wrong_is_found(tmp_path: Path) -> None:
             assert all(abs(found_ms / 1000 - time.time()) < 3600 for found_ms in dated)
 
 
-# --- the judgement on answers that a healthy cluster does not give ---------------------------------------------------
+# --- checks on synthetic status responses ---
 
 
 def status(me: str, **changes: Any) -> ClusterStatus:
@@ -229,7 +229,7 @@ SOON_MS = int(time.time() * 1000) + 86_400_000
 
 
 def judge(n1: dict[str, Any] | None = None, n2: dict[str, Any] | None = None) -> list[Finding]:
-    """Findings about three members that answer, the first two with changes."""
+    """Return the findings for three responding members, with changes to the status of the first two."""
     views = [
         View(name, f"http://{name}", status(name, **changes or {}), "", 999_990.0, 1_000_010.0)
         for name, changes in (("n1", n1), ("n2", n2), ("n3", {}))
@@ -288,11 +288,11 @@ def test_each_thing_that_is_wrong_is_found(
 @pytest.mark.parametrize(
     ("complete", "applied", "goal", "lacks"),
     [
-        (7, 9, 7, False),  # all that was there at the first look
+        (7, 9, 7, False),  # has all chunks that existed at the first check
         (6, 9, 7, True),
-        (9, 9, 7, True),  # it has looked at all there is, and somebody who has them is missing
-        (7, 9, None, True),  # the first look
-        (None, 9, 7, True),  # of an older release
+        (9, 9, 7, True),  # has checked the whole log, so a replica owner must be unavailable
+        (7, 9, None, True),  # the first check
+        (None, 9, 7, True),  # a member on an older release
     ],
 )
 def test_chunks_that_came_later_are_not_waited_for(complete: int | None, applied: int, goal: int, lacks: bool) -> None:

@@ -1,4 +1,4 @@
-"""The file commands against real servers. Each test works in a directory of its own, named after it."""
+"""The file commands against real servers. Each test uses its own directory, named after the test."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.cli.conftest import Done, Raftfs
 
 @pytest.fixture
 def top(request: pytest.FixtureRequest) -> str:
-    """A directory of the store for this test alone; nothing is there yet."""
+    """The path of a store directory for this test, which does not exist yet."""
     return f"/{request.node.name}"
 
 
@@ -344,7 +344,7 @@ def test_a_reader_that_leaves_ends_the_command_quietly(home: Path, top: str) -> 
 
 
 def test_progress_shows_on_a_terminal_and_only_there(home: Path, top: str) -> None:
-    """Standard error is a terminal, standard output is not: the bar goes to the one, the line to the other."""
+    """The bar goes to standard error, which is a terminal, and the result line to standard output, a pipe."""
     (home / "a.bin").write_bytes(os.urandom(8_000_000))
     ours, theirs = pty.openpty()
     with subprocess.Popen(
@@ -367,7 +367,7 @@ def _read_terminal(fd: int) -> str:
     while True:
         try:
             block = os.read(fd, 65536)
-        except OSError:  # how a terminal says that nobody is at its other end
+        except OSError:  # the other end of the terminal was closed
             block = b""
         if not block:
             os.close(fd)
@@ -445,7 +445,7 @@ def test_the_package_alone_loads_no_client(home: Path) -> None:
 
 
 def test_a_client_command_does_not_load_the_server(home: Path) -> None:
-    """Start-up stays quick: no engine, no state machine, no HTTP server of ours."""
+    """For a fast start, the Raft engine, the state machine and the HTTP server must not be imported."""
     code = (
         "import sys; from raftfs_cli.main import run; run(['stat', '/']);"
         "print(sorted(m for m in sys.modules if m.startswith(('raftfs.', 'pysyncobj', 'rich'))), file=sys.stderr)"

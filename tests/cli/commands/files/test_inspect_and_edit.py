@@ -1,4 +1,4 @@
-"""Finding, measuring, comparing and changing files, and how a path of the store is told from one of this machine."""
+"""``find``, ``du``, ``diff`` and ``edit``, glob patterns, and the ``raftfs:`` prefix of store paths."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.cli.conftest import Done, Raftfs
 
 @pytest.fixture
 def top(raftfs: Raftfs, home: Path) -> str:
-    """A directory with names that sort badly, some text and some size."""
+    """A store directory with files of different sizes, whose names are tricky to sort and to match."""
     made = home / "made"
     for name, size in (
         ("a/x.txt", 3),
@@ -134,7 +134,7 @@ def test_edit(raftfs: Raftfs, home: Path, top: str, monkeypatch: pytest.MonkeyPa
     monkeypatch.setenv("EDITOR", str(editor))
     monkeypatch.setenv("XDG_STATE_HOME", str(home / "state"))
     monkeypatch.delenv("VISUAL", raising=False)
-    raftfs("meta", f"{top}/a.txt", "owner=ada", "s3:sums=1 9dd4e461268c8034f5c8564e155c67a6")  # of "x", for S3 clients
+    raftfs("meta", f"{top}/a.txt", "owner=ada", "s3:sums=1 9dd4e461268c8034f5c8564e155c67a6")  # the S3 checksum of "x"
     assert raftfs("edit", f"{top}/a.txt") == Done(0, f"saved {top}/a.txt\n", "")
     assert raftfs("cat", f"{top}/a.txt").out == "xtyped\n"
     assert raftfs("meta", f"{top}/a.txt").out == "owner=ada\n"

@@ -1,4 +1,4 @@
-"""``raftfs lease`` around real commands."""
+"""``raftfs lease`` with real child processes."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ echo $$
 echo ready
 while :; do sleep 0.1; done
 """
-"""A job in a session of its own, one whose parent has ended, and the shell itself."""
+"""Prints the pids of a job in its own session, an orphaned job, and the shell itself."""
 
 
 def start(command: list[str]) -> subprocess.Popen[str]:
@@ -65,7 +65,7 @@ def until_ready(out: IO[str] | None) -> list[str]:
 
 
 def test_a_lost_lease_ends_the_command_and_all_that_it_has_started(home: Path, cluster: LocalCluster) -> None:
-    """Also those that do not end when they are asked."""
+    """This includes processes that survive SIGTERM."""
     script = FAMILY.format(trap="trap 'echo asked' TERM")
     with start([*raftfs_command(), "lease", "run", "lost", "--", "sh", "-c", script]) as running:
         family = [Process.find(int(line)) for line in until_ready(running.stdout)]

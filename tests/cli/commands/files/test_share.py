@@ -1,4 +1,4 @@
-"""``raftfs share``, as people and scripts use it."""
+"""``raftfs share``: creating, listing and revoking shares."""
 
 from __future__ import annotations
 

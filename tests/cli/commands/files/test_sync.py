@@ -1,4 +1,4 @@
-"""``raftfs sync`` and ``diff`` of directories: here, in a store, and between two stores."""
+"""``raftfs sync`` and ``diff`` between a local directory and a store, and between two stores."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``raftfs node check`` and ``raftfs frontend check``: what they let through and refuse, with which exit code."""
+"""``raftfs node check`` and ``raftfs frontend check``: accepted and rejected configurations, and exit codes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def check(capfd: pytest.CaptureFixture[str]) -> Check:
 
 
 def node(folder: Path, **changes: object) -> Path:
-    """A configuration of n1 whose data lie in ``folder``/data."""
+    """Write a configuration for n1, whose data directory is ``directory``/data."""
     members = [{"id": f"n{i}", "peer": f"127.0.0.1:741{i}", "url": f"http://127.0.0.1:740{i}"} for i in (1, 2, 3)]
     values = {"id": "n1", "cluster_id": "c", "data_dir": str(folder / "data"), "members": members, **changes}
     path = folder / "node.toml"
@@ -44,7 +44,7 @@ def node(folder: Path, **changes: object) -> Path:
 
 
 def with_data(folder: Path) -> Path:
-    """The same, with the data directory of a node that was started once."""
+    """Create the data directory of a node that has been started once."""
     data = folder / "data"
     data.mkdir()
     write_identity(data, Identity(str(uuid.uuid4()), "n1", "c"))
@@ -89,7 +89,7 @@ def test_a_wrong_configuration_is_refused(check: Check, tmp_path: Path, changes:
 def test_what_is_accepted_and_hardly_meant_is_refused(
     check: Check, tmp_path: Path, old: str, new: str, word: str
 ) -> None:
-    """A node that has served with it starts as before."""
+    """The configuration still loads, so a node that already uses it keeps starting."""
     config = node(tmp_path, data_dir="/data")
     config.write_text(config.read_text().replace(f'"{old}"', f'"{new}"'))
     assert NodeConfig.load(config).id == "n1"
@@ -156,7 +156,7 @@ def test_certificates_are_loaded_when_asked_for(check: Check, tmp_path: Path) ->
     assert "peer_tls" in refused.err
     certificate.private_key_pem.write_to_path(tmp_path / "key")
     assert check("node", "check", "--files", "--config", config).code == 0
-    authority.issue_cert("n1").private_key_pem.write_to_path(tmp_path / "key")  # of another certificate
+    authority.issue_cert("n1").private_key_pem.write_to_path(tmp_path / "key")  # the key of another certificate
     assert check("node", "check", "--files", "--config", config).code == exit_codes.USAGE
 
 
@@ -209,7 +209,7 @@ def test_a_frontend_is_checked_too(check: Check, tmp_path: Path) -> None:
 
 def test_codes_that_are_not_to_be_restarted_on_differ() -> None:
     assert len(set(exit_codes.NOT_TO_RESTART)) == 4
-    assert exit_codes.FAILURE not in exit_codes.NOT_TO_RESTART  # whatever may pass is tried again
+    assert exit_codes.FAILURE not in exit_codes.NOT_TO_RESTART  # a failure that may be transient is retried
 
 
 def test_the_documented_unit_names_all_of_them() -> None:

@@ -1,4 +1,4 @@
-"""``raftfs dev`` as scripts and people use it: in the foreground, detached, and from another process."""
+"""``raftfs dev`` in the foreground, detached, and controlled from another process."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.cluster
 
 @pytest.fixture
 def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An empty current directory and no cluster in the environment."""
+    """An empty working directory, with no endpoints in the environment."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("RAFTFS_ENDPOINTS", raising=False)
     return tmp_path
@@ -76,9 +76,9 @@ def test_the_foreground_cluster_ends_with_a_signal(alone: Path, number: signal.S
                 break
         assert any(line.startswith(f"  export RAFTFS_ENDPOINTS=http://127.0.0.1:{port}") for line in shown)
         cluster = LocalCluster.open(".raftfs-dev")
-        _raftfs("dev", "up", code=exit_codes.CONFLICT)  # somebody else's foreground is not taken over
+        _raftfs("dev", "up", code=exit_codes.CONFLICT)  # a running foreground cluster is not taken over
         cluster.kill("n1")
-        cluster.start("n1")  # a server that another process started ends with the others
+        cluster.start("n1")  # a server started by another process is stopped with the rest
         child.send_signal(number)
         out, err = child.communicate(timeout=60)
     assert (child.returncode, out) == (exit_codes.OK, "")

@@ -1,4 +1,4 @@
-"""``raftfs watch``: changes as lines, and commands for each change."""
+"""``raftfs watch``: printing changes, running commands and posting to webhooks."""
 
 from __future__ import annotations
 
@@ -151,7 +151,7 @@ def test_a_position_of_an_older_release_is_used_and_a_damaged_one_reported(raftf
 
 
 def test_a_command_that_was_cut_off_runs_again_and_the_others_do_not(home: Path) -> None:
-    """Two changes of one transaction: the process ends while the command for the second one runs."""
+    """One transaction has two changes, and the watch is terminated during the command for the second."""
     command = 'echo "$RAFTFS_PATH" >> notes; [ ! -e "$(basename $RAFTFS_PATH)" ] || sleep 60'
     words = [*raftfs_command(), "watch", "/cut", "--exec", command]
     environment = raftfs_environment() | {"RAFTFS_ENDPOINTS": os.environ["RAFTFS_ENDPOINTS"]}
@@ -184,7 +184,7 @@ def test_a_command_that_was_cut_off_runs_again_and_the_others_do_not(home: Path)
 
 @contextmanager
 def receiver(statuses: list[int]) -> Iterator[tuple[str, list[tuple[Message, bytes]]]]:
-    """Its URL, and all requests. It answers with these statuses, and then with 204."""
+    """Yield a webhook's URL and the requests it receives. It responds with ``statuses``, and then with 204."""
     got = []
 
     class Handler(BaseHTTPRequestHandler):
