@@ -1,13 +1,11 @@
-"""The replicated state machine: applies the commands of the log to a SQLite database.
+"""The replicated state machine: applies the commands of the Raft log to a SQLite database.
 
-``StateMachine.apply`` gets the entries of the log in order, and applies each in a single SQLite transaction: all
-changes, the results under their idempotency keys, the applied index and a rolling hash of commands and results.
-``Reader`` reads the same database from other threads: the tree as it is or as it was at any kept revision, lists page
-by page, uploads, and which chunks are still needed.
+``StateMachine.apply`` applies each entry in one SQLite transaction: its changes, its results by idempotency key, the
+applied index and a rolling state hash. ``Reader`` queries the database from other threads. Start reading at
+``commands``, then ``machine``.
 
-Every node must compute the same state from the same entries. So the code here must not use a clock, random numbers, the
-network or the environment: times and ids come from the commands and the state. A client's mistake is a result, not an
-exception. An exception means a full or damaged disk, or a bug, and then nothing of the entry is applied.
+This code must be deterministic: it never uses a clock, random numbers, the network or the environment. A client error
+is a result. An exception means a full or corrupt disk or a bug, and rolls back the whole entry.
 """
 
 from raftfs.server.state.commands import (

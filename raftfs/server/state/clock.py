@@ -1,9 +1,8 @@
-"""The command ``SetClock``, which sets the state's time back after wrong clocks had moved it into the future.
+"""The ``SetClock`` command, which rewinds the state's time after wrong clocks have moved it into the future.
 
-The state's time is the latest time of any command so far, so without this command it never goes back. The new time is
-that of the members' clocks. Everything with a later date gets the new time as its date: removed files, old versions,
-results under idempotency keys, events. So they are kept for their full time from now on. Likewise, snapshots, tokens,
-shares and uploads get their full lifetime from now on; leases keep the time that they had left.
+The state's time is the latest timestamp of any command, so nothing else can decrease it. Later timestamps of deleted
+files, old versions, stored results and events are clamped to the new time, which restarts their retention period.
+Snapshots, tokens, shares and uploads likewise get their full lifetime from now on; leases keep their remaining time.
 """
 
 from __future__ import annotations
@@ -17,9 +16,9 @@ from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import Meta
 
 CLOCKS_SINCE: Final = COMMANDS_SINCE[SetClock]
-"""The first data format with ``SetClock``, and with leaps of the members' clocks in envelopes."""
+"""The first data format with ``SetClock`` and with clock steps in envelopes."""
 
-_DATED: Final = {  # table → its columns with dates
+_DATED: Final = {  # by table
     "version": ("created_ms", "modified_ms"),
     "version_past": ("created_ms", "modified_ms", "ended_ms"),
     "dirent_past": ("ended_ms",),
@@ -28,19 +27,18 @@ _DATED: Final = {  # table → its columns with dates
     "event": ("time_ms",),
     "lag": ("time_ms",),
 }
-_LASTING: Final = ("snapshot", "token", "share")  # tables whose rows have a date, and an end at a fixed time after it
+_LASTING: Final = ("snapshot", "token", "share")  # their rows expire a fixed time after their creation
 
 
 class Dates(NamedTuple):
-    """Dates of changes and removals of files around a time, in ms: the last one up to it, and the first one after it.
-    0: there is none."""
+    """The times in ms of the last file change or deletion up to a given time, and of the first after it; 0 if none."""
 
     last: int
     next: int
 
 
 def dates_around(db: sqlite3.Connection, time_ms: int) -> Dates:
-    """Find the dates around ``time_ms``. Reads the dates of all files."""
+    """Return the times of the file changes just before and after ``time_ms``. Scans all files."""
     found = db.execute(
         "SELECT max(CASE WHEN date <= :at THEN date END), min(CASE WHEN date > :at THEN date END) FROM"
         " (SELECT modified_ms AS date FROM version UNION ALL SELECT ended_ms FROM dirent_past)",
@@ -50,7 +48,7 @@ def dates_around(db: sqlite3.Connection, time_ms: int) -> Dates:
 
 
 class Clock:
-    """Carries out ``SetClock``, which does not change the tree's revision."""
+    """Handles the ``SetClock`` command, which does not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db, self._meta = db, meta
@@ -76,9 +74,8 @@ class Clock:
         return Result(Code.OK, self._meta.revision)
 
     def _set_leases(self, times: dict[str, int]) -> None:
-        """Delete expired leases, so that they stay expired. The others keep the time that they had left, unless they
-        may have been acquired before the clocks went wrong: their end is then right or too late, but never too
-        early."""
+        """Delete expired leases, so that they stay expired, and let the others keep their remaining time. A lease that
+        may predate the clock error keeps its expiry, which is correct or late, but never early."""
         self._db.execute("DELETE FROM lease WHERE expires_at_ms <= :was", times)
         self._db.execute(
             "UPDATE lease SET expires_at_ms = expires_at_ms - :was + :now, acquired_ms = min(acquired_ms, :now)"

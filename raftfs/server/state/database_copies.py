@@ -1,4 +1,4 @@
-"""Copies of a state database: they are made while the writer goes on, and checked before they replace a database."""
+"""Creates online copies of a state database, and verifies a copy before it replaces a database."""
 
 from __future__ import annotations
 
@@ -22,15 +22,14 @@ from raftfs.server.state.storage.schema import (
 
 
 def copy_database(source: Path, target: Path) -> bool:
-    """Copy the database as of now into the new file ``target`` (blocking; the writer and readers go on meanwhile). The
-    copy needs no packs, as its rows have all bytes. Damaged contents are marked as missing in it, so that its recipient
-    fetches them separately. Returns False if there are any.
+    """Copy the database into the new file ``target`` without an fsync. Blocks only the calling thread.
 
-    The copy is not fsynced. Raises StorageFull, CorruptData.
+    The copy needs no packs, because its rows hold all bytes. Return False if some contents are corrupt: the copy marks
+    them as missing, and its recipient fetches them separately. Raises StorageFull, CorruptData.
     """
     with closing(open_reader(source)) as db, closing(open_reader(source)) as before:
         try:
-            # While this transaction is open, no pack is deleted to which the copy refers at first.
+            # This open transaction prevents the deletion of the packs that the copy initially references.
             before.execute("BEGIN")
             before.execute("SELECT 1 FROM meta").fetchone()
             db.execute("VACUUM INTO ?", (str(target),))
@@ -40,12 +39,12 @@ def copy_database(source: Path, target: Path) -> bool:
 
 
 def copied_bytes(source: Path) -> int:
-    """Return how many bytes a copy of the database may have."""
+    """Return an upper bound on the size of a copy of the database."""
     return source.stat().st_size + sum(path.stat().st_size for path in Packs(source).folder.glob("*.pack"))
 
 
 def estimate_copy(source: Path) -> int:
-    """Return about how many bytes a copy of the database will have, without its free pages and dead bytes."""
+    """Estimate the size of a copy of the database, which has no free pages or dead pack bytes."""
     with closing(open_reader(source)) as db:
         try:
             query = "SELECT page_count - freelist_count FROM pragma_page_count, pragma_freelist_count"
@@ -58,12 +57,12 @@ def estimate_copy(source: Path) -> int:
 
 
 def _fill_in(copy: Path, packs: Packs) -> bool:
-    """Replace the places of contents in a copied database by their bytes. Return False if some are damaged."""
+    """Replace the pack locations in a copied database with the bytes. Return False if some contents are corrupt."""
     is_complete = True
     with closing(sqlite3.connect(copy, isolation_level=None)) as db:
         if db.execute("PRAGMA user_version").fetchone()[0] < PACKS_SINCE:
             return True
-        for pragma in ("journal_mode = OFF", "synchronous = OFF"):  # what is left after an error is deleted
+        for pragma in ("journal_mode = OFF", "synchronous = OFF"):  # a failed copy is deleted anyway
             db.execute(f"PRAGMA {pragma}")
         db.execute("BEGIN")
         layout = db.execute("SELECT sql FROM sqlite_master WHERE name = 'content'").fetchone()[0]
@@ -87,8 +86,8 @@ def _fill_in(copy: Path, packs: Packs) -> bool:
 
 
 def check_copy(path: Path, check: str = "quick_check") -> Applied:
-    """Check a copy with SQLite's pragma ``check`` (blocking), and return up to which entry it has the log. Raises
-    CorruptData, DataTooNew or DataTooOld if it cannot be used."""
+    """Verify a copy with the SQLite pragma named by ``check`` (blocking), and return its applied position. Raises
+    CorruptData, DataTooNew or DataTooOld if the copy is unusable."""
     db = open_reader(path)
     try:
         found = find_damage(db, check)
@@ -106,12 +105,10 @@ def check_copy(path: Path, check: str = "quick_check") -> Applied:
 
 
 def check_state(path: Path) -> Applied | None:
-    """Check a whole database that is not in use (blocking) without changing its data, and return up to which entry it
-    has the log. The contents in its packs are not read.
+    """Verify a database that is not in use (blocking, read-only), except its packs, and return its applied position.
 
-    Returns None if the database is whole without its write-ahead log, and this has lost its end, or refers to bytes
-    that were lost: only the next start can repair that and tell. Raises CorruptData with file and offset, DataTooNew or
-    DataTooOld.
+    Return None if the database file is intact but its WAL is truncated or references lost pack bytes: only the next
+    start can repair that and find the position. Raises CorruptData (with file and offset), DataTooNew or DataTooOld.
     """
     sums = PageSums(path)
     if sums.path.exists() and not sums.is_empty():

@@ -1,7 +1,7 @@
-"""The differences between data formats: the commands and fields that each one added, and its changes of the tables.
+"""The differences between data formats: the commands, fields and schema migrations that each format added.
 
-The *active* format is part of the replicated state. All code that depends on a format must use that one, never the
-newest one that this release supports. Then nodes with different releases compute the same state from the same log.
+The *active* format is part of the replicated state. Format-dependent code must use it, never the newest format that
+this release supports, so that nodes with different releases compute the same state from the same log.
 """
 
 from __future__ import annotations
@@ -58,10 +58,10 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     ReplaceChunk: 5,
     Erase: 5,
 }
-"""Command → the format that added it; 1 for those that are not listed."""
+"""Maps each command to the format that added it. Unlisted commands date from format 1."""
 
 OWNERS_SINCE: Final = 5
-"""The first format that records which token created an object (see ``owners``), and checks the grants of tokens."""
+"""The first format that records which token created an object (see ``ownership``) and checks token grants."""
 
 FAILURES_SINCE: Final = 5
 """The first format in which a standby stores the paths that its replicators have skipped."""
@@ -78,45 +78,45 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     TokenRevoke: {"shares": OWNERS_SINCE},
     Forget: {"as_replicator": OWNERS_SINCE},
 }
-"""Command → its later fields → the format that added each."""
+"""For each command, maps the fields that were added later to the format that added them."""
 
 LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
     # The secrets with which S3 clients sign requests; a row is deleted with its token.
     2: ("CREATE TABLE s3_key (token INTEGER PRIMARY KEY, secret TEXT NOT NULL)",),
-    # Versions and removals that the history of a path must not list any more, see ``forgotten``.
+    # Versions and deletions that are hidden from the history of a path; see ``storage.forgotten``.
     3: (
         """CREATE TABLE forgotten (
             path TEXT NOT NULL, revision INTEGER NOT NULL, inode INTEGER NOT NULL, until INTEGER NOT NULL,
             back INTEGER NOT NULL, since INTEGER NOT NULL, PRIMARY KEY (path, revision, inode)) WITHOUT ROWID""",
         "CREATE INDEX forgotten_by_end ON forgotten (until)",
-        # Rows whose leases have expired do not count, see ``locks``.
+        # Rows of expired leases are ignored; see ``locking.locks``.
         """CREATE TABLE lock (
             path TEXT NOT NULL, start INTEGER NOT NULL, stop INTEGER NOT NULL, is_write INTEGER NOT NULL,
             token INTEGER NOT NULL, owner INTEGER NOT NULL, PRIMARY KEY (path, start, token, owner)) WITHOUT ROWID""",
         "CREATE INDEX forgotten_by_inode ON forgotten (inode, revision)",
     ),
     4: (
-        # The revision of the tree when a minute began in which it changed (see ``minutes``).
+        # The tree's revision at the start of each minute in which it changed; see ``storage.time_index``.
         "CREATE TABLE minute (start_ms INTEGER PRIMARY KEY, revision INTEGER NOT NULL)",
         "INSERT INTO minute SELECT time_ms - time_ms % 60000 AS start, min(since) FROM event GROUP BY start",
-        # What was removed with which revision, so that it can be listed from all directories (see ``removed``).
+        # The path deleted at each revision, for listing deletions across directories; see ``deleted_entries``.
         "CREATE TABLE removal (revision INTEGER PRIMARY KEY, path TEXT NOT NULL)",
-        # digest is NULL where everybody may read without a link. inode: the file, if the share holds only for its
-        # contents of ``revision``. Ids are never used again.
+        # digest is NULL for a public share. inode is set if the share is valid only for the file's contents at
+        # ``revision``. Ids are never reused.
         """CREATE TABLE share (
             id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE, path TEXT NOT NULL, digest BLOB UNIQUE,
             password BLOB, maker TEXT NOT NULL, created_ms INTEGER NOT NULL, expires_at_ms INTEGER, revision INTEGER,
             inode INTEGER)""",
         "CREATE UNIQUE INDEX share_for_all ON share (path) WHERE digest IS NULL",
-        # The packs of this node (see ``packs``), each with how many of its bytes belong to entries, up to where they
-        # were synced, the checksum of those after that, and about how many bytes rows refer to.
+        # This node's packs; see ``storage.packs``. size: the committed bytes. synced: the fsynced bytes. crc: the
+        # checksum of the bytes between the two. live: approximately the bytes that rows reference.
         """CREATE TABLE pack (
             number INTEGER PRIMARY KEY, size INTEGER NOT NULL, synced INTEGER NOT NULL, crc INTEGER NOT NULL,
             live INTEGER NOT NULL)""",
-        # Which members hold which chunks (see ``placement``); no row: all hold all. data is msgpack.
+        # The placement table as MessagePack; see ``chunks.placement``. Without a row, every member stores every chunk.
         """CREATE TABLE placement (
             id INTEGER PRIMARY KEY CHECK (id = 1), number INTEGER NOT NULL, data BLOB NOT NULL)""",
-        # Small overwrites of files (see ``patches``). The bytes of a patch are the content ``content``.
+        # Small overwrites of files; see ``storage.patches``. patch.content is the content with the patch's bytes.
         """CREATE TABLE series (
             id INTEGER PRIMARY KEY, base INTEGER NOT NULL, newest INTEGER, patches INTEGER NOT NULL,
             bytes INTEGER NOT NULL, chunks INTEGER NOT NULL)""",
@@ -126,9 +126,9 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
         """CREATE TABLE patched (
             content INTEGER PRIMARY KEY, series INTEGER NOT NULL, last INTEGER NOT NULL, size INTEGER NOT NULL)""",
         "CREATE INDEX patched_by_series ON patched (series)",
-        # Rows whose leases have expired do not count, see ``delegations``.
+        # Rows of expired leases are ignored; see ``locking.delegations``.
         "CREATE TABLE delegation (path TEXT PRIMARY KEY, token INTEGER NOT NULL, number INTEGER NOT NULL)",
-        # A second site, see ``following``. data is msgpack.
+        # The state of a standby cluster; see ``files.standby``. data is MessagePack.
         """CREATE TABLE marker (
             id INTEGER PRIMARY KEY CHECK (id = 1), version INTEGER NOT NULL, data BLOB NOT NULL,
             shown INTEGER NOT NULL)""",
@@ -138,15 +138,15 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
             time_ms INTEGER NOT NULL, PRIMARY KEY (source, target))""",
     ),
     5: (
-        # Which history each revision belongs to, see ``timelines``.
+        # The history to which each revision belongs; see ``storage.timelines``.
         "CREATE TABLE timeline (first_revision INTEGER PRIMARY KEY, term INTEGER NOT NULL, id BLOB NOT NULL)",
         "CREATE TABLE cluster_identity (id INTEGER PRIMARY KEY CHECK (id = 1), identity BLOB NOT NULL)",
         "ALTER TABLE lag ADD COLUMN is_diverged INTEGER NOT NULL DEFAULT 0",
         "ALTER TABLE lag ADD COLUMN failed_files INTEGER NOT NULL DEFAULT 0",
-        # The paths that the replicators of a standby have skipped, see ``following``.
+        # The paths that the replicators of a standby have skipped; see ``files.standby``.
         "CREATE TABLE failed_path (path TEXT PRIMARY KEY, reason TEXT NOT NULL, files INTEGER NOT NULL)",
-        # Forgotten versions that are still to be erased, and the log indexes of the last one and of the last seal; see
-        # ``erasure``. content_truncated: contents that have lost their end by that.
+        # Forgotten versions awaiting erasure, and the log indexes of the last request and the last seal; see
+        # ``erasure.batches``. content_truncated: the contents that erasure has truncated.
         """CREATE TABLE erasure_queue (
             id INTEGER PRIMARY KEY AUTOINCREMENT, log_index INTEGER NOT NULL, inode INTEGER NOT NULL,
             revision INTEGER NOT NULL, until INTEGER NOT NULL, content INTEGER NOT NULL, last_patch INTEGER NOT NULL,
@@ -155,11 +155,11 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
             id INTEGER PRIMARY KEY CHECK (id = 1), requested INTEGER NOT NULL, sealed INTEGER NOT NULL)""",
         "INSERT INTO erasure VALUES (1, 0, 0)",
         "CREATE TABLE content_truncated (content INTEGER PRIMARY KEY)",
-        # Which token created an object, and whose limits it counts towards, see ``owners``. 0: no token of the state.
+        # The token that created each object and the account that it counts against; see ``ownership``. 0: no token.
         """CREATE TABLE owner (
             kind TEXT NOT NULL, key BLOB NOT NULL, token INTEGER NOT NULL, account INTEGER NOT NULL,
             PRIMARY KEY (kind, key)) WITHOUT ROWID""",
-        # A token that is younger than a share only reuses the name of its maker.
+        # A token that is newer than a share merely reuses the name of the share's creator.
         """INSERT INTO owner SELECT 'share', share.id, token.id, token.id
             FROM share JOIN token ON token.name = share.maker AND token.created_ms <= share.created_ms""",
         """UPDATE share SET expires_at_ms = (
@@ -168,14 +168,12 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
             WHERE id IN (SELECT key FROM owner WHERE kind = 'share')""",
     ),
 }
-"""Format → the SQL statements that change the tables of the format before it into its own. Every node runs them in one
-transaction when the cluster switches to the format."""
+"""Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""
 
 
 def required_version(command: Command) -> int:
-    """Return the oldest format in which ``command`` has its meaning: the one that added the command, or the latest one
-    that added a field which does not have its default value. Older releases do not see such a field, and act as if it
-    had the default."""
+    """Return the oldest format that supports ``command`` and each of its fields that has a non-default value. An older
+    release would ignore such a field and act as if it had the default."""
     needed = COMMANDS_SINCE.get(type(command), 1)
     for name, default, version in _younger_fields(type(command)):
         if getattr(command, name) != default:
@@ -191,7 +189,7 @@ def required_version(command: Command) -> int:
 
 @cache
 def _younger_fields(kind: type[Command]) -> list[tuple[str, Any, int]]:
-    """Return (name, default, format that added it) of a command's later fields."""
+    """Return (name, default, first format) for each field that was added to a command later."""
     younger = FIELDS_SINCE.get(kind, {})
     return [
         (field.name, field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory(), since)

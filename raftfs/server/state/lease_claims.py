@@ -6,14 +6,14 @@ import msgspec
 
 
 class Claim(msgspec.Struct, frozen=True, array_like=True):
-    """A client's claim to hold the lease ``name``: ``token`` is the fencing token that it got with the lease."""
+    """A client's claim to hold the lease ``name``, with the fencing ``token`` that it received on acquiring it."""
 
     name: str
     token: int
 
 
 class Lease(msgspec.Struct, frozen=True, array_like=True):
-    """A lease that has a holder. ``token``: the fencing token, greater than those of all earlier holders."""
+    """A lease that is currently held. ``token``: the fencing token, greater than that of every earlier holder."""
 
     name: str
     token: int

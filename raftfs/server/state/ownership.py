@@ -1,12 +1,12 @@
 """Ownership: which token created each lease, share, token, quota and snapshot, and the rules that depend on it.
 
-- A token cannot end or change the locks of another token's lease unless it may write to the locked files, nor another
-  token's snapshot unless it administers the whole tree.
+- Changing or releasing the locks of another token's lease requires write permission on the locked files. Changing or
+  deleting another token's snapshot requires the admin role for the whole tree.
 - Cluster-wide limits are shared fairly: an *account* gets another lease, lock, share, token, quota or snapshot only
-  while it has fewer than remain free. So one account gets at most half of a limit. An account is a token together with
-  the tokens that it created as the administrator of a subtree.
+  while it has fewer than remain free, so it gets at most half of a limit. An account is a token together with the
+  tokens that it created as the administrator of a subtree.
 
-Objects created before format 5 have no owner, except shares, whose owners are found by name when the format switches.
+Objects created before format 5 have no owner, except shares, whose owners are found by name at the format switch.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _KEYS: Final = {
     "quota": "SELECT inode AS key FROM quota",
     "snapshot": f"SELECT name AS key FROM snapshot WHERE name NOT GLOB '{HELD}*'",
 }
-"""Kind of object, which is also its table → a query for the keys of those that count towards its limit."""
+"""For each kind of object (also its table name), a query for the keys of the objects that count towards its limit."""
 _KEY_COLUMNS: Final = {"lease": "token", "share": "id", "token": "id", "quota": "inode", "snapshot": "name"}
 _LOCKS: Final = (
     "SELECT token AS key FROM (SELECT token FROM lock UNION ALL SELECT token FROM delegation)"
@@ -62,13 +62,13 @@ _LOCKS: Final = (
 
 
 class Owners:
-    """Checks commands against the owners of what they change, and records the owners of new objects."""
+    """Checks commands against the owners of the objects that they change, and records the owners of new objects."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta, leases: Leases) -> None:
         self._db, self._meta, self._leases = db, meta, leases
 
     def guard(self, handlers: Mapping[type, Handler]) -> dict[type, Handler]:
-        """Return the handlers of commands, with the checks of this module around those that need them."""
+        """Return the command handlers, wrapped in ownership checks where needed."""
         guards: dict[type, Callable[[Any, Handler], Result]] = {
             LeaseAcquire: self._acquire_lease, LeaseRenew: self._change_lease, LeaseRelease: self._change_lease,
             LockSet: self._set_lock, Delegate: self._delegate, GiveBack: self._give_back,
@@ -91,7 +91,7 @@ class Owners:
         return result
 
     def _change_lease(self, command: LeaseRenew | LeaseRelease, handler: Handler) -> Result:
-        """The locks of a lease end with it, and a renewal can shorten it."""
+        """Protect the lease's locks, which end with it. A renewal is checked too, because it can shorten the lease."""
         found = find_lease(self._db, command.name, self._meta.clock_ms)
         if found is not None and command.token in (None, found.token):
             self._protect_locks(found.token)
@@ -112,8 +112,7 @@ class Owners:
         return handler(command)
 
     def _give_back(self, command: GiveBack, handler: Handler) -> Result:
-        """The delegate has granted these locks already, so they may exceed its fair share, by a quarter of the
-        limit."""
+        """The client has already granted these locks, so they may exceed its fair share by a quarter of the limit."""
         self._protect_file(command)
         if command.locks and self._is_limited():
             most = self._meta.rules.leases_max
@@ -125,8 +124,8 @@ class Owners:
         self._protect_locks(lease.token, lock_key(command.path, command.inode))
 
     def _protect_locks(self, lease: int, key: str | None = None) -> None:
-        """Refuse unless the lease is the caller's own, or the caller may write to the files that it has locked (with
-        ``key``: to that file, see ``lock_keys``)."""
+        """Reject the command unless the caller owns the lease or may write to all files that the lease has locked. With
+        ``key`` (see ``lock_keys``), check only that file."""
         owner = self._owner("lease", lease)
         if not self._meta.token or owner == self._meta.token:
             return
@@ -161,7 +160,7 @@ class Owners:
     # Shares, tokens, quotas and snapshots
 
     def _create_share(self, command: ShareCreate, handler: Handler) -> Result:
-        """The limit also applies to administrators. Only clients of a cluster without access control have no name."""
+        """The fair share also applies to administrators. A client is unnamed only if access control is off."""
         if (self._meta.token or command.maker) and find_share(self._db, name=command.name) is None:
             self._require_room("share", self._meta.rules.shares_max)
         result = handler(command)
@@ -179,7 +178,7 @@ class Owners:
         return result
 
     def _revoke_token(self, command: TokenRevoke, handler: Handler) -> Result:
-        """The name may have been given to another token since the leader checked the caller's permissions."""
+        """Check permissions again: the name may have passed to another token since the leader checked them."""
         if (found := find_token(self._db, name=command.name)) is not None:
             prefixes = [grant.prefix for grant in found.grants] or [paths.ROOT]
             if not all(is_permitted(self._db, self._meta.token, "admin", prefix) for prefix in prefixes):
@@ -199,7 +198,7 @@ class Owners:
         return result
 
     def _change_snapshot(self, command: SnapshotCreate | SnapshotDelete, handler: Handler) -> Result:
-        """Besides administrators, readers of the whole tree get here, with the snapshots that protect their backups."""
+        """The caller is an administrator, or a reader of the whole tree whose snapshot protects a backup."""
         if self._is_limited():
             if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
                 if isinstance(command, SnapshotCreate):
@@ -213,7 +212,7 @@ class Owners:
             self._record("snapshot", command.name)
         return result
 
-    # The table
+    # The owner table
 
     def _is_limited(self) -> bool:
         return not is_permitted(self._db, self._meta.token, "admin", paths.ROOT)
@@ -227,19 +226,18 @@ class Owners:
         return None if row is None else int(row[0])
 
     def _account(self) -> int:
-        """Return the caller's account."""
         return self._account_of("token", self._meta.token) or self._meta.token
 
     def _record(self, kind: str, key: int | str) -> None:
-        """Record that the caller owns a new object, and delete the rows of objects of this kind that are gone."""
+        """Record that the caller owns a new object, and delete the stale owner rows of this kind."""
         self._db.execute("REPLACE INTO owner VALUES (?, ?, ?, ?)", (kind, key, self._meta.token, self._account()))
         self._db.execute(
             f"DELETE FROM owner WHERE kind = ? AND key NOT IN (SELECT {_KEY_COLUMNS[kind]} FROM {kind})", (kind,)
         )
 
     def _require_room(self, kind: str, most: int, lease: int | None = None) -> None:
-        """Refuse unless the caller's account has fewer objects of this kind than remain free of ``most``. Locks and
-        delegations count for the account of their ``lease``."""
+        """Reject the command unless the caller's account has fewer objects of this kind than remain free under
+        ``limit``. Locks and delegations count against the account of their ``lease``."""
         if 2 * self._count_rows(kind) < most:
             return
         keys, owned, account = (
@@ -259,6 +257,6 @@ class Owners:
             )  # fmt: skip
 
     def _count_rows(self, kind: str) -> int:
-        """Return an upper bound of the number of objects, which is much cheaper than the number."""
+        """Return an upper bound on the number of live objects, which is much cheaper than an exact count."""
         tables = ("lock", "delegation") if kind == "lock" else (kind,)
         return sum(self._db.execute(f"SELECT count(*) FROM {table}").fetchone()[0] for table in tables)

@@ -1,5 +1,4 @@
-"""Refusals of commands: a check raises ``Refused`` before anything is written, and the state machine turns that into a
-result."""
+"""Command validation: a check raises ``Rejected`` before any write, and the state machine turns it into a result."""
 
 from __future__ import annotations
 
@@ -12,8 +11,8 @@ from raftfs.server.state.rules import Rules
 
 
 class Refused(Exception):
-    """A command was refused: the client made a mistake, or a precondition does not hold. Nothing was written.
-    ``upload``: the present state of the upload that the command is about."""
+    """A command is invalid or one of its preconditions does not hold; nothing was written. ``upload``: the current
+    state of the upload that the command refers to."""
 
     def __init__(self, code: Code, detail: str, upload: UploadState | None = None) -> None:
         super().__init__(detail)
@@ -23,9 +22,9 @@ class Refused(Exception):
 
 
 def check_path(path: str, rules: Rules) -> None:
-    """Refuse a path that is not in normal form."""
+    """Reject a path that is not normalized."""
     if paths.is_usual(path, min(rules.path_bytes_max, rules.component_bytes_max)):
-        return  # as nearly all are
+        return  # fast path
     try:
         normal = paths.normalize(
             path, path_bytes_max=rules.path_bytes_max, component_bytes_max=rules.component_bytes_max

@@ -1,4 +1,4 @@
-"""The data about a second site, as commands carry them and the state stores them (docs/design/replication.md)."""
+"""The records of asynchronous replication to a standby cluster, as commands carry them (docs/design/replication.md)."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import msgspec
 
 
 class _Data(msgspec.Struct, frozen=True, array_like=True):
-    """Base of all encoded data that are not commands."""
+    """Base class of all encoded records other than commands."""
 
 
 class Marker(_Data, frozen=True):
-    """A target's record of its source. The fields are those of ``raftfs.models.replication.Marker``."""
+    """A standby's record of what it has replicated. The fields match the API model in ``raftfs.models.replication``."""
 
     source: str
     paths: list[str]
@@ -25,8 +25,7 @@ class Marker(_Data, frozen=True):
 
 
 class Copied(_Data, frozen=True):
-    """The snapshots and tokens that replicators have made. The fields are those of
-    ``raftfs.models.replication.Copied``."""
+    """The snapshots and tokens that replicators have created on a standby. The fields match the API model."""
 
     extras: list[str] = []
     snapshots: dict[str, int] = {}
@@ -34,7 +33,7 @@ class Copied(_Data, frozen=True):
 
 
 class Dated(_Data, frozen=True):
-    """The dates for the file or directory that the operation with this number writes."""
+    """The timestamps to set on the entry written by the transaction's operation with the index ``operation``."""
 
     operation: int
     created_ms: int
@@ -50,9 +49,9 @@ class FailedPath(_Data, frozen=True):
 
 
 class MarkerChange(_Data, frozen=True):
-    """The marker after a transaction. ``present``: the version that the marker must have before; 0 if there is none.
-    ``is_hidden``: readers go on seeing the tree as it was before, until a transaction without it. ``copied`` and
-    ``failures``: None leaves them as they are."""
+    """An update of the standby marker, applied as part of a transaction. ``expected_version``: the marker's version
+    before the update, or 0 if there is no marker. ``is_hidden``: readers keep seeing the previous tree until a
+    transaction without this flag. ``copied`` and ``failures`` stay unchanged if None."""
 
     present: int
     marker: Marker
@@ -63,7 +62,7 @@ class MarkerChange(_Data, frozen=True):
 
 
 class StoredMarker(_Data, frozen=True):
-    """A marker with its version. ``shown``: this store's own revision for which it is true."""
+    """A standby marker with its version. ``local_revision``: the revision of this cluster that the marker describes."""
 
     version: int
     marker: Marker
@@ -71,7 +70,7 @@ class StoredMarker(_Data, frozen=True):
 
 
 class Lag(_Data, frozen=True):
-    """How far a target is behind its source."""
+    """The replication lag of a standby cluster behind its source."""
 
     ms: int
     revisions: int
@@ -81,7 +80,7 @@ class Lag(_Data, frozen=True):
 
 
 class LagReport(_Data, frozen=True):
-    """A replicator's last report, and the state's time at which it came."""
+    """A replicator's latest lag report, with the state's time at which it arrived."""
 
     source: str
     target: str

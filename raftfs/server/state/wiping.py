@@ -11,13 +11,12 @@ _SWEEPS_MAX: Final = 3
 
 
 def wipe_state(machine: StateMachine) -> Iterator[bool]:
-    """Wipe what was deleted before the first step. Each item is one bounded step, to be run between two entries: False
-    if it could do nothing, as a reader or a full disk keeps the write-ahead log from being emptied.
-
-    After an exception (CorruptData, StorageFull, OSError) or a crash, the data are intact, and wiping starts over."""
-    # First, as it checks the pages by which the dead bytes of packs are found.
+    """Wipe everything deleted before the first step. Each iteration is one bounded step, to be run between two entries.
+    It yields False if it made no progress because a reader or a full disk prevents emptying the WAL. After a crash or
+    an exception (CorruptData, StorageFull, OSError), the data is intact and wiping starts over."""
+    # Pages come first, because this also verifies the pages from which the dead bytes of packs are determined.
     for _ in range(_SWEEPS_MAX):
-        # SQLite may swap a page that is still to be wiped with one that is done. A sweep skips unchanged pages.
+        # SQLite may swap an unwiped page with a wiped one, so sweep repeatedly. A sweep skips unchanged pages.
         last, steps = None, 0
         while last != 0:
             yield from _empty_log(machine)

@@ -1,4 +1,4 @@
-"""Drives a state machine the way a node does: one entry after the other, and a reader beside it."""
+"""Drives a state machine as a node does: applies entries one by one, with a reader on the same database."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ FINGERPRINT = b"a request"
 
 
 def in_format(path: Path, **rules: Any) -> StateMachine:
-    """A machine whose new database begins with the newest format, not with an entry that says which, and that has the
-    smallest contents in packs. ``rules``: by which it judges otherwise than that format says."""
+    """Open a state machine that starts in the newest format without a switch entry, and packs even the smallest
+    contents. ``rules`` override the rules of all formats."""
     return StateMachine(path, version=FORMAT_VERSION, formats=formats_with(**rules), packs=PackSizes(1, 100_000))
 
 
 def formats_with(**rules: Any) -> dict[int, Rules]:
-    """All formats, with these rules changed."""
+    """Return the rules of all formats, with these fields overridden."""
     return {version: msgspec.structs.replace(each, **rules) for version, each in RULES.items()}
 
 
 class Driver:
-    """A machine and a reader on one file. ``do`` applies a command as an entry of its own."""
+    """A state machine and a reader on one database. ``do`` applies a command as an entry of its own."""
 
     def __init__(self, path: Path, open_machine: Callable[[Path], StateMachine] = in_format) -> None:
         self.path = path
@@ -76,7 +76,7 @@ class Driver:
         return results
 
     def reclaim(self, pressure: Pressure = Pressure.NONE) -> Reclaimed:
-        """Reclaim space until there is no more, or a reader blocks that."""
+        """Reclaim space until nothing is left or a reader blocks progress."""
         while (result := self.machine.reclaim(2**40, pressure)) is Reclaimed.PART:
             pass
         return result
@@ -96,7 +96,7 @@ class Driver:
         return self.do(command)
 
     def refused(self, command: Command, code: Code) -> Result:
-        """Apply a command that must be refused with ``code`` and change nothing."""
+        """Apply a command, and assert that it is rejected with ``code`` and changes nothing."""
         before = self.everything()
         result = self.do(command)
         assert result.code is code, result
@@ -106,7 +106,7 @@ class Driver:
         return result
 
     def everything(self) -> tuple[object, ...]:
-        """What a command might change, the applied index and hash aside."""
+        """Return the state that a command might change, excluding the applied index and the hash."""
         return (
             self.machine.revision,
             self.all_entries("/"),
@@ -121,13 +121,13 @@ class Driver:
         return found
 
     def read(self, path: str, revision: int | None = None) -> bytes | list[bytes | ChunkRef]:
-        """A file's bytes if all are inline, its parts otherwise."""
+        """Return a file's bytes if they are all inline, otherwise its parts."""
         parts = self.parts(path, revision)
         inline = [part for part in parts if isinstance(part, bytes)]
         return b"".join(inline) if len(inline) == len(parts) else list(parts)
 
     def parts(self, path: str, revision: int | None = None) -> tuple[bytes | ChunkRef, ...]:
-        """What a file consists of: inline bytes, and the parts of chunks that belong to it."""
+        """Return a file's inline bytes and chunks in order, clipped to its size."""
         found = self.reader.open(path, revision)
         assert found is not None, path
         if found.data is not None:

@@ -1,7 +1,7 @@
-"""A process of its own for tests: applies entries from a file to a state database.
+"""A helper process for tests: applies entries from a file to a state database.
 
-usage: replay.py STATE ENTRIES [FORMAT]; ENTRIES is msgpack, a list of lists of envelopes, FORMAT the one with which a
-new database begins. Each index is printed when its entry is applied, and the state hash at the end.
+usage: replay.py STATE ENTRIES [FORMAT]. ENTRIES is a MessagePack list of lists of envelopes; FORMAT is the data format
+of a new database. Prints each index once its entry is applied, and finally the state hash.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from raftfs.server.state import StateMachine
 def main() -> None:
     entries = msgspec.msgpack.decode(Path(sys.argv[2]).read_bytes(), type=list[list[bytes]])
     version = int(sys.argv[3]) if len(sys.argv) > 3 else FORMAT_VERSION
-    # Python closes what a process leaves open, and SQLite would then change the database without new checksums.
+    # Close explicitly: at interpreter exit, SQLite would checkpoint without updating the page checksums.
     with closing(StateMachine(Path(sys.argv[1]), version=version)) as machine:
         for index, commands in enumerate(entries, 1):
             if index > machine.applied_index:

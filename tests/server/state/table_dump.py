@@ -1,4 +1,4 @@
-"""Reads all rows of a state database, as they are equal on all nodes: with the bytes of contents, wherever they are."""
+"""Dumps a state database in a form that is equal on all nodes, with pack locations resolved to their bytes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from raftfs.server.state.storage.packs import Packs
 
 
 def every_row(path: Path) -> Iterator[tuple[str, tuple[Any, ...]]]:
-    """Yield (table, row) of all tables but the node's own one of packs. Raises CorruptData if bytes are damaged."""
+    """Yield (table, row) for all tables except the node-local ``pack`` table. Raises CorruptData for corrupt packs."""
     with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as db, closing(Packs(path)) as packs:
         for (table,) in db.execute("SELECT name FROM sqlite_master WHERE type = 'table' ORDER BY name").fetchall():
             for row in db.execute(f"SELECT * FROM {table} ORDER BY 1") if table != "pack" else ():

@@ -1,4 +1,4 @@
-"""A time of the state that wrong clocks have moved ahead is set back, and nothing has become older by it."""
+"""Setting the state's time back after wrong clocks moved it ahead must not make anything expire early."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def jump(driver: Driver, time_ms: int) -> None:
 
 
 def set_back(driver: Driver) -> None:
-    """A minute after the time was right for the last time."""
+    """Set the state's time back to one minute after the clocks went wrong."""
     jump(driver, NOW_MS + 60_000)
     assert driver.do(SetClock(driver.now_ms)).code is Code.OK
     assert driver.machine.time_ms == NOW_MS + 60_000
@@ -96,12 +96,12 @@ def test_a_lease_of_a_dead_holder_ends_after_its_normal_length(driver: Driver) -
 
 
 def test_a_leap_of_the_clocks_ends_no_lease(driver: Driver) -> None:
-    """Of one node alone, say, that was started with a wrong clock."""
+    """For example, when a single node is started with a wrong clock."""
     lease = driver.do(LeaseAcquire("/job", "alive", 30_000)).lease
     over = driver.do(LeaseAcquire("/over", "dead", 1_000)).lease
     assert lease is not None
     assert over is not None
-    for wait_ms in (0, 5_000):  # the second one tells of the same leap
+    for wait_ms in (0, 5_000):  # the second envelope reports the same clock step
         acquire = LeaseAcquire("/job", "other", 30_000)
         leap = Leap(NOW_MS + 10_000, AHEAD_MS - NOW_MS - 10_000)
         (refused,) = driver.entry(encode(Envelope(acquire, AHEAD_MS + wait_ms, format=4, leap=leap)))
@@ -121,7 +121,7 @@ def test_a_refused_command_tells_of_a_leap_as_well(driver: Driver) -> None:
 
 
 def test_a_short_error_ends_no_lease_too_early(driver: Driver) -> None:
-    """Nobody can tell whether it was renewed meanwhile."""
+    """It is unknown whether the lease was renewed while the clock was wrong."""
     lease = driver.do(LeaseAcquire("/job", "alive", 7_200_000)).lease
     assert lease is not None
     jump(driver, NOW_MS + 3_600_000)

@@ -1,4 +1,4 @@
-"""Readers in threads beside the writer: each sees whole entries, in order, and never waits or fails."""
+"""Readers that run concurrently with the writer see whole entries, in order, and never block or fail."""
 
 from __future__ import annotations
 

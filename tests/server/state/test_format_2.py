@@ -1,4 +1,4 @@
-"""What format 2 brought: files that are composed of what is there, and keys for S3 clients."""
+"""The features of data format 2: files composed from existing chunks, and S3 access keys."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ SECRET = "S" * 40
 
 
 def upload(driver: Driver, *numbers: int) -> int:
-    """A new upload with chunks of 100 bytes."""
+    """Create an upload of 100-byte chunks, and return its id."""
     begun = driver.do(UploadBegin("/", 60_000)).upload
     assert begun is not None
     for place, number in enumerate(numbers):

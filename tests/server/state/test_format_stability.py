@@ -1,4 +1,4 @@
-"""The rules of a format never change: nodes of two releases would come to different states from the same log."""
+"""The rules of a format must never change, or nodes with different releases would diverge on the same log."""
 
 from __future__ import annotations
 
@@ -90,8 +90,8 @@ def test_every_format_that_the_code_understands_has_rules() -> None:
 
 
 def test_a_log_of_format_1_comes_to_the_same_state_for_ever(tmp_path: Path) -> None:
-    """The log holds commands of all kinds, with what is just allowed and what is just not, as the first release that
-    wrote format 1 encoded them; it came to this hash and to these rows."""
+    """The first release of format 1 encoded this log and computed these hashes. The log has commands of all kinds, on
+    both sides of each limit."""
     data = gzip.decompress((Path(__file__).parent / "format-1.log.gz").read_bytes())
     machine = StateMachine(tmp_path / "state.db")
     for index, commands in enumerate(msgspec.msgpack.decode(data, type=list[list[bytes]]), 1):
@@ -103,8 +103,8 @@ def test_a_log_of_format_1_comes_to_the_same_state_for_ever(tmp_path: Path) -> N
 
 
 def test_a_log_of_format_4_comes_to_the_same_state_for_ever(tmp_path: Path) -> None:
-    """Random commands that format 5 judges differently: overwrites with attributes, renames of locked files, leases
-    and shares of several tokens, and a standby. The last release of format 4 came to this hash and to these rows."""
+    """The log has random commands that format 5 handles differently: overwrites with attributes, renames of locked
+    files, leases and shares of several tokens, and a standby. The last release of format 4 computed these hashes."""
     data = gzip.decompress((Path(__file__).parent / "format-4.log.gz").read_bytes())
     machine = StateMachine(tmp_path / "state.db")
     for index, commands in enumerate(msgspec.msgpack.decode(data, type=list[list[bytes]]), 1):
@@ -116,7 +116,7 @@ def test_a_log_of_format_4_comes_to_the_same_state_for_ever(tmp_path: Path) -> N
 
 
 def _rows(path: Path) -> str:
-    """A hash of all tables, without the results that are kept for retries: errors may be worded anew."""
+    """Hash all tables except the results stored for retries, whose error messages may be reworded."""
     found = hashlib.sha256()
     with sqlite3.connect(path) as db:
         for (table,) in db.execute("SELECT name FROM sqlite_master WHERE type = 'table' ORDER BY name").fetchall():

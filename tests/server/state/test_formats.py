@@ -1,4 +1,4 @@
-"""The active format: how it begins, how it is switched, and what is judged by it."""
+"""The active data format: how it is first chosen, how it is switched, and which commands it allows."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_of_two_switches_from_the_same_format_the_second_changes_nothing(tmp_pat
             Code.PRECONDITION_FAILED,
             Code.INVALID,
         ]
-        # An older leader's switch to a format that this code does not know, from one that is past: refused, no stop.
+        # A former leader's switch from an outdated format to an unknown one is rejected without stopping the node.
         assert codes(driver, sealed(SwitchVersion(UNDECIDED, FORMAT_VERSION + 1))) == [Code.PRECONDITION_FAILED]
         assert driver.machine.version == FORMAT_VERSION
 

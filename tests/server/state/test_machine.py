@@ -1,4 +1,4 @@
-"""Entries, restarts, the hash, the file's format, damage, and full disks."""
+"""Applying entries, restarts, the state hash, database corruption and full disks."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ REPLAY = Path(__file__).with_name("replay.py")
 
 
 def random_entries(seed: int, count: int) -> list[list[bytes]]:
-    """Entries of commands that mostly succeed, the same for the same seed."""
+    """Return reproducible entries of random commands, most of which succeed."""
     draw = random.Random(seed)
 
     def path() -> str:
@@ -76,7 +76,7 @@ def random_entries(seed: int, count: int) -> list[list[bytes]]:
 
 
 def new_files(seed: int, count: int) -> list[list[bytes]]:
-    """Entries that mostly write new files, alone and in transactions. Some are there already, or not allowed."""
+    """Return entries that mostly create files, alone or in transactions. Some overwrite a file or are rejected."""
     draw = random.Random(seed)
 
     def operation() -> Operation:
@@ -192,7 +192,7 @@ def test_undecodable_command_is_refused_and_the_rest_of_the_entry_applied(driver
 
 
 def test_failed_transaction_leaves_nothing_behind(driver: Driver) -> None:
-    """A bug in the middle of an entry: it raises, and neither the database nor the counters keep a trace."""
+    """A handler raises in the middle of an entry, and neither the database nor the counters keep any trace of it."""
     driver.put("/f", b"1")
     before, rows = driver.reader.applied(), driver.everything()
 
@@ -244,7 +244,7 @@ def test_two_processes_compute_the_same(tmp_path: Path) -> None:
 def test_new_files_are_the_same_one_by_one(
     tmp_path: Path, draw: Callable[[int, int], list[list[bytes]]], seed: int
 ) -> None:
-    """Without rows that wait for others, names that are looked for together, and the short way for new files."""
+    """Compare with a machine that has no insert buffer, no name prefetching and no fast path for new files."""
     entries = draw(seed, 60)
     many = [[command for entry in entries[at : at + 20] for command in entry] for at in range(0, len(entries), 20)]
     with closing(StateMachine(tmp_path / "each", version=FORMAT_VERSION)) as machine:
@@ -265,7 +265,7 @@ def test_new_files_are_the_same_one_by_one(
 
 
 def test_hash_shows_a_planted_difference(tmp_path: Path) -> None:
-    """One byte of one file's content: results are the same, the hash is not, then and ever after."""
+    """One byte of one file differs. The results are the same, but all later hashes differ."""
     entries = random_entries(seed=2, count=20)
     hashes = []
     for number, data in enumerate((b"same length", b"same lengtH")):
@@ -276,7 +276,7 @@ def test_hash_shows_a_planted_difference(tmp_path: Path) -> None:
 
 
 def test_hash_shows_a_different_result(tmp_path: Path) -> None:
-    """The same commands on a machine with a bug."""
+    """Apply the same commands to a machine whose inode counter is off by one."""
     entries = random_entries(seed=3, count=20)
     right = apply_all(tmp_path / "right", entries)
     machine = StateMachine(tmp_path / "wrong", version=FORMAT_VERSION)
@@ -300,7 +300,6 @@ def test_hash_depends_on_index_and_term(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("stop_after", [1, 7, 23])
 def test_killed_in_the_middle_of_applying(tmp_path: Path, stop_after: int) -> None:
-    """SIGKILL at some moment behind an entry: the reopened state is a whole prefix, and the rest gives the same."""
     entries = random_entries(seed=stop_after, count=40)
     (tmp_path / "entries").write_bytes(msgspec.msgpack.encode(entries))
     process = replay(tmp_path / "killed", tmp_path / "entries")
@@ -394,7 +393,7 @@ def test_damaged_file_is_refused_by_name(driver: Driver, damage: str) -> None:
         driver.path.write_bytes(bytes(100) + data[100:])
     elif damage == "cut":
         driver.path.write_bytes(data[: len(data) // 2])
-    elif damage == "schema":  # which SQLite then quotes
+    elif damage == "schema":  # SQLite quotes the invalid bytes in its error message
         driver.path.write_bytes(data.replace(b"CREATE TABLE chunk", b"CREATE \xa9ABLE chunk"))
     for opened in (StateMachine, Reader):
         with pytest.raises(CorruptData, match=r"state\.db"):
@@ -402,7 +401,6 @@ def test_damaged_file_is_refused_by_name(driver: Driver, damage: str) -> None:
 
 
 def test_damage_found_later_is_told_by_name(driver: Driver) -> None:
-    """On a disk that goes bad while the node runs, what SQLite notices is told the same way."""
     driver.put("/f", b"1")
     (page,) = driver.machine._db.execute("SELECT rootpage FROM sqlite_master WHERE name = 'dirent'").fetchone()
     driver.close()
@@ -448,7 +446,7 @@ except StorageFull as error:
 
 
 def test_a_disk_too_full_to_open_the_database_is_told(tmp_path: Path) -> None:
-    """SQLite calls it an I/O error: what has no room is the index of the WAL. A limit on sizes does the same."""
+    """SQLite reports a lack of space for the WAL index as an I/O error. A file size limit has the same effect."""
     StateMachine(tmp_path / "state.db").close()
     command = [sys.executable, "-c", OPEN_WITHOUT_ROOM, str(tmp_path / "state.db")]
     said = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stdout

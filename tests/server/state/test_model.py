@@ -1,6 +1,6 @@
-"""Random commands against the machine and against a plain dict (see ``comparison``).
+"""Runs random commands against the state machine and a dict-based reference model; see ``reference_model.comparison``.
 
-The second half plants bugs in the machine, one at a time, and requires that the same comparison finds each of them.
+The second half plants one bug at a time in the state machine, and checks that the comparison detects it.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def test_long_lives(seed: int) -> None:
 
 @dataclass(frozen=True)
 class Bug:
-    """Wrong changes of the tables before a command, and after it if it was done."""
+    """A planted bug: SQL that corrupts the tables ``before`` a command, or ``after`` it if it succeeds."""
 
     command: type[Command]
     before: str = ""
@@ -90,7 +90,7 @@ def ignore_preconditions(machine: StateMachine) -> None:
 
 
 def outgrow_no_other(machine: StateMachine) -> None:
-    """What is appended is put behind the bytes of another version, where nobody sees them."""
+    """Append after the bytes of another version of the same content, where no reader sees the new data."""
     machine._handlers[Append].__self__._is_outgrown = lambda old: False  # type: ignore[attr-defined]
 
 
@@ -99,7 +99,6 @@ def let_go_of_what_snapshots_show(machine: StateMachine) -> None:
 
 
 def forget_to_tell(machine: StateMachine) -> None:
-    """Watchers never hear of what was renamed."""
     right = machine._events.add
     machine._events.add = lambda since, changes: (  # type: ignore[method-assign]
         None if changes[0].kind == "renamed" else right(since, changes)
@@ -184,6 +183,6 @@ def test_comparison_finds_a_planted_bug(name: str) -> None:
         for seed in range(LIVES):
             live(WithBug, seed)
 
-    # Some the machine notices itself: a refusal that wrote, a row that is missing or there twice.
+    # The state machine detects some bugs itself: a rejection that wrote, or a missing or duplicate row.
     with pytest.raises((AssertionError, RuntimeError, TypeError, Pruned, sqlite3.IntegrityError)):
         try_all()

@@ -1,4 +1,4 @@
-"""What the state machine decides by the token of a command: ownership, fair shares of limits, and expiry of shares."""
+"""Checks that depend on a command's token: ownership, fair shares of limits, and the expiry of share links."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def driver(tmp_path: Path) -> Iterator[Driver]:
 
 @pytest.fixture
 def old(tmp_path: Path) -> Iterator[Driver]:
-    """A state of format 4."""
+    """A state in data format 4."""
     with Driver(tmp_path / "old.db", partial(StateMachine, version=4)) as driver:
         driver.put("/team/f", b"old", parents=True)
         yield driver
@@ -87,7 +87,7 @@ def share_names(driver: Driver) -> list[str]:
 @pytest.mark.parametrize("kind", ["read", "write"])
 @pytest.mark.parametrize("by_inode", [False, True])
 def test_a_reader_cannot_end_the_locks_of_another_token(driver: Driver, kind: str, by_inode: bool) -> None:
-    """Not even if it may write where the lease has its name."""
+    """Write permission on the lease's name is not sufficient."""
     owner, reader = token(driver, "owner", "writer:/team", "writer:/tmp"), token(driver, "r", "reader:/", "writer:/tmp")
     claim, inode = lease(driver, "/tmp/mount", owner), driver.stat("/team/f").inode if by_inode else None
     assert driver.do(LockSet("/team/f", claim, 7, kind, 0, 9, inode), token=owner).code is Code.OK
@@ -182,7 +182,7 @@ def test_revoked_and_expired_shares_do_not_count(driver: Driver) -> None:
 
 
 def test_one_token_leaves_locks_to_others(driver: Driver) -> None:
-    """Also by splitting a lock, under another token's lease, or by returning a delegation."""
+    """Not even by splitting a lock, by letting another token use its lease, or by returning a delegation."""
     greedy, other = token(driver, "greedy", "writer:/team"), token(driver, "other", "writer:/team")
     claim = lease(driver, "/team/greedy", greedy)
     driver.do(LockSet("/team/f", claim, 0, "write", 0, 100), token=greedy)

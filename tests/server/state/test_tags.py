@@ -1,4 +1,4 @@
-"""The tags of commands are stored in the Raft log, and those of messages are sent to older releases."""
+"""Command tags are stored in the Raft log and message tags are sent to older releases, so neither may change."""
 
 from typing import get_args
 

@@ -1,8 +1,7 @@
-"""Finds the files, old versions and uploads that use given chunks or contents, so that an operator learns
-what is lost with them.
+"""Finds the files, old versions and uploads that use given chunks or contents, to show an operator what a loss affects.
 
-The tables have indexes from paths to chunks, but not back. So this reads them as a whole, once for each level of
-directories; it is meant for a node that is not running.
+No index leads from chunks back to paths, so this scans whole tables, once per directory level. It is meant for a
+stopped node.
 """
 
 from __future__ import annotations
@@ -28,8 +27,8 @@ _NAMES = (
 class ChunkUse(NamedTuple):
     """A file, an old version or an unfinished upload that uses some of the given chunks.
 
-    ``path``: where the file is, or was. ``size``: its length in bytes. ``revision``: that of its last change, 0 for an
-    upload. ``chunks``: how many of its chunks are among the given ones; ``chunk_bytes``: the sum of their lengths.
+    ``path``: its current or former path. ``revision``: the revision of its last change; 0 for an upload. ``chunks`` and
+    ``chunk_bytes``: the number and total length of its chunks that are among the given ones.
     """
 
     kind: Literal["file", "version", "upload"]
@@ -41,7 +40,7 @@ class ChunkUse(NamedTuple):
 
 
 class _Name(NamedTuple):
-    """A name that an inode has or had: from revision ``rev_from`` up to, not including, ``rev_to`` (None: still)."""
+    """A directory entry of an inode, valid for the revisions [``rev_from``, ``rev_to``). ``rev_to`` is None if live."""
 
     parent: int
     name: str
@@ -50,8 +49,7 @@ class _Name(NamedTuple):
 
 
 def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUse]:
-    """Return all uses of the chunks with these digests, sorted by kind and path. Versions that differ only in metadata
-    are listed each."""
+    """Return all uses of these chunks, sorted by kind and path. Metadata-only versions are listed separately."""
     places: dict[int, list[tuple[int, int]]] = {}
     for content, offset, digest, length in db.execute("SELECT content, offset, digest, length FROM content_chunk"):
         if digest in digests:
@@ -60,9 +58,9 @@ def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUs
 
 
 def find_content_uses(db: sqlite3.Connection, contents: Iterable[int]) -> dict[int, list[ChunkUse]]:
-    """Return the uses of each of these small contents: the first bytes of files, or patches."""
+    """Return the uses of each of these small contents, which are the initial bytes of files or patches."""
     wanted = set(contents)
-    users = {content: {content} for content in wanted}  # content of a version → the wanted ones that it shows
+    users = {content: {content} for content in wanted}  # a version's content → the requested contents in it
     if has_patches(db):
         shown = (
             "SELECT patched.content, base FROM patched JOIN series ON id = series UNION ALL"
@@ -80,7 +78,7 @@ def find_content_uses(db: sqlite3.Connection, contents: Iterable[int]) -> dict[i
 
 
 def _find_uses(db: sqlite3.Connection, places: dict[int, list[tuple[int, int]]]) -> list[tuple[int, ChunkUse]]:
-    """Return the uses of some bytes, each with its content. ``places``: content → (offset, length) of these bytes."""
+    """Return (content, use) for each use of ``ranges``, which maps content ids to lists of (offset, length)."""
     if has_patches(db):
         for content, base, size in db.execute("SELECT content, base, size FROM patched JOIN series ON id = series"):
             if base in places:
@@ -88,7 +86,7 @@ def _find_uses(db: sqlite3.Connection, places: dict[int, list[tuple[int, int]]])
                 places[content] = shown + places.get(content, [])
     found = []
     for inode, revision, size, content, live in db.execute(_VERSIONS):
-        # After appends, an old version shows only the beginning of the content.
+        # After appends, an old version covers only a prefix of the content.
         lengths = [min(length, size - offset) for offset, length in places.get(content, ()) if offset < size]
         if lengths:
             found.append((inode, content, revision, size, live, lengths))
@@ -96,7 +94,7 @@ def _find_uses(db: sqlite3.Connection, places: dict[int, list[tuple[int, int]]])
     holders = []
     for inode, content, revision, size, live, lengths in found:
         path = _path(names, inode, None) if live else None
-        # An old version is listed under the path at which it was made, as it certainly had that one.
+        # List an old version under the path at which it was created, the one path that it is known to have had.
         kind: Literal["file", "version"] = "version" if path is None else "file"
         path = path or _path(names, inode, _first_named(names, inode, revision)) or f"inode {inode}"
         holders.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
@@ -108,7 +106,7 @@ def _find_uses(db: sqlite3.Connection, places: dict[int, list[tuple[int, int]]])
 
 
 def _names(db: sqlite3.Connection, inodes: Iterable[int]) -> dict[int, list[_Name]]:
-    """Return all names that these inodes and the directories above them have or had, by inode."""
+    """Return all current and past directory entries of these inodes and their ancestors, by inode."""
     names: dict[int, list[_Name]] = {}
     wanted = set(inodes)
     while wanted:
@@ -121,7 +119,7 @@ def _names(db: sqlite3.Connection, inodes: Iterable[int]) -> dict[int, list[_Nam
 
 
 def _path(names: dict[int, list[_Name]], inode: int, revision: int | None) -> str | None:
-    """Return the path of an inode now, or at ``revision``; None if it has none."""
+    """Return the path of an inode at ``revision`` (None: now), or None if it has none."""
     parts: list[str] = []
     while inode != ROOT_INODE:
         name = next((name for name in names.get(inode, ()) if _is_valid(name, revision)), None)
@@ -133,8 +131,8 @@ def _path(names: dict[int, list[_Name]], inode: int, revision: int | None) -> st
 
 
 def _first_named(names: dict[int, list[_Name]], inode: int, revision: int) -> int:
-    """Return the first revision at which the version ``revision`` of an inode had a name. That may be later than
-    ``revision`` if the version was copied or brought back."""
+    """Return the first revision at which the version ``revision`` of an inode had a name. This can be later than
+    ``revision`` if the version was copied or restored."""
     return max(revision, min((name.rev_from for name in names.get(inode, ())), default=0))
 
 

@@ -1,5 +1,4 @@
-"""The lists of removed files and directories that can be brought back: from one directory, by name, and from all
-directories below one, the newest first."""
+"""Lists deleted entries that can be restored: those of one directory by name, or those of a subtree newest first."""
 
 from __future__ import annotations
 
@@ -24,9 +23,8 @@ REMOVALS_SINCE: Final = COMMANDS_SINCE[SetClock]
 def read_removed(
     db: sqlite3.Connection, directory: int, path: str, after: str, limit: int, current: int
 ) -> KeyHistoryPage:
-    """Return a page of the files and directories that were removed from a directory: for each name after the name
-    ``after`` that does not exist any more, the last version, unless it was renamed. ``directory``: the inode of
-    ``path``; ``current``: the present revision."""
+    """Return a page of the entries deleted from ``path``, whose inode is ``directory``: the last version of each name
+    after ``after`` that no longer exists and was not renamed. ``current``: the current revision."""
     past, found = Past(db, current), list[PastVersion]()
     for looked_at, (name, is_removed) in enumerate(_ended(db, directory, path, after)):
         if len(found) == limit or looked_at == limits.PAGE_SCAN_ENTRIES_MAX:
@@ -38,12 +36,12 @@ def read_removed(
 
 
 def _ended(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
-    """Yield all names of the past in a directory, and whether the last file or directory with the name was removed and
-    the name does not exist now. Names from a time when the directory had another path are left out: they are not part
-    of this path's history, and a page that ends at one would reveal it."""
+    """Yield each past name in a directory, and whether its last entry was deleted and the name is still unused. Skip
+    names from when the directory had another path: they are not part of this path's history, and a page that ended at
+    such a name would leak it."""
     stays = [stay for stay in name_bindings(db, path) if stay and stay.inode == directory] if path != paths.ROOT else []
     query = (
-        "SELECT name, max(rev_from), rev_to, gone AND NOT EXISTS"  # gone is that of the row with the maximum
+        "SELECT name, max(rev_from), rev_to, gone AND NOT EXISTS"  # gone comes from the row with the maximum
         " (SELECT 1 FROM dirent WHERE dirent.parent = dirent_past.parent AND dirent.name = dirent_past.name)"
         " FROM dirent_past WHERE parent = ? AND name > ? GROUP BY name ORDER BY name"
     )
@@ -55,11 +53,10 @@ def _ended(db: sqlite3.Connection, directory: int, path: str, after: str) -> Ite
 
 
 def read_removals(db: sqlite3.Connection, path: str, before: int | None, limit: int, current: int) -> HistoryPage:
-    """Return a page of the files and directories that were removed from the directory ``path`` and all below it, the
-    newest first, from before the revision ``before`` (None: from the newest on).
+    """Return a page of the entries deleted in the subtree ``path`` before the revision ``before``, newest first.
 
-    A file is left out if another one was at its path later, whose history has it. A directory is not, as its history
-    does not show what was in it. ``current``: the present revision.
+    A file is omitted if its path was reused later, because the history of that path lists it. A directory is included
+    even then, because the path's history does not show its contents. ``current``: the current revision.
     """
     past, found = Past(db, current), list[PastVersion]()
     query = (
@@ -72,13 +69,13 @@ def read_removals(db: sqlite3.Connection, path: str, before: int | None, limit: 
             if len(found) == limit or looked_at == limits.PAGE_SCAN_ENTRIES_MAX:
                 return HistoryPage(found, [], before)
             before = revision
-            if is_gone and paths.is_inside(removed, path):  # not, if it was brought back
+            if is_gone and paths.is_inside(removed, path):  # is_gone is false after an undelete
                 found += _removed_at(past, removed, revision)
     return HistoryPage(found, [])
 
 
 def _removed_at(past: Past, path: str, revision: int) -> list[PastVersion]:
-    """Return the version of a path that its removal ended, unless it is a file and others were at the path later."""
+    """Return the version of a path deleted at ``revision``, unless it is a file whose path was reused later."""
     last = past.page(path, 1).entries
     if last and last[0].until != revision:
         last = [one for one in past.page(path, 1, revision).entries if one.stat.is_directory]
@@ -86,8 +83,8 @@ def _removed_at(past: Past, path: str, revision: int) -> list[PastVersion]:
 
 
 def note_earlier_removals(db: sqlite3.Connection) -> None:
-    """Fill the table of removals with those that the events still tell. The names of each event are looked up in their
-    order, as a transaction may have removed several."""
+    """Fill the ``removal`` table from the retained events. The names in an event are looked up in order, because a
+    transaction may have deleted several."""
     for event in stored_events(db):
         last = event.since
         for change in event.changes:
@@ -103,10 +100,9 @@ def note_earlier_removals(db: sqlite3.Connection) -> None:
 
 
 def note_removal(db: sqlite3.Connection, revision: int, path: str) -> None:
-    """Remember that the file or directory at a path was removed with this revision."""
     db.execute("INSERT INTO removal VALUES (?, ?)", (revision, path))
 
 
 def forget_removals(db: sqlite3.Connection, oldest: int) -> None:
-    """Delete the removals that led to revisions up to ``oldest``."""
+    """Delete the ``removal`` rows up to and including the revision ``oldest``."""
     db.execute("DELETE FROM removal WHERE revision <= ?", (oldest,))

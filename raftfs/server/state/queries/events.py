@@ -1,8 +1,7 @@
-"""Events, the changes that a watch reports. The table has a row for each command that changed the tree, with all
-changes of that command.
+"""The events that watches report. The ``event`` table has one row per command that changed the tree.
 
-So a client never gets half of a command, and it can continue a watch after any revision, on any node. The oldest rows
-are deleted by number and by age, at the same entries of the log on every node.
+A row holds all changes of its command, so a client never sees a partial command and can resume a watch after any
+revision, on any node. Old rows are pruned by count and by age, at the same log entries on every node.
 """
 
 from __future__ import annotations
@@ -37,21 +36,18 @@ from raftfs.server.state.storage.time_index import MINUTES_SINCE, note_minute
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
-    """A change of the file or directory at ``path``; of a directory, with all that is in it.
-
-    ``kind``:
+    """A change to the file at ``path``, or to the directory at ``path`` and its whole subtree. ``kind`` is one of:
 
     - "created": a file or an empty directory
     - "modified": the content of a file
     - "metadata"
     - "removed"
-    - "renamed" and "copied": from ``source``; None if that is outside the watched directory
-    - "restored": from history
-    - "reset": a directory above the watched one was removed, renamed, copied or restored, so the client has to list the
-      watched directory anew
+    - "renamed" or "copied": from ``source``, which is None if it is outside the watched directory
+    - "restored": from the history
+    - "reset": an ancestor of the watched directory was removed, renamed, copied or restored; the client must list again
 
-    ``replaced``: another file or directory was at ``path`` before, and is gone. The other fields are those of the
-    entry, as in Stat; after a removal, the last ones.
+    ``replaced``: the change overwrote another entry at ``path``. The other fields describe the entry as in Stat; for a
+    removal, its last state.
     """
 
     kind: str
@@ -64,12 +60,11 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
 
 
 class MovedOut(Change, frozen=True):
-    """A "removed" or "reset" whose entries still exist, outside the watched directory. It is never stored."""
+    """A "removed" or "reset" change whose entries still exist outside the watched directory. It is never stored."""
 
 
 class Event(NamedTuple):
-    """All changes of one command, which moved the tree from revision ``since`` to ``revision``. ``time_ms``: the
-    state's time of the command."""
+    """All changes of one command, which advanced the tree from revision ``since`` to ``revision`` at ``time_ms``."""
 
     revision: int
     since: int
@@ -77,14 +72,13 @@ class Event(NamedTuple):
     changes: Sequence[Change]
 
 
-_WITH_ALL_IN_IT: Final = frozenset({"removed", "renamed", "copied", "restored"})  # kinds that change whole directories
+_WITH_ALL_IN_IT: Final = frozenset({"removed", "renamed", "copied", "restored"})  # these affect whole subtrees
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(list[Change]).decode
 
 
 def describe(command: Command, result: Result) -> list[Change]:
-    """Return the changes that a command made, which moved the revision. Missing directories that it made above its path
-    are not listed."""
+    """Return the changes of a command that advanced the revision, omitting implicitly created parent directories."""
     source, done = None, result.code
     match command:
         case CommitFile() | PatchFile() | Append():
@@ -97,7 +91,7 @@ def describe(command: Command, result: Result) -> list[Change]:
             kind = "removed"
         case Rename():
             kind, source = "renamed", command.source
-        case Copy() if done is Code.OK:  # the file kept its own mode or owner, so a replica cannot repeat the copy
+        case Copy() if done is Code.OK:  # the file kept its own mode or owner, so a standby cannot replay the copy
             kind = "modified"
         case Copy():
             kind, source = "copied", command.source
@@ -115,8 +109,7 @@ def describe(command: Command, result: Result) -> list[Change]:
 
 
 def seen_from(changes: Sequence[Change], prefix: str) -> list[Change]:
-    """Return the changes as a client gets them that watches only ``prefix`` (a path in normal form) and all below
-    it."""
+    """Return the changes as they appear to a client that watches only the subtree at the normalized path ``prefix``."""
     if prefix == paths.ROOT:
         return list(changes)
     return [seen for change in changes if (seen := _seen_from(change, prefix)) is not None]
@@ -141,12 +134,8 @@ def _seen_from(change: Change, prefix: str) -> Change | None:
 
 
 def read_events(db: sqlite3.Connection, since: int, current: int) -> list[Event]:
-    """Return the first events after revision ``since``, the oldest first: up to EVENTS_PAGE_MAX of them or about
-    EVENTS_PAGE_BYTES.
-
-    ``current``: the present revision. Raises Pruned if some events after ``since`` are not kept any more,
-    InvalidRequest if ``since`` is higher than the present revision.
-    """
+    """Return the events after revision ``since``, oldest first, up to EVENTS_PAGE_MAX or about EVENTS_PAGE_BYTES.
+    Raises Pruned if some are no longer retained, and InvalidRequest if ``since`` is above the ``current`` revision."""
     if since > current:
         raise InvalidRequest(f"revision {since} does not exist yet: this node has revisions 0 to {current}")
     events: list[Event] = []
@@ -167,35 +156,33 @@ def read_events(db: sqlite3.Connection, since: int, current: int) -> list[Event]
 
 
 def stored_events(db: sqlite3.Connection) -> Iterator[Event]:
-    """Yield all events that are kept, the oldest first."""
+    """Yield all retained events, oldest first."""
     with closing(db.execute("SELECT revision, since, time_ms, changes FROM event ORDER BY revision")) as rows:
         for revision, since, time_ms, changes in rows:
             yield Event(revision, since, time_ms, _decode(changes))
 
 
 class Events:
-    """Adds and deletes the rows of the table."""
+    """Appends to the ``event`` table and prunes it."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta, rows: NewRows) -> None:
         self._db, self._meta, self._rows = db, meta, rows
         self.forget_times()
 
     def forget_times(self) -> None:
-        """Look again whether the present minute is noted, and which row is the oldest one, as commands are undone or
-        the clock was set back."""
+        """Drop the cached current minute and oldest event, after a rollback or after the clock was set back."""
         self._minute_end_ms = 0
-        self._oldest: tuple[int, int] | None = None  # its revision and time
+        self._oldest: tuple[int, int] | None = None  # (revision, time)
 
     def add(self, since: int, changes: Sequence[Change]) -> None:
-        """Store the changes of a command that moved the revision from ``since`` to the present one."""
+        """Store the changes of a command that advanced the tree from revision ``since`` to the current one."""
         row = (self._meta.revision, since, self._meta.clock_ms, _encode(changes))
         self._rows.add("event", row)
         if self._meta.version >= MINUTES_SINCE and self._meta.clock_ms >= self._minute_end_ms:
             self._minute_end_ms = note_minute(self._db, self._meta.clock_ms, since)
 
     def prune(self) -> None:
-        """Delete all rows beyond the number that is kept, and some of those that are too old. Called once for each
-        entry of the log."""
+        """Delete all events beyond the maximum count, and a bounded number of expired ones. Called once per entry."""
         rules, last = self._meta.rules, self._meta.revision
         if self._oldest is None or self._oldest[0] <= last - rules.events_max:
             self._db.execute("DELETE FROM event WHERE revision <= ?", (last - rules.events_max,))

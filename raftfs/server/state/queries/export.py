@@ -1,11 +1,8 @@
-"""The export for backups: a list of the tree with the chunks of each file, page by page, all as of one revision.
+"""The export for backups: a paginated listing of the tree at one revision, with the chunks of each file.
 
-Order and cursor are those of a recursive list (see ``listing``), but the exported directory itself comes first. A file
-with more chunks than fit on a page is continued on the next page. A page also ends when the node would have to hash
-too many bytes for it.
-
-A chunk with patches has no stored digest, so the node has to hash it. It caches these digests, so that copies of the
-file and later exports need no hashing.
+The order and the cursor are those of a recursive listing (see ``listing``), but the exported directory comes first. A
+file whose chunks do not fit on a page continues on the next. A page also ends when it would need too much hashing. A
+patched chunk has no stored digest, so the node hashes it and caches the digest for copies and later exports.
 """
 
 from __future__ import annotations
@@ -28,15 +25,15 @@ from raftfs.server.state.storage.packs import ContentDamaged, Database
 from raftfs.server.state.storage.patches import find_patched, read_content
 from raftfs.server.state.storage.pieces import Piece
 
-_PATCHED_CHUNKS_MAX = 256  # of one patched file on a page, as the bytes of their patches are read with them
+_PATCHED_CHUNKS_MAX = 256  # per patched file and page, because the bytes of the patches are read too
 _ENTRY_BYTES = 300  # estimated size of an entry in the response, without path, metadata, chunks and data
-_CHUNK_REF_BYTES = 80  # the same for a chunk
-_GROUP = 100  # the contents of so many small files are read with one query
+_CHUNK_REF_BYTES = 80  # estimated size of a chunk reference in the response
+_GROUP = 100  # small files whose contents are read with one query
 
 
 class _Place(msgspec.Struct, frozen=True, array_like=True):
-    """The cursor: the next page begins after the entry ``last`` (its names below the exported directory), or inside
-    that file, at byte ``offset``. The fields before ``offset`` are those of a list's cursor."""
+    """The next page starts after the entry ``last`` (its path components below the exported directory), or at byte
+    ``offset`` of that file. The fields before ``offset`` match those of a listing's cursor."""
 
     query: bytes
     revision: int
@@ -48,12 +45,11 @@ _decoder = msgspec.msgpack.Decoder(_Place)
 
 
 class Exported(msgspec.Struct, frozen=True):
-    """A directory, a file or a part of a file: ``chunks`` from byte ``offset`` on. With ``more``, the file is continued
-    on the next page.
+    """A directory, or a file's ``chunks`` from byte ``offset`` on. With ``more``, the file continues on the next page.
 
-    Inline bytes are listed as chunks, too. ``data``: the bytes of a small file, if they were asked for. Where a file
-    has only a part of a chunk, or patches over it, its digest is empty: a client that needs one has to read the bytes.
-    ``recipes`` has a key for each of these chunks; chunks with the same key have the same bytes.
+    Inline bytes are listed as chunks too. ``data``: the bytes of a small file, if requested. A partially used or
+    patched chunk has an empty digest; a client that needs the digest must read the bytes. ``recipes`` has a cache key
+    for each such chunk; chunks with the same key have the same bytes.
     """
 
     stat: Stat
@@ -65,7 +61,7 @@ class Exported(msgspec.Struct, frozen=True):
 
 
 class ExportPage(msgspec.Struct, frozen=True):
-    """A page of the export; fields are as in ``Page``."""
+    """A page of an export. The fields are as in ``Page``."""
 
     entries: list[Exported]
     next: str | None
@@ -73,12 +69,12 @@ class ExportPage(msgspec.Struct, frozen=True):
 
 
 class Export(msgspec.Struct, frozen=True):
-    """An export of ``path`` and all below it.
+    """The parameters of an export of the subtree at ``path``.
 
-    ``at``: the revision to read, None for the present one. ``shown``: its number, also for the present one. ``since``:
-    add the bytes of small files that changed after this revision; None: of none. A page ends when its response has
-    about ``page_bytes``. ``lost``: contents without an undamaged copy; their files are listed with digests that no
-    bytes have, so that only the transfer of these files fails.
+    ``at``: the revision to read, or None for the current one. ``shown``: the revision number to report. ``since``:
+    include the bytes of small files changed after this revision (None: of no files). ``page_bytes``: the approximate
+    size limit of a response. ``lost``: contents without an intact replica; their files are listed with digests that
+    match no data, so that only the transfer of these files fails.
     """
 
     path: str
@@ -89,7 +85,7 @@ class Export(msgspec.Struct, frozen=True):
     lost: Container[int] = ()
 
     def read(self, db: Database, top: Version, cursor: str | None, limit: int) -> ExportPage:
-        """Return the page after ``cursor`` (None: the first), of up to ``limit`` entries. ``top``: what is at ``path``.
+        """Return up to ``limit`` entries after ``cursor`` (None: the first page). ``top``: the entry at ``path``.
         Raises InvalidRequest if the cursor belongs to another export."""
         entries: list[Exported] = []
         size, hashed, last = 0, 0, list[str]()
@@ -117,7 +113,7 @@ class Export(msgspec.Struct, frozen=True):
         return ExportPage(entries, None, self.shown)
 
     def _from(self, db: Database, top: Version, place: _Place | None) -> Iterator[tuple[list[str], Version, int]]:
-        """Yield (names below the top, version, offset at which to begin) of all entries from ``place`` on."""
+        """Yield (path components below ``top``, version, start offset) for each entry from ``cursor`` on."""
         if place is None:
             yield [], top, 0
         elif place.offset:
@@ -131,7 +127,7 @@ class Export(msgspec.Struct, frozen=True):
                 yield names, version, 0
 
     def _small_file(self, names: list[str], version: Version, data: bytes) -> Exported:
-        """Return a file whose bytes are in a single row, as those of most files are."""
+        """Export a file whose bytes are in a single row, which is the common case."""
         chunks = (ChunkRef(blake3(data).digest(), len(data)),) if data else ()
         wanted = self.since is not None and version.rev_from > self.since
         return Exported(namespace.to_stat(self._path(names), version), 0, chunks, False, data if wanted else None)
@@ -139,8 +135,8 @@ class Export(msgspec.Struct, frozen=True):
     def _entry(
         self, db: Database, names: list[str], version: Version, offset: int, room: int, budget: int
     ) -> tuple[Exported, int]:
-        """Return a directory, or a file with up to about ``room`` chunks from byte ``offset`` on, and how many bytes
-        have to be hashed for it: about ``budget`` at most."""
+        """Export a directory, or up to about ``chunks_max`` chunks of a file from byte ``offset`` on. Also return the
+        number of bytes that need hashing, which is at most about ``budget``."""
         stat = namespace.to_stat(self._path(names), version)
         if version.content is None:
             return Exported(stat), 0
@@ -184,8 +180,8 @@ class Export(msgspec.Struct, frozen=True):
 
 
 def _small_contents(db: Database, group: list[tuple[list[str], Version, int]]) -> dict[int | None, bytes]:
-    """Return the inline bytes with which these files were made, by content id; large files have none, and damaged
-    ones are left out. A single query for all of them takes a quarter of the time."""
+    """Return the initial inline bytes of these files by content id, omitting large files and corrupt contents. One
+    query for the whole group is four times as fast as one per file."""
     wanted = msgspec.json.encode([version.content for _, version, _ in group if version.content is not None])
     rows = db.execute(
         "SELECT id, data FROM content WHERE id IN (SELECT value FROM json_each(?))",
@@ -199,7 +195,7 @@ def _small_contents(db: Database, group: list[tuple[list[str], Version, int]]) -
 
 
 def _unreadable(stat: Stat, content: int, offset: int, count: int) -> Exported:
-    """Return up to ``count`` chunks of a file that cannot be read, from byte ``offset`` on."""
+    """Export an unreadable file as up to ``count`` chunks with fake digests, from byte ``offset`` on."""
     starts = range(offset, stat.size, limits.CHUNK_BYTES)
     digest = partial(blake3, derive_key_context="raftfs unreadable content")
     chunks = tuple(
@@ -210,8 +206,8 @@ def _unreadable(stat: Stat, content: int, offset: int, count: int) -> Exported:
 
 
 def _described(db: Database, piece: Piece, begin: int, size: int) -> Iterator[ChunkRef]:
-    """Yield a piece of a file of ``size`` bytes as chunks, from byte ``begin`` on. ``begin`` may lie inside the piece:
-    since the last page, appended inline bytes may have been replaced by a chunk."""
+    """Yield the chunk references for one piece of a ``size``-byte file, from byte ``start`` on. ``start`` can be inside
+    the piece if appended inline bytes were compacted into a chunk since the previous page."""
     length = min(piece.length, size - piece.offset)
     if piece.offset < begin:
         yield ChunkRef(b"", piece.offset + length - begin)

@@ -1,8 +1,7 @@
-"""Glob patterns for lists. They are matched name by name, so that no pattern takes long.
+"""Glob patterns for listings. They are matched one path component at a time, so that no pattern is slow.
 
-``*`` matches any characters of a name, ``?`` one character, ``[ab]`` one of a set, ``[!ab]`` one that is not in the
-set, and ``**`` as a whole component any number of directories, also none. A pattern without wildcards matches only the
-path that it spells.
+``*`` matches any characters within a name, ``?`` one character, ``[ab]`` one character in a set, and ``[!ab]`` one not
+in the set. A ``**`` component matches zero or more directories. A pattern without wildcards matches only itself.
 """
 
 from __future__ import annotations
@@ -18,11 +17,10 @@ _ANY_DEPTH: Final = None
 
 
 class Glob:
-    """A compiled pattern, used as a nondeterministic automaton.
+    """A compiled glob pattern, run as a nondeterministic automaton whose states are positions in the pattern.
 
-    ``start`` returns the positions in the pattern before the first name, ``step`` those after one more name, and
-    ``accepts`` says if a path that ends there matches. Without any position left, no path below can match, so a walk
-    can skip the directory.
+    ``start`` returns the initial positions, ``step`` consumes one name, and ``accepts`` tests for a match. When no
+    positions remain, nothing below the path can match, so a walk can skip the directory.
     """
 
     def __init__(self, pattern: str) -> None:
@@ -32,12 +30,12 @@ class Glob:
         for part in pattern.split("/"):
             if part != "**":
                 self._parts.append(re.compile(fnmatch.translate(part)))
-            elif self._parts[-1:] != [_ANY_DEPTH]:  # several in a row mean the same as one, and cost much more
+            elif self._parts[-1:] != [_ANY_DEPTH]:  # consecutive ``**`` are equivalent to one, but much slower
                 self._parts.append(_ANY_DEPTH)
 
     @property
     def depth(self) -> int:
-        """Number of components of the pattern."""
+        """The number of components in the pattern."""
         return len(self._parts)
 
     def start(self) -> frozenset[int]:
@@ -59,7 +57,7 @@ class Glob:
         return len(self._parts) in positions
 
     def _skip(self, positions: set[int]) -> frozenset[int]:
-        """Add the positions that are reached if ``**`` stands for no directory."""
+        """Add the positions that are reachable when ``**`` matches zero directories."""
         closed = set()
         for position in positions:
             closed.add(position)

@@ -1,6 +1,5 @@
-"""The versions of all files that are or were below a directory, in the order of their keys (see ``KeyWalk``), and for
-each key the newest first. S3 clients use it to list and delete old versions. Of directories that are keys, only the
-present state is listed."""
+"""Lists the versions of all current and past files below a directory, in key order (see ``KeyWalk``) and newest first
+within a key. S3 clients use it to list and delete old versions. A directory key is listed only in its current state."""
 
 from __future__ import annotations
 
@@ -18,13 +17,13 @@ from raftfs.server.state.storage.namespace import PRUNED_INODE, Version
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
 _FILE = Version(0, 0, 0, 0, 0, 0, None, None)
-_DIRECTORY = _FILE._replace(content=None, metadata=b"")  # the walk yields every directory that has metadata
+_DIRECTORY = _FILE._replace(content=None, metadata=b"")  # has metadata, so that the walk yields it
 
 
 class KeyHistoryPage(msgspec.Struct, frozen=True):
-    """A page of versions. ``removals``: those of the same keys, in the same order; a removal comes before the versions
-    that are older. ``after`` and ``before``: arguments for the next page; ``after`` is None at the end. A page may have
-    few entries, or none, although there is a next one."""
+    """A page of versions in key order. ``removals``: the deletions of the same keys, in the same order; a deletion
+    precedes older versions. ``after`` and ``before``: the arguments for the next page; ``after`` is None at the end. A
+    page may be short or empty without being the last."""
 
     entries: list[PastVersion]
     removals: list[Removal]
@@ -33,7 +32,7 @@ class KeyHistoryPage(msgspec.Struct, frozen=True):
 
 
 class _Stay(NamedTuple):
-    """The time in which a directory had a path: from revision ``since`` up to, not including, ``until``."""
+    """The revisions [``since``, ``until``) during which an inode had a given path."""
 
     inode: int
     since: int
@@ -41,19 +40,19 @@ class _Stay(NamedTuple):
 
 
 class _PastNodes:
-    """The tree of all names that ever existed, for a ``KeyWalk``.
+    """The union of all paths that ever existed, as a tree for a ``KeyWalk``.
 
-    A directory in it stands for all directories that ever had its path, so it has a number of its own instead of an
-    inode. An entry counts only if it was in a directory while that had this path. Otherwise two directories that were
-    inside each other at different times would make an endless tree.
+    A directory here represents every directory that ever had its path, so it has a synthetic number instead of an
+    inode. An entry is included only if it was in a directory while that directory had this path. Otherwise two
+    directories that contained each other at different times would form an infinite tree.
     """
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
-        self._directories: list[list[_Stay]] = []  # by number
+        self._directories: list[list[_Stay]] = []  # indexed by synthetic number
 
     def directory(self, stays: list[_Stay]) -> Version:
-        """Return a new directory that stands for these."""
+        """Return a new synthetic directory that represents all of ``spans``."""
         self._directories.append(stays)
         return _DIRECTORY._replace(inode=len(self._directories) - 1)
 
@@ -65,7 +64,7 @@ class _PastNodes:
         return found
 
     def _names(self, directory: int, after: str, limit: int) -> list[str]:
-        """Return up to ``limit`` names, from after ``after``, that a directory ever had in it."""
+        """Return up to ``limit`` names after ``after`` that a directory has ever contained."""
         found: set[str] = set()
         for stay in self._directories[directory]:
             check_cancelled()
@@ -80,7 +79,7 @@ class _PastNodes:
         return sorted(found)[:limit]
 
     def named(self, parent: int, name: str) -> list[Version]:
-        """Return a file if the name ever meant one, and a directory if it ever meant one."""
+        """Return a file stub if the name ever was a file, and a synthetic directory if it ever was a directory."""
         found = [
             _Stay(inode, max(since, stay.since), min(until, stay.until))
             for stay in self._directories[parent]
@@ -99,13 +98,13 @@ class _PastNodes:
 def read_key_history(
     db: sqlite3.Connection, path: str, prefix: str, after: str, before: int | None, limit: int, current: int
 ) -> KeyHistoryPage:
-    """Return up to ``limit`` versions of files whose keys begin with ``prefix``: those of the keys after ``after``, and
-    before them the versions of the key ``after`` that are older than the revision ``before`` (None: none of them)."""
+    """Return up to ``limit`` versions of the files whose keys start with ``prefix``. If ``before`` is given, start with
+    the versions of the key ``after`` that are older than that revision; then continue with the keys after ``after``."""
     nodes, past = _PastNodes(db), Past(db, current)
     entries, removals = list[PastVersion](), list[Removal]()
 
     def add(key: str, older: int | None = None) -> KeyHistoryPage | None:
-        """Add the versions of a key, or only those older than a revision. Return the page if it is full, else None."""
+        """Add the versions of a key (only those before ``older``, if given). Return the page if it is now full."""
         page = past.page(paths.join(path, key), limit - len(entries), older, only_files=True)
         entries.extend(page.entries)
         removals.extend(page.removals)
@@ -135,7 +134,7 @@ def read_key_history(
 
 
 def _present_key(db: sqlite3.Connection, path: str, current: int) -> PastVersion | None:
-    """Return the directory that is at ``path`` now, if it is a key (see ``KeyWalk``)."""
+    """Return the directory that is currently at ``path``, if it is listed as a key (see ``KeyWalk``)."""
     found = namespace.find(db, path)
     if found is None or not found.is_directory:
         return None

@@ -1,12 +1,11 @@
-"""Lists of directories, page by page.
+"""Paginated directory listings.
 
-A cursor contains the revision of the first page and the last path that was read. So all pages show the same revision,
-and each begins with an index lookup, however far it is from the first. Recursive lists are in path order: a directory,
-then all below it, then its next sibling; names are compared by their bytes. A page may have few entries, or none,
-although there is a next one: it also ends when it gets large, or after many entries that do not match the pattern.
+A cursor holds the revision of the first page and the last path read. So all pages show the same revision, and each
+starts with an index lookup. Recursive listings are depth-first, with names in byte order. A page may be short or empty
+without being the last: it also ends at a size limit, or after many entries that do not match the glob.
 
-``KeyWalk`` lists in the order of S3 instead: by the bytes of the whole path, so that ``a-b`` comes before ``a/b``. Its
-pages have no cursor: the next one begins after the last key, or after any other text.
+``KeyWalk`` uses S3's order instead, the byte order of whole paths, in which ``a-b`` precedes ``a/b``. Its pages have no
+cursor: a page starts after the last key, or after any other string.
 """
 
 from __future__ import annotations
@@ -33,14 +32,14 @@ from raftfs.server.state.storage.schema import ROOT_INODE
 
 Place = TypeVar("Place", bound=msgspec.Struct)
 
-_FETCH_MIN = 16  # entries that are read ahead in a directory; doubled with each query, up to the maximum
+_FETCH_MIN = 16  # entries per query in a directory; doubles with each query, up to the maximum
 _FETCH_MAX = 512
 _ENTRY_BYTES = 200  # estimated size of an entry in the response, without path and metadata
 
 
 class _Cursor(msgspec.Struct, frozen=True, array_like=True):
-    """The next page begins after the entry ``last`` (its names below the listed directory). ``query``: digest of the
-    query, so that a cursor is accepted only for its own list."""
+    """The next page starts after the entry ``last`` (its path components below the listed directory). ``query``: a
+    digest of the query, so that the cursor is accepted only for its own listing."""
 
     query: bytes
     revision: int
@@ -51,7 +50,7 @@ _cursor_decoder = msgspec.msgpack.Decoder(_Cursor)
 
 
 class Query(msgspec.Struct, frozen=True):
-    """The arguments of a list that must be the same for all its pages."""
+    """The arguments of a listing that must be the same for all its pages."""
 
     path: str
     recursive: bool
@@ -62,12 +61,11 @@ class Query(msgspec.Struct, frozen=True):
 
 
 def encode_place(place: msgspec.Struct) -> str:
-    """Encode a place in a list as a cursor."""
     return urlsafe_b64encode(msgspec.msgpack.encode(place)).decode().rstrip("=")
 
 
 def decode_place(text: str, decoder: msgspec.msgpack.Decoder[Place]) -> Place:
-    """Decode a cursor. Raises InvalidRequest if it is damaged."""
+    """Decode a cursor string. Raises InvalidRequest if it is malformed."""
     try:
         padded = text.encode("ascii") + b"=" * (-len(text) % 4)
         return decoder.decode(urlsafe_b64decode(padded))
@@ -80,14 +78,12 @@ def encode_cursor(query: Query, revision: int, last: list[str]) -> str:
 
 
 def cursor_revision(text: str) -> int:
-    """Return the revision that a list's or export's pages show, from its cursor. Raises InvalidRequest if the cursor is
-    damaged."""
+    """Return the revision that a listing or export cursor is pinned to. Raises InvalidRequest if it is malformed."""
     return decode_place(text, _cursor_decoder).revision
 
 
 def decode_cursor(query: Query, text: str) -> tuple[int, list[str]]:
-    """Return the revision and the last entry's names from a cursor. Raises InvalidRequest if the cursor belongs to
-    another list."""
+    """Return a cursor's revision and last entry. Raises InvalidRequest if the cursor belongs to another listing."""
     cursor = decode_place(text, _cursor_decoder)
     depth_fits = len(cursor.last) == 1 or (cursor.last and query.recursive)
     if cursor.query != query.digest() or not depth_fits:
@@ -96,9 +92,9 @@ def decode_cursor(query: Query, text: str) -> tuple[int, list[str]]:
 
 
 class _Level(msgspec.Struct):
-    """A directory that a walk is in. ``names``: its path below the top; ``positions``: those in the glob pattern;
-    ``after``: the last name that the walk yielded; ``fetch``: how many entries to read next; ``ahead``: entries that
-    were read and not yielded yet; ``at_end``: there are no more to read."""
+    """One directory on the stack of a ``PathWalk``. ``names``: its relative path components. ``positions``: the state
+    of the glob. ``after``: the last name yielded. ``fetch``: the number of entries to read next. ``ahead``: entries
+    read but not yet yielded. ``at_end``: nothing is left to read."""
 
     inode: int
     names: list[str]
@@ -110,13 +106,13 @@ class _Level(msgspec.Struct):
 
 
 class Tree:
-    """The tree at a revision; None: the present one."""
+    """A read-only view of the tree at a revision (None: the current one)."""
 
     def __init__(self, db: sqlite3.Connection, revision: int | None) -> None:
         self._db, self._revision = db, revision
 
     def children(self, inode: int, after: str, limit: int) -> list[tuple[str, Version]]:
-        """Return up to ``limit`` entries of a directory, sorted by name, from after the name ``after``."""
+        """Return up to ``limit`` entries of a directory, sorted by name, starting after the name ``after``."""
         check_cancelled()
         if self._revision is None:
             return namespace.children(self._db, inode, after, limit)
@@ -133,20 +129,19 @@ class Tree:
         return namespace.version_at(self._db, inode, self._revision)
 
     def named(self, parent: int, name: str) -> list[Version]:
-        """Return the file or directory with this name in the directory ``parent``, as a list; empty if there is
-        none."""
+        """Return the entry with this name in the directory ``parent``, as a list of zero or one items."""
         inode = self.lookup(parent, name)
         return [] if inode is None else [self.version(inode)]
 
 
 class PartialTree(Tree):
-    """The tree as a client sees it that may read only the paths ``tops``, none of which is inside another. The
-    directories above them are shown without metadata, and only with the entries that lead to ``tops``."""
+    """The tree as seen by a client that may read only the disjoint subtrees ``tops``. Their ancestors appear without
+    metadata, and contain only the entries that lead to ``tops``."""
 
     def __init__(self, db: sqlite3.Connection, revision: int | None, tops: Sequence[str]) -> None:
         super().__init__(db, revision)
         self._visible_names: dict[int, dict[str, bool]] = {}
-        """directory above ``tops`` → its visible names → whether that name is itself one of ``tops``"""
+        """Maps each ancestor of ``tops`` to its visible names, and each name to whether it is itself in ``tops``."""
         for top in tops:
             inode: int | None = ROOT_INODE
             names = paths.components(top)
@@ -177,14 +172,14 @@ class PartialTree(Tree):
 
 
 class Nodes(Protocol):
-    """The tree that a ``KeyWalk`` lists. In contrast to ``Tree``, a name may mean a file and a directory."""
+    """A tree that a ``KeyWalk`` can list. Unlike in ``TreeView``, one name may be both a file and a directory."""
 
     def children(self, inode: int, after: str, limit: int) -> list[tuple[str, Version]]: ...
     def named(self, parent: int, name: str) -> list[Version]: ...
 
 
 class Walk:
-    """Lists a directory in path order, with all below it if the query is recursive."""
+    """Lists a directory in path order, depth-first if the query is recursive."""
 
     def __init__(self, tree: Tree, query: Query) -> None:
         self._tree = tree
@@ -192,10 +187,10 @@ class Walk:
         self._glob = Glob(query.glob) if query.glob is not None else None
         if self._glob is not None and not query.recursive and self._glob.depth > 1:
             raise InvalidRequest(f"glob {query.glob!r} contains a slash, so it can match only in a recursive listing")
-        self._ahead = 0  # entries that all levels together hold in ``ahead``
+        self._ahead = 0  # the total length of ``ahead`` over all frames
 
     def entries(self, directory: int, last: list[str]) -> Iterator[tuple[list[str], Version, bool]]:
-        """Yield (names below the directory, version, whether it matches the pattern) of each entry after ``last``."""
+        """Yield (relative path components, version, whether it matches the glob) for each entry after ``last``."""
         stack = self._resume(directory, last)
         while stack:
             level = stack[-1]
@@ -218,7 +213,7 @@ class Walk:
         return after, self._glob.accepts(after)
 
     def _resume(self, directory: int, last: list[str]) -> list[_Level]:
-        """Return the stack of directories as it was after the walk had yielded ``last``."""
+        """Return the walk's stack as it was just after yielding ``last``."""
         stack = [_Level(directory, [], self._glob.start() if self._glob else frozenset())]
         for name in last:
             level = stack[-1]
@@ -227,7 +222,7 @@ class Walk:
                 break
             inode = self._tree.lookup(level.inode, name)
             if inode is None:
-                break  # removed since: pages of a public directory continue at the current revision
+                break  # deleted since: the pages of a public directory continue at the current revision
             positions, _ = self._match(level.positions, name)
             is_directory = self._tree.version(inode).is_directory
             if not is_directory or (self._glob is not None and not positions):
@@ -236,7 +231,6 @@ class Walk:
         return stack
 
     def _next(self, level: _Level) -> tuple[str, Version] | None:
-        """Return the next entry of a directory, None at its end."""
         if not level.ahead:
             if level.at_end:
                 return None
@@ -253,8 +247,7 @@ class Walk:
         return found
 
     def _limit_memory(self, level: _Level) -> None:
-        """Limit the memory of a walk before it enters another directory: if all levels together hold too many entries,
-        drop those of this one, which are read again later."""
+        """Before descending, drop this directory's read-ahead if too many entries are buffered. It is reread later."""
         if self._ahead > limits.PAGE_BUFFER_ENTRIES_MAX:
             self._ahead -= len(level.ahead)
             level.ahead.clear()
@@ -263,7 +256,7 @@ class Walk:
 
 
 def read_page(walk: Walk, query: Query, directory: int, last: list[str], limit: int, revision: int) -> Page:
-    """Return a page of up to ``limit`` matching entries after ``last``. ``revision``: the one that the page shows."""
+    """Return a page of up to ``limit`` matching entries after ``last``, labelled with ``revision``."""
     entries: list[Stat] = []
     size = 0
     for scanned, (names, version, matches) in enumerate(walk.entries(directory, last)):
@@ -278,9 +271,9 @@ def read_page(walk: Walk, query: Query, directory: int, last: list[str], limit: 
 
 
 class _KeyLevel(msgspec.Struct):
-    """A directory that a ``KeyWalk`` is in. ``key``: its own key; ``only``: the beginning of the names that are listed;
-    ``held``: heap of directories, their names with a slash at the end, that were read but come after some of the next
-    entries, as the slash sorts behind characters such as ``-``. Other fields are as in ``_Level``."""
+    """One directory on the stack of a ``KeyWalk``. ``key``: its own key. ``only``: the prefix of the names to list.
+    ``held``: a heap of subdirectories, with trailing slashes, that were read but are not due yet, because the slash
+    sorts after characters such as ``-``. The other fields are as in ``_WalkFrame``."""
 
     inode: int
     key: str
@@ -293,19 +286,16 @@ class _KeyLevel(msgspec.Struct):
 
 
 class KeyWalk:
-    """Lists a directory in the order of the bytes of whole keys, as S3 does. A key is a path below the listed
-    directory; that of a directory ends with a slash.
-
-    Without ``recursive``, the entries of the directory are listed. With it, all files below the directory, and the
-    directories that are empty or have metadata; others follow from the keys of the files in them.
-    """
+    """Lists a directory in the byte order of whole keys, as S3 does. A key is a relative path; a directory's key ends
+    with a slash. With ``recursive``, it lists all files in the subtree, but only those directories that are empty or
+    have metadata, because the keys of the files imply the others."""
 
     def __init__(self, tree: Nodes, *, recursive: bool) -> None:
         self._tree, self._recursive = tree, recursive
 
     def entries(self, directory: int, prefix: str, after: str) -> Iterator[tuple[str, Version]]:
-        """Yield (key, version) of all entries after the key ``after``, which need not exist. ``prefix``: the beginning
-        of the keys to list, without a slash."""
+        """Yield (key, version) for each entry after the key ``after``, which need not exist. ``prefix`` restricts the
+        keys and must not contain a slash."""
         stack = self._resume(directory, prefix, after)
         while stack:
             level = stack[-1]
@@ -326,7 +316,7 @@ class KeyWalk:
                 stack.append(below)
 
     def _resume(self, directory: int, prefix: str, after: str) -> list[_KeyLevel]:
-        """Return the stack of directories as it was after the walk had reached the key ``after``."""
+        """Return the walk's stack as it was just after reaching the key ``after``."""
         stack = [_KeyLevel(directory, "", prefix)]
         if after < prefix:
             stack[0].after = prefix
@@ -348,12 +338,12 @@ class KeyWalk:
             stack.append(_KeyLevel(found.inode, f"{level.key}{name}/"))
 
     def _directory(self, level: _KeyLevel, name: str) -> Version | None:
-        """Return the directory with this name, None if there is none or it is not to be listed."""
+        """Return the subdirectory with this name, or None if there is none or the prefix excludes it."""
         found = self._tree.named(level.inode, name) if name.startswith(level.only) else []
         return next((version for version in found if version.is_directory), None)
 
     def _next(self, level: _KeyLevel) -> tuple[str, Version] | None:
-        """Return the next entry of a directory in the order of keys, None at its end."""
+        """Return the next entry of a directory in key order, or None at its end."""
         while True:
             following = self._peek(level)
             if level.held and (following is None or level.held[0][0] < following[0]):
@@ -367,7 +357,7 @@ class KeyWalk:
             heappush(level.held, (level.after + "/", version))
 
     def _peek(self, level: _KeyLevel) -> tuple[str, Version] | None:
-        """Return the next entry in the order of names, without a slash after those of directories; do not take it."""
+        """Return the next entry in name order (directories without a trailing slash), without consuming it."""
         if not level.ahead and not level.at_end:
             rows = self._tree.children(level.inode, level.after, level.fetch)
             level.ahead.extend(rows)
@@ -381,8 +371,7 @@ class KeyWalk:
 
     @staticmethod
     def _limit_memory(stack: list[_KeyLevel]) -> None:
-        """Limit the memory of a walk before it enters another directory: in very deep trees, drop the entries that were
-        read ahead in this one, which are read again later."""
+        """Before descending in a very deep tree, drop the current directory's read-ahead. It is reread later."""
         if len(stack) * _FETCH_MAX > limits.PAGE_BUFFER_ENTRIES_MAX:
             level = stack[-1]
             level.ahead.clear()
@@ -392,8 +381,8 @@ class KeyWalk:
 def read_keys(
     walk: KeyWalk, path: str, directory: Version, prefix: str, after: str | None, limit: int, revision: int
 ) -> Page:
-    """Return a page of up to ``limit`` entries; its ``next`` is the last key. If ``after`` is None, the page begins
-    with the directory itself if that has metadata or no entries, as it would not be listed otherwise."""
+    """Return a page of up to ``limit`` entries whose ``next`` is the last key. If ``after`` is None, start with the
+    directory itself if it has metadata or is empty, because it would not appear otherwise."""
     found = list[tuple[str, Version]]()
     size = 0
     entries = walk.entries(directory.inode, prefix, after or "")

@@ -1,7 +1,8 @@
-"""The history of a path: all versions of files and directories that were there, the newest first.
+"""The history of a path: all versions of the files and directories that were ever there, newest first.
 
-A path means different inodes over time, as each directory above it may have been replaced or moved. So each name in the
-path is looked up for each period in which the directory above it was there. Such a period is called a stay.
+A path refers to different inodes over time, because any of its ancestors may have been replaced or moved. So each
+component is looked up once for each *binding* of its parent: a range of revisions in which a path referred to one
+inode.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ _ROWS_AT_ONCE = 32
 
 
 class NameBinding(NamedTuple):
-    """A stay: from revision ``since`` up to, not including, ``until``, a name or path meant ``inode`` (PRUNED_INODE:
-    what it meant was pruned). If it still does, ``until`` is INTEGER_MAX and ``ended_ms`` None."""
+    """The revisions [``since``, ``until``) during which a name or path referred to ``inode`` (PRUNED_INODE if the entry
+    was pruned). For a current binding, ``until`` is INTEGER_MAX and ``ended_ms`` is None."""
 
     inode: int
     since: int
@@ -36,9 +37,9 @@ class NameBinding(NamedTuple):
 
 
 class PastVersion(msgspec.Struct, frozen=True):
-    """A version that a path had from revision ``since`` up to, not including, ``until`` (None: it still has it).
-    ``ended_ms``: the time of ``until``. ``removed``: it was removed then, not replaced. ``at``: a revision at which it
-    can be read."""
+    """A version that was at a path during the revisions [``since``, ``until``); ``until`` is None if it is current.
+    ``ended_ms``: the time of ``until``. ``removed``: it ended by deletion, not replacement. ``at``: a revision at which
+    it can be read."""
 
     stat: Stat
     since: int
@@ -49,7 +50,7 @@ class PastVersion(msgspec.Struct, frozen=True):
 
 
 class Removal(msgspec.Struct, frozen=True):
-    """The removal of a file: ``revision`` is the first one at which there was nothing at ``path``."""
+    """The deletion of a file. ``revision`` is the first revision at which ``path`` did not exist."""
 
     path: str
     revision: int
@@ -57,8 +58,8 @@ class Removal(msgspec.Struct, frozen=True):
 
 
 class HistoryPage(msgspec.Struct, frozen=True):
-    """Versions of a path, the newest first, and the removals among them: each comes before the versions that are older.
-    ``next``: the argument ``before`` for the next page, None at the end."""
+    """A page of a path's versions, newest first, and the deletions among them; a deletion precedes older versions.
+    ``next``: the ``before`` argument for the next page, or None at the end."""
 
     entries: list[PastVersion]
     removals: list[Removal]
@@ -66,7 +67,7 @@ class HistoryPage(msgspec.Struct, frozen=True):
 
 
 class Held(NamedTuple):
-    """A version of a path, as it is in the database; the other fields are as in PastVersion."""
+    """A version row with the revisions during which it was at a path. The other fields are as in PastVersion."""
 
     version: Version
     since: int
@@ -90,11 +91,10 @@ class Held(NamedTuple):
 
 
 def name_bindings(db: sqlite3.Connection, path: str, *, all_pruned: bool = False) -> Iterator[NameBinding | None]:
-    """Yield the stays at a path (not the root), the newest first.
+    """Yield the bindings of a path other than the root, newest first.
 
-    Yields None for each directory that was looked into on the way, so that the caller can limit the work.
-    ``all_pruned``: also yield the stays of directories above the path that were pruned, so that it is not known what
-    the path meant.
+    Also yield None for each directory visited on the way, so that the caller can bound the work. ``all_pruned``: also
+    yield the bindings of pruned ancestors, during which the path's inode is unknown.
     """
     names = paths.components(path)
     levels = [_bindings_of(db, names[0], NameBinding(ROOT_INODE, 0, INTEGER_MAX, None))]
@@ -110,7 +110,7 @@ def name_bindings(db: sqlite3.Connection, path: str, *, all_pruned: bool = False
 
 
 def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> Iterator[NameBinding]:
-    """Yield what a name meant during a stay of the directory that it is in, the newest first."""
+    """Yield the bindings of a name during one binding of its parent directory, newest first."""
     before = directory.until
     while True:
         check_cancelled()
@@ -132,7 +132,7 @@ def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> I
 
 
 def _clip(stay: NameBinding, outer: NameBinding) -> NameBinding:
-    """Return the part of a stay that lies within the stay ``outer``."""
+    """Return the part of a binding that lies within ``outer``."""
     since = max(stay.since, outer.since)
     if stay.until <= outer.until:
         return stay._replace(since=since)
@@ -140,8 +140,8 @@ def _clip(stay: NameBinding, outer: NameBinding) -> NameBinding:
 
 
 class Past:
-    """The history of paths, without versions that no client can read any more. ``current``: the present revision. The
-    command ``Forget`` uses it, so all nodes must compute the same."""
+    """Queries the history of paths as of the revision ``current``, omitting versions that are no longer readable. The
+    ``Forget`` command uses it, so it must be deterministic."""
 
     def __init__(self, db: sqlite3.Connection, current: int) -> None:
         self._db, self._current = db, current
@@ -152,7 +152,7 @@ class Past:
         self._has_forgotten = has_forgotten(db)
 
     def page(self, path: str, limit: int, before: int | None = None, *, only_files: bool = False) -> HistoryPage:
-        """Return a page of up to ``limit`` versions from before the revision ``before`` (None: from the newest on)."""
+        """Return a page of up to ``limit`` versions older than the revision ``before`` (None: from the newest)."""
         entries, removals, following = list[PastVersion](), list[Removal](), list[Removal]()
         for looked_at, found in enumerate(self.history_of(path, before)):
             if isinstance(found, Removal):
@@ -170,14 +170,14 @@ class Past:
         return HistoryPage(entries, removals + following)
 
     def history_of(self, path: str, before: int | None = None) -> Iterator[Held | Removal | int]:
-        """Yield versions and removals from before the revision ``before`` (None: all), the newest first.
+        """Yield the versions and deletions older than the revision ``before`` (None: all), newest first.
 
-        A version that became the present one again, as later ones were forgotten, is listed at its original place.
-        Numbers in between are revisions: all that follows is older, so a caller that has looked long enough can return
-        that number as the start of the next page. 0 is no such revision.
+        A version that became current again because later ones were forgotten appears at its original position.
+        Interspersed integers are resume points: everything that follows is older than that revision, so a caller that
+        has scanned enough can start the next page there. 0 is not a valid resume point.
         """
         forgotten = load_forgotten(self._db, path) if self._has_forgotten else {}
-        limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next newer stay began
+        limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next binding started
         whole = iter([NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)])
         for stay in name_bindings(self._db, path) if path != paths.ROOT else whole:
             if stay is None:
@@ -197,11 +197,11 @@ class Past:
             newer = stay.since
 
     def shows_removal(self, path: str, stay: NameBinding, newer: int | None) -> bool:
-        """Return True if a stay ended with the removal of a file, and a read could have shown the path without a file
-        after that. ``newer``: the revision at which the next newer stay began, None if there is none."""
+        """Return True if a binding ended with the deletion of a file, and a read could have seen the path empty
+        afterwards. ``newer``: the revision at which the next binding started, or None if there is none."""
         if stay.inode == PRUNED_INODE or stay.until in (newer, INTEGER_MAX):
             return False
-        if stay.until <= self._oldest:  # the next stay may have been pruned
+        if stay.until <= self._oldest:  # the next binding may have been pruned
             return False
         if newer is not None and last_shown_before(self._db, newer) < stay.until:
             return False
@@ -211,16 +211,16 @@ class Past:
             return False
 
     def _readable(self, since: int, until: int) -> int | None:
-        """Return the last revision in [since, until) that can be read. None if reads never showed any of them, or all
-        of them are pruned or about to be."""
+        """Return the last readable revision in [since, until), or None if none of them was ever visible, or all are
+        pruned or about to be."""
         last = self._current if until > self._current else last_shown_before(self._db, until)
         if last >= self._oldest:
             return last if last >= since else None
         return next((revision for revision in self._snapshot_revisions if since <= revision <= last), None)
 
     def _versions_during(self, stay: NameBinding, limit: int, *, is_removed: bool) -> Iterator[Held]:
-        """Yield the readable versions of an inode during a stay, the newest first. ``limit``: only those that began
-        before this revision. ``is_removed``: the stay ended with a removal."""
+        """Yield the readable versions of a binding's inode that started before the revision ``limit``, newest first.
+        ``is_removed``: the binding ended with a deletion."""
         if stay.inode == PRUNED_INODE:
             return
         limit = min(stay.until, limit)

@@ -1,7 +1,7 @@
-"""Rows that commands add and that wait, so that those of many commands are inserted with few statements.
+"""Buffers the rows that commands insert, so that the rows of many commands need only a few SQL statements.
 
-Most commands make new files, and none of them reads what another one has added. So their rows wait until a command
-comes that might read them, or until the entry ends.
+Most commands create files and do not read each other's rows. The buffer is flushed before a command that might read
+them, and at the end of the entry.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from typing import Any, Final
 from raftfs.server.state.storage.name_prefetch import NamesAhead
 
 _COLUMNS: Final = {"content": 2, "version": 8, "dirent": 4, "event": 4, "outcome": 5}
-_ROWS_AT_ONCE: Final = 32  # an insertion of several rows costs much less than several ones
+_ROWS_AT_ONCE: Final = 32  # one multi-row INSERT is much cheaper than several single-row ones
 
 
 class NewRows:
-    """The rows that wait. No table in ``_COLUMNS`` may be read before ``insert``, except for what ``names`` and
-    ``keys`` rule out: the names of waiting files, as (parent, name), and the idempotency keys of waiting outcomes.
-    ``ahead``: looks for other names."""
+    """Rows waiting to be inserted. Call ``flush`` before reading a table in ``_COLUMN_COUNTS``, unless ``names`` (the
+    buffered files, as (parent, name)) or ``keys`` (the buffered idempotency keys) shows that the read is unaffected.
+    ``prefetcher`` looks up all other names."""
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
@@ -29,13 +29,12 @@ class NewRows:
         self.names = set[tuple[int, str]]()
         self.keys = set[str]()
         self.ahead = NamesAhead(db)
-        self.inserted = 0  # how many rows so far
+        self.inserted = 0
 
     def add(self, table: str, row: Sequence[Any]) -> None:
         self._rows[table].append(row)
 
     def insert(self) -> None:
-        """Insert all rows that wait."""
         for table, rows in self._rows.items():
             for at in range(0, len(rows), _ROWS_AT_ONCE):
                 several = rows[at : at + _ROWS_AT_ONCE]
@@ -45,7 +44,7 @@ class NewRows:
         self._forget()
 
     def discard(self) -> None:
-        """Drop the rows that wait, as the commands that added them are undone."""
+        """Drop the buffered rows, because their commands were rolled back."""
         for rows in self._rows.values():
             rows.clear()
         self._forget()

@@ -1,4 +1,4 @@
-"""Stops a long read in a thread when nobody waits for its result any more."""
+"""Cooperative cancellation of a long read in a worker thread whose result is no longer awaited."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from contextvars import ContextVar
 from typing import Final
 
 CANCELLED: Final[ContextVar[threading.Event | None]] = ContextVar("cancelled", default=None)
-"""The event that cancels the current read. The state machine has none."""
+"""The event that cancels the current read. It is never set for the state machine."""
 
 
 class ReadCancelled(Exception):
@@ -15,7 +15,7 @@ class ReadCancelled(Exception):
 
 
 def check_cancelled() -> None:
-    """Raise ReadCancelled if the current read was cancelled. Loops over many rows call it regularly."""
+    """Raise ReadCancelled if the current read was cancelled. Call this regularly in loops over many rows."""
     cancelled = CANCELLED.get()
     if cancelled is not None and cancelled.is_set():
         raise ReadCancelled

@@ -1,10 +1,9 @@
-"""Contents: the bytes that versions of files share, and their deletion when no version refers to them any more.
+"""Reference counting for *contents*, the byte sequences that file versions share.
 
-A new file gets a new content; copies, changes of metadata and appends share it. When the last version that refers to a
-content is pruned, the inline bytes with which the file was made are deleted at once. Its chunks and appended bytes are
-deleted in steps of a limited number, as a file may have millions. A chunk that no content refers to any more is deleted
-from the table, and the chunk store may then delete its bytes. A series of patches refers to its base as a version does,
-and ends with the last content that shows it.
+A new file gets a new content; copies, metadata changes and appends share it. When the last referencing version is
+pruned, the content's initial inline bytes are deleted at once. Its chunks and appended bytes are deleted in bounded
+steps, because a file may have millions. An unreferenced chunk is deleted from the table, after which the chunk store
+may delete its bytes. A patch series references its base as a version does, and ends with its last content.
 """
 
 from __future__ import annotations
@@ -16,22 +15,21 @@ from raftfs.server.state.storage.patches import Patched, find_patched, has_patch
 
 
 class Contents:
-    """Counts the versions that refer to each content."""
+    """Counts the versions that reference each content, and deletes unreferenced contents."""
 
     def __init__(self, db: sqlite3.Connection, packs: PackWriter) -> None:
         self._db = db
         self.packs = packs
 
     def share(self, content: int | None) -> None:
-        """Count one more version that refers to this content. None, for a directory, does nothing."""
+        """Add a reference to a content. Does nothing for None, which stands for a directory."""
         if content is not None:
             self._db.execute(
                 "INSERT INTO content_share VALUES (?, 1) ON CONFLICT DO UPDATE SET more = more + 1", (content,)
             )
 
     def release(self, content: int | None) -> None:
-        """Count one version less that refers to this content, and delete the content if it was the last. None, for a
-        directory, does nothing."""
+        """Drop a reference to a content, and delete the content if it was the last. Does nothing for None."""
         if content is None:
             return
         shared = self._db.execute("SELECT more FROM content_share WHERE content = ?", (content,)).fetchone()
@@ -50,7 +48,7 @@ class Contents:
         )
 
     def leave_series(self, patched: Patched) -> None:
-        """Take a content out of its series, as it is folded or deleted."""
+        """Remove a content from its patch series, because it is being compacted or deleted."""
         self._db.execute("DELETE FROM patched WHERE content = ?", (patched.content,))
         self._db.execute(
             "UPDATE series SET newest = NULL WHERE id = ? AND newest = ?", (patched.series, patched.content)
@@ -61,15 +59,14 @@ class Contents:
             self.release(patched.base)
 
     def drop_first(self, content: int) -> None:
-        """Delete the inline bytes with which a content was made."""
+        """Delete the inline bytes with which a content was created."""
         place = self._db.execute("SELECT data FROM content WHERE id = ? AND typeof(data) = 'integer'", (content,))
         if (found := place.fetchone()) is not None:
             self.packs.release(found[0])
         self._db.execute("DELETE FROM content WHERE id = ?", (content,))
 
     def free(self, limit: int) -> int:
-        """Delete up to ``limit`` pieces of contents that no version refers to, and patches of series that have
-        ended. Returns how many rows it took."""
+        """Delete up to ``limit`` pieces of unreferenced contents and patches of ended series. Return the row count."""
         done = 0
         while done < limit:
             freed = self._db.execute("SELECT content FROM content_freed ORDER BY content LIMIT 1").fetchone()
@@ -102,7 +99,7 @@ class Contents:
 
 
 def drop_chunks(db: sqlite3.Connection, content: int, *, start: int = 0, limit: int = -1) -> int:
-    """Remove up to ``limit`` chunks (-1: all) from a content, from byte ``start`` on. Returns how many there were."""
+    """Remove up to ``limit`` chunks (-1: all) of a content from byte ``start`` on, and return the number removed."""
     rows = db.execute(
         "SELECT content, offset, digest FROM content_chunk WHERE content = ? AND offset >= ? ORDER BY offset LIMIT ?",
         (content, start, limit),

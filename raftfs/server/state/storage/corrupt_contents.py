@@ -1,9 +1,8 @@
-"""Contents whose bytes are damaged on this member: how entries are applied without them, and how they are restored.
+"""Applying entries while a content is corrupt on this member, and restoring the content afterwards.
 
-An entry must have the same result and leave the same rows on every member, and cannot wait for a repair that may never
-come. So where a command copies damaged bytes into rows of ``content_appended``, it copies zeros, and gives the content
-a *placeholder*: a row of ``content`` with a place that cannot be read. Reads of these bytes then fail like those of any
-damaged content, until they are restored.
+An entry must produce the same result and rows on every member, and cannot wait for a repair that may never come. So a
+command that would copy corrupt bytes into ``content_appended`` copies zeros instead, and adds a *placeholder*: a
+``content`` row with an unreadable location. Reads of these bytes then fail as corrupt until they are restored.
 """
 
 from __future__ import annotations
@@ -26,8 +25,8 @@ def add_placeholder(db: Database, content: int, length: int) -> None:
 
 
 def restore_contents(machine: StateMachine, contents: Mapping[int, bytes]) -> set[int]:
-    """Store the right bytes of those contents that still exist and are damaged, and return these. Call it between two
-    entries. A crash may undo it; the damage is then found again. Raises StorageFull."""
+    """Store the correct bytes of those ``contents`` that still exist and are corrupt, and return their ids. Call this
+    between entries. A crash may undo the repair; the corruption is then detected again. Raises StorageFull."""
     restored = set[int]()
     with machine.local_transaction() as (db, packs):
         packs.leave_incomplete_pack()
@@ -45,7 +44,7 @@ def restore_contents(machine: StateMachine, contents: Mapping[int, bytes]) -> se
                 _overwrite_appended(db, content, data)
                 db.execute("DELETE FROM content WHERE id = ?", (content,))
             else:
-                # Not in place: the sector may be bad, or the file missing.
+                # Do not overwrite in place: the sector may be bad, or the file missing.
                 db.execute("UPDATE content SET data = ? WHERE id = ?", (packs.add(content, data), content))
                 packs.release(stored)
             restored.add(content)

@@ -1,7 +1,7 @@
-"""Defragmentation: packs the rows of half-empty database pages into fewer pages, so that the file can shrink.
+"""Defragmentation: moves the rows of half-empty database pages into fewer pages, so that the file can shrink.
 
-SQLite merges pages only when they are less than a third full. So deleting every second tiny file frees no page. A step
-deletes a range of rows and inserts them again, and is rolled back if that has freed nothing.
+SQLite merges pages only when they are less than a third full, so deleting every second tiny file frees no page. A step
+deletes a range of rows and reinserts them, and is rolled back if that frees nothing.
 """
 
 from __future__ import annotations
@@ -13,22 +13,22 @@ from raftfs import limits
 from raftfs.server.state.storage.repacking import Budget
 
 _TABLES: Final = (("content", ("id",)), ("version", ("inode",)), ("dirent", ("parent", "name")))
-"""The tables with a row for each file, and their keys, which are their first columns."""
+"""The tables with one row per file, each with its primary key, which consists of its first columns."""
 
 
 class Defragmentation:
-    """Makes one pass over the tables after the start, and another one whenever many rows have been pruned."""
+    """Makes one pass over the tables after startup, and another whenever many rows have been pruned."""
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
-        self._table, self._after = 0, tuple[Any, ...]()  # the position of the pass
-        self._rows = self._pruned = 0  # rows that the last pass has seen; rows that were pruned since it began
+        self._table, self._after = 0, tuple[Any, ...]()  # the position of the current pass
+        self._rows = self._pruned = 0  # both counted since the last pass started
 
     def note_pruned(self, rows: int) -> None:
         self._pruned += rows
 
     def step(self, budget: Budget) -> bool:
-        """Do one step; return False if there is nothing to do. Raises the errors of SQLite."""
+        """Run one step. Return False if there is nothing to do. SQLite errors are not translated."""
         if self._table == len(_TABLES):
             if self._pruned * 100 <= self._rows * limits.DEFRAGMENT_PRUNED_PERCENTS:
                 return False

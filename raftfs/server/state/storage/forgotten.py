@@ -1,9 +1,9 @@
-"""The table ``forgotten``: versions and removals that the history of a path must not list any more.
+"""The ``forgotten`` table: versions and deletions that are hidden from the history of a path.
 
-The row of a forgotten version often has to stay for a while: a client may be reading it, a snapshot shows it, or
-another path had the same file. And a removal has no row of its own, but follows from the version before it, which may
-stay. So this table lists what history has to leave out: for a path, the version with a revision, or the removal at that
-revision. ``inode`` is set if the version's row has to be deleted as soon as it is not needed any more, and 0 otherwise.
+The row of a forgotten version often has to stay for a while: a client may be reading it, a snapshot includes it, or
+another path had the same file. A deletion has no row of its own, but is implied by the preceding version, which may
+stay. So this table lists, by path and revision, what the history must omit. ``inode`` is set if the version's row must
+be deleted as soon as it is no longer needed, and 0 otherwise.
 """
 
 from __future__ import annotations
@@ -15,22 +15,19 @@ from raftfs.server.state.commands import Forget
 from raftfs.server.state.formats import COMMANDS_SINCE
 
 FORGOTTEN_SINCE: Final = COMMANDS_SINCE[Forget]
-"""The data format in which the table was added."""
+"""The first data format with the ``forgotten`` table."""
 
 
 def has_forgotten(db: sqlite3.Connection) -> bool:
-    """Return True if the table exists and has rows."""
     if db.execute("PRAGMA user_version").fetchone()[0] < FORGOTTEN_SINCE:
         return False
     return bool(db.execute("SELECT EXISTS (SELECT 1 FROM forgotten)").fetchone()[0])
 
 
 class Forgotten(NamedTuple):
-    """A version or removal that is left out of a path's history up to the revision ``until``.
-
-    If the same version became the present one again, as later ones were forgotten, ``back`` is the revision at which it
-    did, and ``since`` the first revision at which the path had it originally. Both are 0 otherwise.
-    """
+    """A version or deletion that is hidden from a path's history up to the revision ``until``. If the version became
+    current again because later ones were forgotten, ``reinstated_at`` is the revision at which it did, and ``since`` is
+    the revision at which it originally appeared at the path. Otherwise both are 0."""
 
     until: int
     back: int
@@ -38,7 +35,7 @@ class Forgotten(NamedTuple):
 
 
 def load_forgotten(db: sqlite3.Connection, path: str) -> dict[int, Forgotten]:
-    """Return the rows of a path, by the revision of the version or removal."""
+    """Return the forgotten entries of a path, keyed by the revision of the version or deletion."""
     rows = db.execute(
         "SELECT revision, max(until), max(back), max(since) FROM forgotten WHERE path = ? GROUP BY revision", (path,)
     ).fetchall()
@@ -56,7 +53,7 @@ def add_forgotten(
 
 
 def delete_waiting(db: sqlite3.Connection, inode: int, revision: int) -> bool:
-    """Delete the row of a forgotten version that waited for its deletion. Returns True if there was one."""
+    """Delete the ``forgotten`` row that marks a version for deletion. Return True if there was one."""
     return db.execute("DELETE FROM forgotten WHERE inode = ? AND revision = ?", (inode, revision)).rowcount > 0
 
 
@@ -66,12 +63,12 @@ _UNREADABLE: Final = (
 
 
 def has_unreadable(db: sqlite3.Connection) -> bool:
-    """Return True if the table has rows for versions that no kept revision and no snapshot can show any more."""
+    """Return True if the table has rows for versions that no retained revision or snapshot includes any more."""
     return bool(db.execute(f"SELECT EXISTS (SELECT 1 FROM forgotten WHERE {_UNREADABLE})").fetchone()[0])
 
 
 def delete_unreadable(db: sqlite3.Connection, limit: int) -> int:
-    """Delete up to ``limit`` rows for such versions. Returns how many there were."""
+    """Delete up to ``limit`` rows that ``has_obsolete_forgotten`` would find, and return the number deleted."""
     return db.execute(
         "DELETE FROM forgotten WHERE (path, revision, inode) IN"
         f" (SELECT path, revision, inode FROM forgotten WHERE {_UNREADABLE} ORDER BY until LIMIT ?)",

@@ -1,11 +1,9 @@
-"""Stored results of commands with idempotency keys, so that a repeated command is carried out only once.
+"""Stores the results of commands by idempotency key, so that a retried command is applied only once.
 
-A repetition gets the stored result. Refusals are stored, too: a delayed duplicate must not succeed after the client was
-told that the command was refused. UPLOAD_NOT_FOUND, OFFSET_MISMATCH and SOURCE_CHANGED are not stored. They concern the
-upload of a single attempt, and a repetition brings a new upload, which may succeed.
+Rejections are stored too: a delayed duplicate must not succeed after the client has seen a rejection. The exceptions
+are ``_RETRYABLE_CODES``, which concern only one attempt; a retry, for example with a new upload, may succeed.
 
-Results are numbered without gaps. The oldest are deleted first, by number and by age, at the same entries of the log on
-every node.
+Results are numbered consecutively. The oldest are pruned by count and by age, at the same log entries on every node.
 """
 
 from __future__ import annotations
@@ -23,21 +21,21 @@ _OF_THE_ATTEMPT = frozenset({Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.S
 
 
 def load_outcome(db: sqlite3.Connection, key: str) -> tuple[bytes, Result] | None:
-    """Return the fingerprint and result that are stored for a key; None if there are none."""
+    """Return the request fingerprint and the result stored under a key, if any."""
     row = db.execute("SELECT fingerprint, result FROM outcome WHERE key = ?", (key,)).fetchone()
     return (row[0], decode_result(row[1])) if row else None
 
 
 class Sessions:
-    """Stores, finds and deletes the results."""
+    """Stores, replays and prunes the results of commands that have an idempotency key."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta, rows: NewRows) -> None:
         self._db, self._meta, self._rows = db, meta, rows
         self.forget_oldest()
 
     def forget_oldest(self) -> None:
-        """Look again which result is the oldest one, as commands are undone or the clock was set back."""
-        self._oldest: tuple[int, int] | None = None  # its number and time
+        """Drop the cached oldest result, after a rollback or after the clock was set back."""
+        self._oldest: tuple[int, int] | None = None  # (sequence number, time)
 
     def check_key(self, key: str, fingerprint: bytes) -> None:
         size, rules = len(key.encode()), self._meta.rules
@@ -50,8 +48,7 @@ class Sessions:
             raise Refused(Code.INVALID, f"a request fingerprint can have at most {rules.fingerprint_bytes_max} bytes")
 
     def replay(self, key: str, fingerprint: bytes) -> Result | None:
-        """Return the stored result of an earlier command with this key, None if there is none. Refuses a key that was
-        used for a different request."""
+        """Return the result stored under this key, if any. Rejects a key that was used for a different request."""
         if key in self._rows.keys:
             self._rows.insert()
         found = load_outcome(self._db, key)
@@ -62,7 +59,7 @@ class Sessions:
         return msgspec.structs.replace(found[1], replayed=True)
 
     def remember(self, key: str, fingerprint: bytes, code: Code, encoded: bytes) -> None:
-        """Store the result of a command, unless it concerns a single attempt."""
+        """Store the result of a command, unless its code is in ``_RETRYABLE_CODES``."""
         if code in _OF_THE_ATTEMPT:
             return
         self._meta.last_outcome += 1
@@ -70,9 +67,9 @@ class Sessions:
         self._rows.keys.add(key)
 
     def prune(self) -> None:
-        """Delete all results beyond the number that is kept, and some of those that are too old. Called once for each
-        entry of the log. The newest ones stay however old they are: a clock that is a day ahead makes all results old
-        at once, although clients may still repeat their commands."""
+        """Delete all results beyond the maximum count, and a bounded number of expired ones. Called once per entry. The
+        newest results stay regardless of age: a clock that jumps a day ahead would expire all of them while clients may
+        still retry."""
         rules, last = self._meta.rules, self._meta.last_outcome
         if not last:
             return

@@ -1,4 +1,4 @@
-"""Looks for the names of an entry's new files in the tree, those of many commands with one query."""
+"""Batches the name lookups for the files that one log entry creates."""
 
 from __future__ import annotations
 
@@ -15,20 +15,19 @@ _QUERIES: Final = {
     number: f"SELECT name, inode FROM dirent WHERE parent = ? AND name IN ({', '.join('?' * number)})"
     for number in (_NAMES_FEW, _NAMES_AT_ONCE)
 }
-_NAMES_MIN: Final = 4  # a query for fewer names costs more than one for each of them
+_NAMES_MIN: Final = 4  # a smaller batch is slower than individual lookups
 
 
 class NamesAhead:
-    """Finds names that the next commands will look for. ``forget`` has to be called before names in the tables
-    change."""
+    """Prefetches the names that upcoming commands will look up. Call ``invalidate`` before any name changes."""
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
-        self._expected: dict[str, list[str]] = {}  # directory → names that will be asked for
+        self._expected: dict[str, list[str]] = {}  # directory → names that will be looked up
         self._found: dict[tuple[int, str], int | None] = {}  # (parent, name) → inode
 
     def expect(self, files: Iterable[str]) -> None:
-        """Prepare for questions about these paths, in about this order."""
+        """Announce the paths that will be looked up, in approximately this order."""
         self._expected.clear()
         self._found.clear()
         for path in files:
@@ -38,11 +37,10 @@ class NamesAhead:
             names.reverse()
 
     def forget(self) -> None:
-        """Drop what was found, as names change."""
         self._found.clear()
 
     def lookup(self, directory: str, parent: int, name: str) -> int | None:
-        """Return the same as ``namespace.lookup``. ``directory``: the path of ``parent``."""
+        """Like ``namespace.lookup``, but batched. ``directory``: the path of ``parent``."""
         place = parent, name
         if place not in self._found:
             names = self._expected.get(directory, ())

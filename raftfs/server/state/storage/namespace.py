@@ -1,9 +1,8 @@
-"""Reads and writes single rows of the tree: names (table ``dirent``) and what inodes contain (table ``version``), now
-and at older revisions.
+"""Row-level access to the tree, current and past: names (table ``dirent``) and inode attributes (table ``version``).
 
-A row is valid from the revision ``rev_from`` up to, not including, ``rev_to``. A read at revision R takes the live row
-if that began at R or before, and otherwise the past row that includes R. If there is a name but no version, the version
-was pruned, and Pruned is raised. ``tree`` decides what a command may do.
+A row is valid for the revisions [``rev_from``, ``rev_to``). A read at revision R uses the live row if it started at or
+before R, and otherwise the past row that covers R. A name without a version raises Pruned. ``files.tree`` decides which
+changes a command may make.
 """
 
 from __future__ import annotations
@@ -20,16 +19,16 @@ from raftfs.server.state.storage.schema import ROOT_INODE
 
 VERSION_COLUMNS = "inode, rev_from, size, created_ms, modified_ms, content, content_type, metadata"
 PRUNED_INODE = 0
-"""The inode of a past name that was pruned although its revisions can still be read: the name meant something then, or
-may have, but what is not known any more."""
+"""The inode of a past name that was pruned while its revisions are still readable: the name existed or may have existed
+then, but its inode is no longer known."""
 
 _metadata_encoder = msgspec.msgpack.Encoder(order="deterministic")
 _metadata_decoder = msgspec.msgpack.Decoder(dict[str, str] | tuple[int, dict[str, str]])
 
 
 class Version(NamedTuple):
-    """A row of the table ``version``: what an inode contains from the revision ``rev_from`` on. ``content``: id of a
-    file's content, None for a directory. ``metadata``: see ``encode_metadata``."""
+    """A row of the ``version`` table: the state of an inode from the revision ``rev_from`` on. ``content``: the id of a
+    file's content, or None for a directory. ``metadata``: see ``encode_metadata``."""
 
     inode: int
     rev_from: int
@@ -46,15 +45,15 @@ class Version(NamedTuple):
 
 
 def encode_metadata(metadata: dict[str, str], contents_rev: int = 0) -> bytes | None:
-    """Encode metadata for the column of that name. ``contents_rev``: the revision at which a file got its bytes, if
-    only its metadata changed since. It has no column of its own, so that all formats have the same columns."""
+    """Encode the ``metadata`` column. ``contents_rev``: the revision at which a file's content was written, if only its
+    metadata changed since. It is stored here so that all formats have the same columns."""
     if contents_rev:
         return _metadata_encoder.encode((contents_rev, metadata))
     return _metadata_encoder.encode(metadata) if metadata else None
 
 
 def decode_metadata(data: bytes | None) -> tuple[dict[str, str], int]:
-    """Return the metadata and ``contents_rev`` as they were given to ``encode_metadata``."""
+    """Return (metadata, ``contents_rev``); the inverse of ``encode_metadata``."""
     found = _metadata_decoder.decode(data) if data else {}
     return (found, 0) if isinstance(found, dict) else (found[1], found[0])
 
@@ -76,14 +75,13 @@ def to_stat(path: str, version: Version) -> Stat:
 
 
 def lookup(db: sqlite3.Connection, parent: int, name: str) -> int | None:
-    """Return the inode that ``name`` in the directory ``parent`` means now, None if there is no such name."""
+    """Return the inode that ``name`` in the directory ``parent`` currently refers to, if any."""
     row = db.execute("SELECT inode FROM dirent WHERE parent = ? AND name = ?", (parent, name)).fetchone()
     return row[0] if row else None
 
 
 def lookup_at(db: sqlite3.Connection, parent: int, name: str, revision: int) -> int | None:
-    """Return the inode that ``name`` in the directory ``parent`` meant at ``revision``, None if there was no such name.
-    Raises Pruned."""
+    """Return the inode that ``name`` in the directory ``parent`` referred to at ``revision``, if any. Raises Pruned."""
     row = db.execute(
         "SELECT inode FROM dirent WHERE parent = :parent AND name = :name AND rev_from <= :at UNION ALL"
         " SELECT inode FROM dirent_past"
@@ -96,12 +94,11 @@ def lookup_at(db: sqlite3.Connection, parent: int, name: str, revision: int) -> 
 
 
 def version(db: sqlite3.Connection, inode: int) -> Version:
-    """Return the present version of a live inode."""
     return Version._make(db.execute(f"SELECT {VERSION_COLUMNS} FROM version WHERE inode = ?", (inode,)).fetchone())
 
 
 def version_at(db: sqlite3.Connection, inode: int, revision: int) -> Version:
-    """Return the version at ``revision`` of an inode that had a name then. Raises Pruned."""
+    """Return an inode's version at a ``revision`` at which the inode had a name. Raises Pruned."""
     row = db.execute(
         f"SELECT {VERSION_COLUMNS} FROM version WHERE inode = :inode AND rev_from <= :at UNION ALL"
         f" SELECT {VERSION_COLUMNS} FROM version_past WHERE inode = :inode AND rev_from <= :at AND rev_to > :at",
@@ -113,8 +110,7 @@ def version_at(db: sqlite3.Connection, inode: int, revision: int) -> Version:
 
 
 def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> Version | None:
-    """Return the file or directory at a path in normal form, now or at ``revision``. None if there is none, or a file
-    is above it. Raises Pruned."""
+    """Return the entry at a normalized path at ``revision`` (None: now), or None if there is none. Raises Pruned."""
     inode: int | None = ROOT_INODE
     for name in paths.components(path):
         assert inode is not None
@@ -130,8 +126,8 @@ def add_name(db: sqlite3.Connection, parent: int, name: str, inode: int, revisio
 
 
 def end_name(db: sqlite3.Connection, parent: int, name: str, revision: int, now_ms: int, *, moved: bool) -> None:
-    """Move a live name to the past. Unless its inode ``moved`` to another name, the file or directory with all below it
-    is removed: from ``revision`` on, only history shows it."""
+    """Move a live name to ``dirent_past``. Unless the inode ``moved`` to another name, this deletes the entry and its
+    subtree: from ``revision`` on, they exist only in the history."""
     db.execute(
         "INSERT INTO dirent_past SELECT parent, name, inode, rev_from, ?, ?, ? FROM dirent"
         " WHERE parent = ? AND name = ?",
@@ -145,7 +141,7 @@ def add_version(db: sqlite3.Connection, new: Version) -> None:
 
 
 def replace_version(db: sqlite3.Connection, new: Version, now_ms: int) -> None:
-    """Store a new version of an inode, and move its present one to the past."""
+    """Store a new version of an inode, and move its current version to ``version_past``."""
     db.execute(
         f"INSERT INTO version_past SELECT {VERSION_COLUMNS}, ?, ? FROM version WHERE inode = ?",
         (new.rev_from, now_ms, new.inode),
@@ -158,8 +154,7 @@ def is_empty(db: sqlite3.Connection, inode: int) -> bool:
 
 
 def children(db: sqlite3.Connection, parent: int, after: str, limit: int) -> list[tuple[str, Version]]:
-    """Return up to ``limit`` present entries of a directory, sorted by the bytes of their names, from after
-    ``after``."""
+    """Return up to ``limit`` current entries of a directory, in byte order of their names, starting after ``after``."""
     rows = db.execute(
         "SELECT d.name, v.inode, v.rev_from, v.size, v.created_ms, v.modified_ms, v.content, v.content_type, v.metadata"
         " FROM dirent d CROSS JOIN version v ON v.inode = d.inode"
@@ -172,7 +167,7 @@ def children(db: sqlite3.Connection, parent: int, after: str, limit: int) -> lis
 def children_at(
     db: sqlite3.Connection, parent: int, after: str, limit: int, revision: int
 ) -> list[tuple[str, Version]]:
-    """Return the same for the directory as it was at ``revision``. Raises Pruned."""
+    """Like ``children``, but for the directory as it was at ``revision``. Raises Pruned."""
     rows = db.execute(
         "SELECT n.name, n.inode, v.rev_from, v.size, v.created_ms, v.modified_ms, v.content, v.content_type, v.metadata"
         " FROM (SELECT name, inode FROM dirent WHERE parent = :parent AND name > :after AND rev_from <= :at UNION ALL"

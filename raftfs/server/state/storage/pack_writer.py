@@ -1,4 +1,4 @@
-"""Adds the bytes of small contents to packs, within the transaction of each entry; see ``packs``."""
+"""Appends small contents to pack files as part of each entry's transaction; see ``packs``."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from raftfs.server.state.storage.schema import Meta
 
 
 class PackSizes(NamedTuple):
-    """``least``: contents with fewer bytes stay in their rows. ``most``: the size of a pack."""
+    """Contents smaller than ``content_bytes_min`` stay in their rows. A pack holds at most ``pack_bytes_max``."""
 
     least: int = limits.PACKED_BYTES_MIN
     most: int = limits.PACK_BYTES_MAX
@@ -44,23 +44,22 @@ class PackSizes(NamedTuple):
 
 @dataclass(slots=True)
 class _Pack:
-    """A pack as it will be after this entry. ``size``, ``synced`` and ``crc`` are what the table says of it; ``end``
-    includes ``records``, which are still to be written."""
+    """A pack that the current entry appends to. ``size``, ``synced`` and ``crc`` mirror its row in the ``pack`` table.
+    ``end`` also counts ``records``, which are not written yet."""
 
     number: int
     size: int = 0
     synced: int = 0
     crc: int = 0
     end: int = 0
-    records: list[bytes] = field(default_factory=list)  # in pieces
+    records: list[bytes] = field(default_factory=list)  # several parts per record
 
 
 class PackWriter(Packs):
-    """The packs of the state machine. ``write`` has to be called at the end of each entry, and ``discard`` when it is
-    undone.
+    """The state machine's writable view of the packs. Call ``flush`` at the end of an entry, ``discard`` on rollback.
 
-    While the database has a part of the write-ahead log, this log cannot be dropped after a power cut. So it must not
-    refer to bytes that might be lost then: until it is emptied, new contents stay in their rows.
+    Once part of the WAL has been copied into the database, the WAL can no longer be dropped after a power failure, so
+    it must not reference unsynced pack bytes. Until the WAL is emptied, new contents therefore stay in their rows.
     """
 
     def __init__(self, database: Path, db: sqlite3.Connection, meta: Meta, sizes: PackSizes) -> None:
@@ -68,20 +67,20 @@ class PackWriter(Packs):
         assert sizes.most <= PACK_BYTES_LIMIT
         self._db, self._meta, self.sizes = db, meta, sizes
         self.may_refer = False
-        """Whether the log may refer to bytes that are not synced: it was emptied after the last sync."""
-        self._waiting: dict[int, bytes] = {}  # place → bytes that are not in the pack's file yet
-        self._live = Counter[int]()  # number → change of the live bytes in it
-        self._unsynced = set[Path]()  # the packs that were written to since the last sync
+        """Whether the WAL was emptied after the last sync, so that it may reference unsynced pack bytes."""
+        self._waiting: dict[int, bytes] = {}  # location → bytes that are not in the pack file yet
+        self._live = Counter[int]()  # pack number → change in its live bytes
+        self._unsynced = set[Path]()
         self._has_new_names = True
-        self._is_synced = False  # whether that is still to be noted in the table
-        self._unused: set[int] | None = None  # packs whose files may be longer than the table says; None: any
-        self._output = self._output_number = -1  # the file that is written to
+        self._is_synced = False  # a sync is not yet recorded in the table
+        self._unused: set[int] | None = None  # files may be longer than the table says; None: all
+        self._output = self._output_number = -1  # the pack that is open for writing
         self._output_path = self.folder
         self.stayed: int | None = 0
-        """The first content whose bytes may be in its row, and should be in a pack; None if there is none."""
+        """The lowest id of a content that may be in its row although it belongs in a pack; None if there is none."""
         self._has_written_again = False
         self.damages: dict[int, ContentDamaged] = {}
-        """The damage that entries and repacking have found, by content."""
+        """The corruption that entries and repacking have found, by content id."""
         self._load()
 
     def _load(self) -> None:
@@ -91,7 +90,7 @@ class PackWriter(Packs):
         self._packs = [_Pack(number, size, synced, crc, size) if is_usable else _Pack(number + 1)]
 
     def leave_incomplete_pack(self) -> None:
-        """Continue with a new pack if the newest one is missing or truncated. Nothing may be waiting to be written."""
+        """Start a new pack if the newest one is missing or truncated. No records may be pending."""
         if self.is_incomplete(self.newest, self._packs[-1].size):
             self._load()
 
@@ -103,12 +102,10 @@ class PackWriter(Packs):
 
     @property
     def accepts(self) -> bool:
-        """Return True if contents can be added now."""
         return self.may_refer and self._meta.version >= PACKS_SINCE and self._packs[-1].number < PACKS_LIMIT
 
     def add(self, content: int, data: bytes) -> bytes | int:
-        """Return what the row of a content holds: the place of its bytes, which are added to the newest pack, or the
-        bytes themselves."""
+        """Append a content to the newest pack if possible. Return the value for its row: its location, or ``data``."""
         if not self.sizes.least <= (length := len(data)) <= PLACE_BYTES_MAX:
             return data
         if not self.accepts:
@@ -127,28 +124,28 @@ class PackWriter(Packs):
 
     @property
     def newest(self) -> int:
-        """The number of the pack to which contents are added."""
+        """The number of the pack that new contents are appended to."""
         return self._packs[-1].number
 
     def begin_next(self) -> int:
-        """Add what follows to a new pack. Return its number."""
+        """Direct further contents to a new pack, and return its number."""
         self._packs.append(_Pack(self._packs[-1].number + 1))
         return self._packs[-1].number
 
     def seal(self) -> None:
-        """Add nothing more to the newest pack, also after a later rollback."""
+        """Stop appending to the newest pack, even after a later rollback."""
         self._db.execute("INSERT INTO pack VALUES (?, 0, 0, 0, 0)", (self.begin_next(),))
 
     def savepoint(self) -> Counter[int]:
-        """Return the argument for ``roll_back_to``."""
+        """Return a savepoint for ``roll_back_to``."""
         return self._live.copy()
 
     def roll_back_to(self, savepoint: Counter[int]) -> None:
-        """Count the bytes that were added since ``savepoint`` as dead, and those that were released as live."""
+        """Count the bytes added since ``savepoint`` as dead, and the bytes released since then as live."""
         self._live = Counter({**dict.fromkeys(self._live, 0), **savepoint})
 
     def release(self, stored: bytes | int) -> None:
-        """Count that no row has this place any more."""
+        """Count the bytes at this location as dead, because no row references them any more."""
         if isinstance(stored, int):
             place = Place.decode(stored)
             self._live[place.number] -= record_bytes(place.length)
@@ -158,7 +155,7 @@ class PackWriter(Packs):
         return super().read(content, stored) if waiting is None else waiting
 
     def write(self) -> None:
-        """Write what was added, and note it in the table. Raises StorageFull."""
+        """Write the pending records and update the ``pack`` table. Raises StorageFull."""
         if self._is_synced and self._meta.version >= PACKS_SINCE:
             self._is_synced = False
             self._db.execute("UPDATE pack SET synced = size, crc = 0 WHERE synced < size")
@@ -198,7 +195,7 @@ class PackWriter(Packs):
             raise
 
     def _open(self, pack: _Pack) -> None:
-        """Open the file of a pack for writing. That of a new one is emptied, as it may be left from an undone entry."""
+        """Open a pack's file. A new pack is truncated, because a rolled-back entry may have left data in it."""
         if self._output_number != pack.number or pack.size == 0:
             self._close_file()
             if not self.folder.exists():
@@ -209,27 +206,26 @@ class PackWriter(Packs):
             self._has_new_names = True
 
     def discard(self) -> None:
-        """Forget what was added and released, as the entry was undone."""
+        """Discard the pending additions and releases, because the entry was rolled back."""
         self._waiting.clear()
         self._live.clear()
         self.stayed, self._unused = 0, None
         self._load()
 
     def drop(self, numbers: set[int]) -> None:
-        """Delete packs to which no row refers: now from the table, and their files when the database is durable without
-        them."""
+        """Delete unreferenced packs from the table. Their files are deleted once that change is durable."""
         if numbers:
-            # The newest number has to stay known, as a dropped one must not be used again before that.
+            # Keep the newest number in the table: a dropped number must not be reused before its file is deleted.
             self._db.execute("INSERT OR IGNORE INTO pack VALUES (?, 0, 0, 0, 0)", (self._packs[-1].number,))
             self._db.executemany("DELETE FROM pack WHERE number = ?", [(number,) for number in numbers])
             self._note_unused(numbers)
 
     def truncate(self, number: int, size: int) -> None:
-        """Shorten a pack other than the newest, to whose bytes from ``size`` on no row refers: now in the table, and
-        its file when the database is durable without them."""
+        """Shorten a pack other than the newest, whose bytes from ``size`` on are unreferenced. The table is updated
+        now, and the file once that change is durable."""
         synced = min(size, self._db.execute("SELECT synced FROM pack WHERE number = ?", (number,)).fetchone()[0])
         crc = 0
-        with suppress(FileNotFoundError, CorruptData):  # reads report that
+        with suppress(FileNotFoundError, CorruptData):  # a later read reports the corruption
             for _, part in read_parts(self.path(number), synced, size):
                 crc = google_crc32c.extend(crc, part)
         self._db.execute("UPDATE pack SET size = ?, synced = ?, crc = ? WHERE number = ?", (size, synced, crc, number))
@@ -243,21 +239,21 @@ class PackWriter(Packs):
 
     @property
     def unsynced_bytes(self) -> int:
-        """How many bytes the next sync has to write, approximately."""
+        """The approximate number of bytes that the next sync has to write."""
         return self._packs[-1].size - self._packs[-1].synced
 
     @property
     def has_unused_bytes(self) -> bool:
-        """Return True if files may be deleted or truncated when the log is emptied."""
+        """Whether pack files may be deleted or truncated when the WAL is next emptied."""
         return self._unused is None or bool(self._unused)
 
     def _write_again(self) -> None:
-        """Write the bytes of an earlier process again that may not be durable: if a sync failed there, the kernel takes
-        them for written, and the next sync would succeed without them."""
+        """Rewrite the bytes that an earlier process may have left unsynced. If its fsync failed, the kernel has marked
+        them clean, and the next fsync would succeed without writing them."""
         for number, size, synced, _ in unsynced(self._db):
             if synced < size:
                 path = self.path(number)
-                with suppress(FileNotFoundError, CorruptData), path.open("r+b") as file:  # reads report damage
+                with suppress(FileNotFoundError, CorruptData), path.open("r+b") as file:  # reads report corruption
                     for offset, part in read_parts(path, synced, size):
                         self._write_out(path, file.fileno(), part, offset)
         self._has_written_again = True
@@ -269,7 +265,7 @@ class PackWriter(Packs):
         for path in sorted(self._unsynced):
             try:
                 file = os.open(path, os.O_RDONLY)
-            except FileNotFoundError:  # deleted under the running node; its contents are repaired
+            except FileNotFoundError:  # deleted while the node is running; its contents will be repaired
                 self.leave_incomplete_pack()
                 continue
             try:
@@ -294,7 +290,7 @@ class PackWriter(Packs):
                 else:
                     delete_pack(path)
             except OSError as error:
-                if no_room(error):  # a file system with copy-on-write needs space for that
+                if no_room(error):  # truncation needs space on a copy-on-write file system
                     raise StorageFull(f"no space left to truncate {path}", outcome="unknown") from error
                 raise
         self._unused = set()

@@ -1,15 +1,14 @@
-"""Packs: files beside the database with the bytes of small contents, which cost much more in its rows.
+"""Packs: append-only files next to the database that store small contents much more cheaply than SQLite rows do.
 
-A row of the table ``content`` holds either the bytes themselves, or their place in a pack as one integer. Which of the
-two is each node's own matter: results do not depend on it, and a copy for another member has all bytes in its rows.
+A row of the ``content`` table holds either the bytes or their location in a pack, encoded as one integer. Each node
+chooses independently: results do not depend on the choice, and a state snapshot has all bytes in its rows.
 
-Bytes are only added at the end of the newest pack. Each content has a checksum before its bytes, and its place begins
-at a multiple of 8. The table ``pack`` says how many bytes of each pack belong to committed entries; what comes after
-them is written over.
+Only the newest pack is appended to. Each record is a checksum followed by the content, aligned to 8 bytes. The ``pack``
+table records how many bytes of each pack are committed; anything after them is overwritten.
 
-Packs are synced before the write-ahead log is copied into the database. So after a power cut, only the log may refer to
-bytes that were lost. The table has a checksum of what was not synced yet. By that, the next start finds them missing,
-and goes on without this log: the state is a little older, and the log of entries brings the rest.
+Packs are synced before the write-ahead log (WAL) is copied into the database, so after a power failure only the WAL can
+reference lost bytes. The next start detects the loss from the table's checksum of the unsynced bytes, and drops the
+WAL. The state is then slightly older, and catches up from the Raft log.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from raftfs.errors import CorruptData
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, beside
 
 PACKS_SINCE: Final = 4
-"""The format that has the table ``pack``."""
+"""The first data format with the ``pack`` table."""
 
 _SUM: Final = struct.Struct("<I")
 _ID: Final = struct.Struct("<Q")
@@ -43,11 +42,11 @@ PLACE_BYTES_MAX: Final = 2**_LENGTH_BITS - 1
 PACK_BYTES_LIMIT: Final = _ALIGNED * 2**_OFFSET_BITS
 PACKS_LIMIT: Final = 2 ** (63 - _OFFSET_BITS - _LENGTH_BITS)
 NO_PACK: Final = 0
-"""The number in the place of a content whose bytes this node lacks."""
+"""The pack number in the location of a content whose bytes this node lacks."""
 
 
 class Place(NamedTuple):
-    """Where the bytes of a content are: ``length`` bytes, whose checksum is at ``offset`` of the pack ``number``."""
+    """The location of a content of ``length`` bytes, whose record starts at ``offset`` in the pack ``number``."""
 
     number: int
     offset: int
@@ -60,12 +59,12 @@ class Place(NamedTuple):
 
 
 def encode_place(number: int, offset: int, length: int) -> int:
-    """Return the integer that stands for a ``Place`` with these values."""
+    """Encode a ``PackLocation`` as the integer that is stored in a ``content`` row."""
     return (number << _OFFSET_BITS | offset // _ALIGNED) << _LENGTH_BITS | length
 
 
 def placeholder(length: int) -> int:
-    """Return the place that marks the first ``length`` appended bytes as unknown, see ``damaged_contents``."""
+    """Return the location that marks the first ``length`` appended bytes as unknown; see ``corrupt_contents``."""
     return encode_place(NO_PACK, _ALIGNED, length)
 
 
@@ -74,7 +73,7 @@ def is_placeholder(stored: int) -> bool:
 
 
 def without_bytes(stored: int) -> int:
-    """Return the place of a damaged content in a database without packs."""
+    """Return the location that marks a corrupt content as missing in a database copy, which has no packs."""
     return stored if is_placeholder(stored) else encode_place(NO_PACK, 0, stored & PLACE_BYTES_MAX)
 
 
@@ -95,14 +94,14 @@ class ContentDamaged(CorruptData):
 
 
 LENGTH: Final = f"CASE typeof(data) WHEN 'integer' THEN data & {PLACE_BYTES_MAX} ELSE length(data) END"
-"""SQL for the length of the bytes of a row of ``content``."""
+"""An SQL expression for the length of the content in a ``content`` row."""
 
 NUMBER: Final = f"data >> {_OFFSET_BITS + _LENGTH_BITS}"
-"""SQL for the pack of a row of ``content`` that has a place."""
+"""An SQL expression for the pack number of a ``content`` row that holds a location."""
 
 
 def to_record(content: int, data: bytes) -> tuple[bytes, bytes, bytes]:
-    """Return what a pack gets for a content: its checksum, its bytes, and zeros up to the next place."""
+    """Return the parts of a content's pack record: checksum, bytes and alignment padding."""
     return _SUM.pack(_checksum(content, data)), data, bytes(-(len(data) + _SUM.size) % _ALIGNED)
 
 
@@ -115,24 +114,21 @@ def _checksum(content: int, data: bytes) -> int:
 
 
 class Packs:
-    """Reads the packs of one database, in one thread.
-
-    A place is valid in the read transaction that has found it: a pack is deleted or truncated only when no transaction
-    can see a row that refers to those bytes.
-    """
+    """Reads the packs of one database, from one thread. A location stays valid for the read transaction that found it,
+    because a pack is deleted or truncated only when no transaction can see a row that references the bytes."""
 
     def __init__(self, database: Path) -> None:
         self.folder = beside(database, "-packs")
-        self._files: dict[int, tuple[int, Path]] = {}  # number → open file, and its path
+        self._files: dict[int, tuple[int, Path]] = {}  # pack number → (descriptor, path)
         self._tolerated: list[ContentDamaged] | None = None
         self.substitutes: Mapping[int, bytes] = {}
-        """Content → the right bytes, which are read if those in its pack are damaged."""
+        """The correct bytes by content id, used when the bytes in the pack are corrupt."""
 
     def path(self, number: int) -> Path:
         return self.folder / f"{number}.pack"
 
     def read(self, content: int, stored: bytes | int) -> bytes:
-        """Return the bytes of a content whose row has ``stored``. Raises ContentDamaged."""
+        """Return a content's bytes, given the value ``stored`` in its row. Raises CorruptContent."""
         if not isinstance(stored, int):
             return stored
         try:
@@ -147,7 +143,7 @@ class Packs:
             return b"" if is_placeholder(stored) else bytes(damage.length)
 
     def read_record(self, content: int, stored: int) -> bytes:
-        """Return the bytes that the disk has for a content. Raises ContentDamaged."""
+        """Read a content from its pack file and verify its checksum, ignoring substitutes. Raises CorruptContent."""
         place = Place.decode(stored)
         if place.number == NO_PACK:
             raise self.missing(content, stored)
@@ -174,17 +170,17 @@ class Packs:
         return data
 
     def missing(self, content: int, stored: int) -> ContentDamaged:
-        """Return the error for a content whose place is in no pack."""
+        """Return the error for a content whose location is ``NO_PACK``."""
         detail = f"content {content} is missing from {self.folder}, because it was copied from corrupt data"
         return ContentDamaged.at(detail, content, Place.decode(stored))
 
     def note_damage(self, damage: ContentDamaged) -> None:
-        """Called with each damage that ``read`` finds."""
+        """Hook that ``read`` calls for each corrupt content."""
 
     @contextmanager
     def tolerating_damage(self) -> Iterator[list[ContentDamaged]]:
-        """Within this context, ``read`` returns zeros for a damaged content, and no bytes for a placeholder. Yields the
-        list to which it adds their errors."""
+        """Make ``read`` return zeros for a corrupt content, and no bytes for a placeholder. Yield the list in which
+        their errors are collected."""
         self._tolerated = found = list[ContentDamaged]()
         try:
             yield found
@@ -199,8 +195,8 @@ class Packs:
             return size > 0
 
     def forget_pages(self, stored: Iterable[int]) -> None:
-        """Have the next reads at these places come from the disk itself, and not from the system's memory."""
-        runs: list[list[int]] = []  # number of a pack, start and stop
+        """Make the next reads at these locations come from the disk, not from the kernel's page cache."""
+        runs: list[list[int]] = []  # [pack number, start, stop]
         for number, offset, length in map(Place.decode, sorted(stored)):
             if not runs or runs[-1][0] != number or offset > runs[-1][2] + _READ_BYTES:
                 runs.append([number, offset - offset % PAGE_BYTES, 0])
@@ -219,10 +215,10 @@ class Packs:
         return found
 
     def sync(self) -> None:
-        """Make all packs durable, as the write-ahead log is to be copied into the database."""
+        """Make all packs durable, before the WAL is copied into the database."""
 
     def log_emptied(self) -> None:
-        """The log was copied and emptied: the database alone has the state, and every transaction sees it."""
+        """Hook for an emptied WAL: the database file alone holds the state, and every transaction sees that state."""
 
     def close(self) -> None:
         self.close_files()
@@ -234,7 +230,7 @@ class Packs:
 
 
 class Database(sqlite3.Connection):
-    """A connection to a state database, with the packs that belong to it."""
+    """A SQLite connection to a state database, together with the database's packs."""
 
     packs: Packs
 
@@ -244,7 +240,7 @@ class Database(sqlite3.Connection):
 
 
 def find_lost_tails(db: Database) -> dict[int, int]:
-    """Return number and size of the packs whose bytes that may not have been synced differ from their checksum."""
+    """Return {number: size} for the packs whose unsynced bytes do not match their checksum."""
     lost = {}
     for number, size, synced, crc in unsynced(db):
         value = 0
@@ -259,8 +255,7 @@ def find_lost_tails(db: Database) -> dict[int, int]:
 
 
 def unsynced(db: sqlite3.Connection) -> list[tuple[int, int, int, int]]:
-    """Return of each pack its number, its size, up to where it was synced, and the checksum of the bytes from there
-    on."""
+    """Return (number, size, synced bytes, checksum of the unsynced bytes) for each pack."""
     if db.execute("PRAGMA user_version").fetchone()[0] < PACKS_SINCE:
         return []
     return db.execute("SELECT number, size, synced, crc FROM pack ORDER BY number").fetchall()
@@ -285,7 +280,7 @@ def truncate_pack(path: Path, size: int) -> None:
 
 
 def delete_pack(path: Path) -> None:
-    """Delete a pack. It is emptied first, as readers may have it open, and its space would stay in use."""
+    """Delete a pack. Truncate it first, because its space would stay allocated while a reader has it open."""
     with suppress(FileNotFoundError):
         os.truncate(path, 0)
         path.unlink()

@@ -1,15 +1,13 @@
-"""Checksums of the database's pages, in a file beside it. SQLite has none, and would return damaged data.
+"""Checksums of the database's pages, in a separate file. SQLite has none, and would return corrupt data.
 
-In WAL mode, the database's file changes only at checkpoints, when pages are copied into it from the write-ahead log
-(here: the log). After each checkpoint that copied the whole log, the checksums of these pages are written, durably,
-before the log may be used again. So when the database is opened, each page either has its stored checksum, or there is
-a newer copy in the log, whose frames have checksums that SQLite checks. Any other page is damaged, and is reported with
-its offset.
+The database file changes only at checkpoints, which copy pages into it from the write-ahead log (WAL). After each
+complete checkpoint, the checksums of the copied pages are written durably before the WAL may be reused. So at startup
+each page either matches its checksum or has a newer copy in the WAL, whose frames SQLite verifies. Any other page is
+corrupt, and is reported with its offset.
 
-The file has two headers, which are written in turn, and then four bytes for each page. A header says which log (by its
-two salts), and which of its frames, the checksums include. If the log ends before the last of these frames, it has lost
-its end. SQLite would then return old pages from it together with newer ones of the database. But the database has all
-pages of that log, so the log can be deleted.
+The file has two headers, written alternately, and then four bytes per page. A header identifies the WAL (by its two
+salts) and the number of its frames that the checksums cover. A WAL with fewer frames has been truncated, and SQLite
+would mix its old pages with newer ones from the database. The database has all pages of such a WAL, so it is deleted.
 """
 
 from __future__ import annotations
@@ -29,7 +27,7 @@ from raftfs.errors import CorruptData
 
 PAGE_BYTES: Final = 4096
 LOCK_PAGE: Final = 2**30 // PAGE_BYTES + 1
-"""SQLite never writes this page, as it locks bytes of it. So it is in no log, and gets no checksum."""
+"""The page that SQLite reserves for file locks and never writes. It appears in no WAL and has no checksum."""
 _HEADER: Final = struct.Struct("<8sQ8sIII")  # magic, generation, salts, frames, pages, crc of the fields before it
 _MAGIC: Final = b"RFSPAGE1"
 _SLOT_BYTES: Final = 512
@@ -38,10 +36,10 @@ _SUM: Final = struct.Struct("<I")
 
 # https://www.sqlite.org/walformat.html and https://www.sqlite.org/fileformat2.html#the_write_ahead_log
 _LOG_HEADER_BYTES: Final = 32
-_FRAME: Final = struct.Struct(">II16x")  # page, size of the database in pages if a transaction ends here
+_FRAME: Final = struct.Struct(">II16x")  # page number; database size in pages if this is a commit frame
 _FRAME_BYTES: Final = _FRAME.size + PAGE_BYTES
 _WHOLE_FRAME: Final = struct.Struct(f"{_FRAME.format}{PAGE_BYTES}x")
-_READ_FRAMES: Final = 24  # a larger buffer would be new memory each time
+_READ_FRAMES: Final = 24  # a larger buffer would need fresh memory for each read
 _FRAME_SALTS: Final = slice(8, 16)
 _SALTS: Final = slice(16, 24)
 _INDEX_FRAMES: Final = struct.Struct("=I")
@@ -52,21 +50,21 @@ _READ_PAGES: Final = 256
 
 
 class PageDamaged(CorruptData):
-    """A page of the database in use does not have its checksum."""
+    """A page of an open database does not match its checksum."""
 
     page = 0
 
 
 class Log(NamedTuple):
-    """The write-ahead log as SQLite has opened it. ``salts`` identify it; ``frames``: how many complete ones it has."""
+    """The WAL as SQLite has opened it: the ``salts`` that identify it, and its number of complete ``frames``."""
 
     salts: bytes
     frames: int
 
 
 class _Header(NamedTuple):
-    """The header of the file with the checksums. ``generation`` counts the writes. The checksums are those of ``pages``
-    pages, and include the first ``frames`` of the log with these ``salts``."""
+    """A header of the checksum file. ``generation`` counts the writes. The checksums cover ``pages`` pages, and include
+    the first ``frames`` of the WAL with these ``salts``."""
 
     generation: int
     salts: bytes
@@ -78,12 +76,12 @@ _NONE: Final = _Header(0, bytes(8), 0, 0)
 
 
 def beside(database: Path, suffix: str) -> Path:
-    """Return the path of a file that belongs to the database. ``suffix``: "-wal", "-shm" or "-sums"."""
+    """Return the path of one of the database's companion files, with a ``suffix`` such as "-wal", "-shm" or "-sums"."""
     return database.with_name(database.name + suffix)
 
 
 def read_log(database: Path) -> Log:
-    """Return how much of the log SQLite accepted when it opened it. A connection has to be in a read transaction."""
+    """Return how much of the WAL SQLite accepted on opening it. Some connection must be in a read transaction."""
     log = beside(database, "-wal")
     if not log.exists() or log.stat().st_size == 0:
         return Log(b"", 0)
@@ -94,22 +92,20 @@ def read_log(database: Path) -> Log:
 
 
 class PageSums:
-    """The checksums of one database. All methods block; only one thread may write."""
+    """The checksum file of one database. All methods block, and only one thread may write."""
 
     def __init__(self, database: Path) -> None:
         self._database = database
         self.path = beside(database, "-sums")
 
     def is_empty(self) -> bool:
-        """Return True if no page was copied into the database yet, so that its file may not even be valid. Raises
-        CorruptData."""
+        """Return True if no page was checkpointed yet, so the database file may not be valid. Raises CorruptData."""
         with self.path.open("rb") as file:
             return self._header(file.read(_SUMS_AT)).pages == 0
 
     def check(self, log: Log) -> bool:
-        """Read the whole database and compare its pages with their checksums. Return False if the log has lost its end
-        and has to be deleted; the database has all its pages. Raises CorruptData with file and offset. No connection of
-        this process may be open."""
+        """Verify all pages of the database, to which this process must have no open connection. Return False if the WAL
+        is truncated and must be deleted; the database has all its pages. Raises CorruptData with file and offset."""
         with self.path.open("rb") as file:
             header = self._header(file.read(_SUMS_AT))
             sums = _read_sums(file, 1, header.pages)
@@ -124,12 +120,10 @@ class PageSums:
         return not lost
 
     def verify(self, fd: int, first: int, count: int) -> int:
-        """Compare ``count`` pages of a database in use with their checksums, from page ``first`` on. Return how many
-        there were.
+        """Verify up to ``count`` pages of an open database, starting at page ``first``, and return the number verified.
 
-        They are read from the disk, not from the page cache. The log must not be copied meanwhile. ``fd``: an open
-        descriptor of the database; to open and close one here would drop SQLite's locks. Raises CorruptData with file
-        and offset.
+        The reads bypass the page cache. No checkpoint may run meanwhile. ``fd``: an open descriptor of the database,
+        because opening and closing one here would drop SQLite's locks. Raises CorruptData with file and offset.
         """
         with self.path.open("rb") as file:
             count = min(count, self._header(file.read(_SUMS_AT)).pages - first + 1)
@@ -142,7 +136,7 @@ class PageSums:
             for at in range(count)
             if page_checksum(first + at, block[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]) != sums[at]
         ]
-        # If a reader kept a part of the log from being copied, pages are newer than their checksums, and in the log.
+        # After a checkpoint that a reader cut short, some pages are newer than their checksums, but still in the WAL.
         if damaged := set(odd) - {LOCK_PAGE} - (self._logged() if odd else set()):
             page = min(damaged)
             error = PageDamaged(f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt")
@@ -151,10 +145,10 @@ class PageSums:
         return count
 
     def correct(self, fd: int) -> list[int]:
-        """Correct every page in which a single bit has flipped, durably, and return these pages. Raises CorruptData at
-        the first page with other damage. ``fd``: as for ``verify``, but writable.
+        """Durably correct every page that has a single flipped bit, and return their numbers. Raises CorruptData at the
+        first page with other corruption. ``fd``: as for ``verify_online``, but writable.
 
-        A CRC32C over a page locates one flipped bit, and never mistakes two for one. It mistakes arbitrary damage for
+        A page's CRC32C locates one flipped bit, and never mistakes two for one. It mistakes arbitrary corruption for
         one flipped bit once in 130,000 cases, so a copy from another member is preferable.
         """
         corrected, first = list[int](), 1
@@ -192,7 +186,6 @@ class PageSums:
             return _read_sums(file, first, count)
 
     def _logged(self) -> set[int]:
-        """Return the numbers of all pages that are in the log now."""
         pages = set()
         with suppress(FileNotFoundError), beside(self._database, "-wal").open("rb") as file:
             salts = file.read(_LOG_HEADER_BYTES)[_SALTS]
@@ -202,16 +195,15 @@ class PageSums:
         return pages
 
     def begin(self) -> None:
-        """Create the file with the checksums of the database as it is now, which may not exist yet. Its log must be
-        empty, and no connection of this process may be open."""
+        """Create the checksum file for the database in its current state; the database need not exist yet. The WAL must
+        be empty, and this process must have no open connection."""
         pages = self._database.stat().st_size // PAGE_BYTES if self._database.exists() else 0
         sums = b"".join(_SUM.pack(page_checksum(page, data)) for page, data in self._pages(pages))
         head = b"".join(_encode(_NONE._replace(generation=n, pages=pages)).ljust(_SLOT_BYTES, b"\0") for n in (0, 1))
         fsync.write_durably(self.path, head.ljust(_SUMS_AT, b"\0") + sums)
 
     def reserve(self, pages: int) -> None:
-        """Extend the file for the checksums of ``pages`` pages. Raises OSError if the disk has no room; nothing has
-        changed then."""
+        """Extend the file to hold ``pages`` checksums. Raises OSError, changing nothing, if the disk is full."""
         fd = os.open(self.path, os.O_RDWR)
         try:
             size, needed = os.fstat(fd).st_size, _SUMS_AT + pages * _SUM.size
@@ -222,12 +214,9 @@ class PageSums:
             os.close(fd)
 
     def record(self, frames: int) -> None:
-        """Store the checksums of the pages in the first ``frames`` of the log, all of which were copied into the
-        database; durable on return. The log must not be used again before that.
-
-        Pages whose checksums were stored after an earlier checkpoint of the same log are included again: a crash may
-        have kept the header of that time, but not the checksums.
-        """
+        """Durably store the checksums of the pages in the first ``frames`` of the WAL, which were all just
+        checkpointed. The WAL must not be reused until this returns. Pages from earlier checkpoints of the same WAL are
+        included again, because a crash may have preserved the earlier header but not its checksums."""
         with beside(self._database, "-wal").open("rb") as file:
             salts = file.read(_LOG_HEADER_BYTES)[_SALTS]
         with self.path.open("rb") as file:
@@ -238,7 +227,7 @@ class PageSums:
         self._write(_Header(old.generation + 1, salts, frames, pages or old.pages), sums)
 
     def _header(self, raw: bytes) -> _Header:
-        """Return the newer of the two headers. Both must be valid, as a crash damages no single sector."""
+        """Return the newer of the two headers. Both must be valid, because a crash never tears a single sector."""
         return max(self._slot(raw, at) for at in (0, _SLOT_BYTES))
 
     def _slot(self, raw: bytes, at: int) -> _Header:
@@ -252,7 +241,7 @@ class PageSums:
     def _write(self, header: _Header, sums: dict[int, int]) -> None:
         fd = os.open(self.path, os.O_RDWR)
         try:
-            # A crash may leave only a part of this on the disk. The log still has every page that is concerned.
+            # A crash may persist only part of this write. The WAL still has every affected page.
             with fsync.writing(self.path):
                 for first, run in _runs(sums):
                     os.pwrite(fd, run, _SUMS_AT + (first - 1) * _SUM.size)
@@ -262,8 +251,8 @@ class PageSums:
             os.close(fd)
 
     def _scan_log(self, frames: int) -> tuple[dict[int, int], int]:
-        """Return the pages in the log's first ``frames``, with the offset of the newest copy of each, and the size of
-        the database in pages after them (0 if no transaction ends there)."""
+        """Return {page: offset of its newest copy} for the first ``frames`` of the WAL, and the database's size in
+        pages after them (0 if they contain no commit)."""
         newest, pages = dict[int, int](), 0
         if not frames:
             return newest, pages
@@ -278,7 +267,7 @@ class PageSums:
         return newest, pages
 
     def _pages(self, pages: int) -> Iterator[tuple[int, bytes]]:
-        """Yield number and bytes of the first ``pages`` pages of the database; those after its end are empty."""
+        """Yield (number, bytes) for the first ``pages`` pages of the database. Pages past its end are empty."""
         if not pages:
             return
         with self._database.open("rb") as file:
@@ -294,13 +283,13 @@ def _encode(header: _Header) -> bytes:
 
 
 def page_checksum(page: int, data: bytes) -> int:
-    """Return the CRC32C of a page, combined with its number, so that a page in the wrong place is noticed, too."""
+    """Return the CRC32C of a page combined with its number, so that a misplaced page is detected too."""
     return int(google_crc32c.value(data)) ^ page
 
 
 def _read_sums(file: BinaryIO, first: int, count: int) -> tuple[int, ...]:
-    """Return the checksums of ``count`` pages from ``first`` on. Those after the file's end count as 0: a crash may
-    have kept the header, but not the longer file; the log has these pages."""
+    """Return the checksums of ``count`` pages from ``first`` on. Those past the end of the file read as 0: a crash may
+    have preserved the header but not the file's new length, and the WAL still has these pages."""
     file.seek(_SUMS_AT + (first - 1) * _SUM.size)
     return struct.unpack(f"<{count}I", file.read(count * _SUM.size).ljust(count * _SUM.size, b"\0"))
 
@@ -312,7 +301,7 @@ def _read_disk(path: Path, fd: int, offset: int, size: int) -> bytes:
 
 
 def _runs(sums: dict[int, int]) -> Iterator[tuple[int, bytes]]:
-    """Yield the checksums in runs of adjacent pages: the first page of each, and its encoded checksums."""
+    """Yield (first page, encoded checksums) for each run of adjacent pages."""
     for _, group in groupby(enumerate(sorted(sums)), key=lambda place: place[1] - place[0]):
         pages = [page for _, page in group]
         yield pages[0], b"".join(_SUM.pack(sums[page]) for page in pages)

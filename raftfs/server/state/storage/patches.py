@@ -1,11 +1,9 @@
-"""Patched contents: the bytes of another content, the *base*, with small overwrites over them.
+"""Reads patched contents: another content, the *base*, with small overwrites. ``files.patching`` has the commands.
 
-The patches that were made one after the other over a base are a *series*. Each version of the file has a content of its
-own (table ``patched``) that shows the series up to its ``last`` patch, so a version costs as much as was written. A
-patch's bytes are a small content, and ids of contents only rise: the greater id is the later patch. A base is never
-patched itself. Bytes that are appended to a patched content are pieces of its own, behind its ``size``.
-
-This module reads them; ``patching`` has the commands.
+The successive patches over one base form a *series*. Each version of the file has its own content (table ``patched``),
+which includes the series up to its ``last`` patch, so a version costs only the bytes written. A patch's bytes are a
+small content, and content ids only increase, so a higher id means a later patch. A base is never itself patched. Bytes
+appended to a patched content are its own pieces, starting at its ``size``.
 """
 
 from __future__ import annotations
@@ -22,10 +20,10 @@ from raftfs.server.state.storage.packs import Database
 from raftfs.server.state.storage.pieces import Piece, content_size, read_pieces, whole_chunks
 
 PATCHES_SINCE: Final = COMMANDS_SINCE[PatchFile]
-"""The data format in which the tables were added."""
+"""The first data format with the tables for patches."""
 
 ROW_BYTES_MAX: Final = RULES[PATCHES_SINCE].inline_bytes_max
-"""A longer patch takes several rows, so that a search for the patches of some bytes need not look further back."""
+"""A longer patch is split into several rows, which bounds how far back a search for overlapping patches must look."""
 
 _WITHIN: Final = (
     f"FROM patch WHERE series = :series AND offset > :start - {ROW_BYTES_MAX} AND offset < :stop"
@@ -34,11 +32,9 @@ _WITHIN: Final = (
 
 
 class Patched(NamedTuple):
-    """A patched content, and its series.
-
-    ``newest``: the only content of the series that may get more patches; None if none may. ``patches``, ``bytes``,
-    ``chunks``: how many patches the series has, their length, and how many chunks of a file they would change.
-    """
+    """A patched content and its series. ``newest``: the only content of the series that may get more patches, if any.
+    ``patches``, ``bytes``, ``chunks``: the series' number of patches, their total length, and the number of chunks that
+    they touch."""
 
     content: int
     last: int
@@ -51,18 +47,16 @@ class Patched(NamedTuple):
     chunks: int
 
     def goes_on(self, size: int) -> bool:
-        """Return True if a version with this content and size can get more patches: no other version got some after it,
-        and nothing was appended."""
+        """Return True if a version with this content and size is the newest of its series and has no appended bytes."""
         return self.newest == self.content and size == self.size
 
 
 def has_patches(db: sqlite3.Connection) -> bool:
-    """Return True if the database has the tables for patches."""
     return int(db.execute("PRAGMA user_version").fetchone()[0]) >= PATCHES_SINCE
 
 
 def find_patched(db: sqlite3.Connection, content: int) -> Patched | None:
-    """Return a patched content; None for every other one."""
+    """Return the patch state of a content, or None if it has no patches."""
     if not has_patches(db):
         return None
     row = db.execute(
@@ -72,7 +66,7 @@ def find_patched(db: sqlite3.Connection, content: int) -> Patched | None:
 
 
 def open_series(db: sqlite3.Connection, after: int, limit: int) -> list[tuple[int, int]]:
-    """Return (id, newest content) of the series after this one that can get more patches, the oldest first."""
+    """Return (id, newest content) of the series after the id ``after`` that can still get patches, oldest first."""
     if not has_patches(db):
         return []
     query = "SELECT id, newest FROM series WHERE id > ? AND newest IS NOT NULL ORDER BY id LIMIT ?"
@@ -80,7 +74,7 @@ def open_series(db: sqlite3.Connection, after: int, limit: int) -> list[tuple[in
 
 
 def is_patched(db: sqlite3.Connection, series: int, last: int, start: int, stop: int) -> bool:
-    """Return True if a patch of the series, up to ``last``, has any of the bytes [start, stop)."""
+    """Return True if a patch of the series, up to the patch ``last``, overlaps the bytes [start, stop)."""
     asked = {"series": series, "last": last, "start": start, "stop": stop}
     return db.execute(f"SELECT 1 {_WITHIN} LIMIT 1", asked).fetchone() is not None
 
@@ -88,9 +82,8 @@ def is_patched(db: sqlite3.Connection, series: int, last: int, start: int, stop:
 def unpatched_chunks(
     db: sqlite3.Connection, content: int, start: int, stop: int, limit: int
 ) -> tuple[list[tuple[int, int, ChunkRef]], int]:
-    """Return chunks that lie wholly in the bytes [start, stop) of any content, with no patch over them: (the content
-    that has the chunk, offset, chunk). Looks at ``limit`` chunks at most; also returns up to which byte it has
-    looked."""
+    """Return (owning content, offset, chunk) for the unpatched chunks that lie entirely within [start, stop) of a
+    content. Examine at most ``limit`` chunks, and also return the offset that the search reached."""
     patched = find_patched(db, content)
     if patched is not None and start < patched.size:
         content, stop = patched.base, min(stop, patched.size)
@@ -105,8 +98,8 @@ def unpatched_chunks(
 
 
 def read_content(db: Database, content: int, start: int, stop: int, limit: int = -1) -> list[Piece]:
-    """Return the pieces that have the bytes [start, stop) of any content, as ``read_pieces`` does. Chunks come with the
-    patches for these bytes; inline bytes have them in their place."""
+    """Like ``read_pieces``, but also for patched contents. Chunks are returned with their overlapping patches attached;
+    inline bytes are returned with the patches already applied."""
     patched = find_patched(db, content)
     if patched is None or start >= patched.size:
         return read_pieces(db, content, start, stop, limit)
@@ -116,14 +109,14 @@ def read_content(db: Database, content: int, start: int, stop: int, limit: int =
     if reached < min(end, content_size(db, patched.base)):
         stop = end = reached  # the limit is reached
     pieces = [_cut(piece, start, end, patched.size) for piece in below]
-    if reached < end:  # patches have made it longer than its base
+    if reached < end:  # patches have extended the content beyond its base
         pieces.append(Piece(reached, end - reached, None, bytes(end - reached)))
     appended = read_pieces(db, content, end, stop, limit) if end < stop else []
     return _with_patches(pieces, _read_patches(db, patched, start, end)) + appended
 
 
 def overwritten(data: bytes | memoryview, offset: int, patches: Iterable[Patch]) -> bytes:
-    """Return the bytes of a file from ``offset`` on, with the patches over them, in this order."""
+    """Return ``data``, which starts at file offset ``offset``, with the patches applied in order."""
     result = bytearray(data)
     for patch in patches:
         first, last = max(offset, patch.offset), min(offset + len(result), patch.offset + len(patch.data))
@@ -133,8 +126,7 @@ def overwritten(data: bytes | memoryview, offset: int, patches: Iterable[Patch])
 
 
 def _cut(piece: Piece, start: int, stop: int, size: int) -> Piece:
-    """Return a piece of a base without what lies behind ``size``; of inline bytes only those in [start, stop), as only
-    their patches are read."""
+    """Clip a piece of a base to ``size``. Clip inline bytes to [start, stop), the range whose patches are read."""
     if piece.data is None:
         return piece._replace(length=min(piece.length, size - piece.offset))
     first = max(start, piece.offset)
@@ -143,8 +135,8 @@ def _cut(piece: Piece, start: int, stop: int, size: int) -> Piece:
 
 
 def _read_patches(db: Database, patched: Patched, start: int, stop: int) -> list[Patch]:
-    """Return the patches for the bytes [start, stop), the oldest first. Of those for the very same bytes, such as the
-    first page of a database, only the newest is read."""
+    """Return the patches that overlap [start, stop), oldest first. Of several patches to exactly the same range, such
+    as the first page of a database file, only the newest is read."""
     rows = db.execute(
         f"SELECT offset, id, data FROM (SELECT offset, max(content) AS newest {_WITHIN} GROUP BY offset, length)"
         " JOIN content ON id = newest ORDER BY id",
@@ -154,7 +146,7 @@ def _read_patches(db: Database, patched: Patched, start: int, stop: int) -> list
 
 
 def _with_patches(pieces: list[Piece], patches: list[Patch]) -> list[Piece]:
-    """Return the pieces, each with the patches that have some of its bytes."""
+    """Return the pieces, each with its overlapping patches attached (chunks) or applied (inline bytes)."""
     ends, over = [piece.end for piece in pieces], [list[Patch]() for _ in pieces]
     for patch in patches:
         number = bisect_right(ends, patch.offset)

@@ -1,13 +1,11 @@
-"""The pieces of a content, in order. Each one is either inline bytes, or a chunk or the beginning of one.
+"""A content is a sequence of *pieces*, each of which is inline bytes, a chunk, or a prefix of a chunk.
 
-A file that is written at once is a single inline piece or a list of chunks. An append adds pieces at the end, and all
-versions of the file share the content: a version of ``size`` bytes consists of its first ``size`` bytes. So neither an
-append nor the history of a growing file copies anything. Small appends stay inline until a chunk replaces them
-(``CompactAppends``).
+A file that is written at once is one inline piece or a list of chunks. An append adds pieces, and all versions of the
+file share the content: a version of ``size`` bytes is its first ``size`` bytes. So neither an append nor the history of
+a growing file copies data. Small appends stay inline until ``CompactAppends`` replaces them with a chunk.
 
-There is one exception: an append to a version whose content already has more bytes, from appends to another version.
-That happens with a copy of a log file, or an old version that was brought back. It then gets a new content, which
-shares the chunks.
+The exception is an append to a version whose content was already extended through another version, as with a copied log
+file or a restored old version. The file then gets a new content, which shares the chunks.
 """
 
 from __future__ import annotations
@@ -38,8 +36,8 @@ _SIZE: Final = (
 
 
 class Piece(NamedTuple):
-    """A piece of a content: ``length`` bytes from ``offset`` on. They are either ``data``, or the first bytes of the
-    chunk ``digest`` with ``patches`` over them, the oldest first."""
+    """``length`` bytes of a content, starting at ``offset``: either ``data``, or a prefix of the chunk ``digest`` with
+    ``patches`` (oldest first) to apply."""
 
     offset: int
     length: int
@@ -58,7 +56,7 @@ class Piece(NamedTuple):
 
 
 class InlineRun(NamedTuple):
-    """Inline bytes of a content, from ``offset`` on, that a chunk could replace."""
+    """Contiguous inline bytes of a content, starting at ``offset``, that can be compacted into a chunk."""
 
     content: int
     offset: int
@@ -66,18 +64,18 @@ class InlineRun(NamedTuple):
 
 
 def read_pieces(db: Database, content: int, start: int, stop: int, limit: int = -1) -> list[Piece]:
-    """Return the pieces that have the bytes [start, stop) of a content, from about ``limit`` rows (-1: all). Pieces are
-    not cut at ``start`` and ``stop``, and adjacent inline pieces are joined."""
+    """Return the pieces that cover the bytes [start, stop) of a content, reading about ``limit`` rows (-1: all). Pieces
+    are not clipped to the range, and adjacent inline pieces are merged."""
     # Each of the two tables may return a first row that ends before ``start``.
     rows = db.execute(_PIECES, {"id": content, "start": start, "stop": stop, "rows": limit + 2 if limit > 0 else -1})
-    # All rows first: after an error, an unfinished query would keep the connection at this state.
+    # Fetch all rows first: after an error, an unfinished query would pin the connection to this state.
     found = [
         Piece(offset, length, digest, None if data is None else db.packs.read(content, data))
         for offset, length, digest, data in rows.fetchall()
         if offset + length > start
     ]
     pieces: list[Piece] = []
-    # Only a placeholder is empty, see ``Packs.tolerating_damage``.
+    # Only a placeholder is empty; see ``PackReader.tolerating_corruption``.
     for inline, group in groupby((one for one in found if one.data != b""), key=lambda piece: piece.digest is None):
         if inline:
             first, *others = group
@@ -91,8 +89,8 @@ def read_pieces(db: Database, content: int, start: int, stop: int, limit: int = 
 def whole_chunks(
     db: sqlite3.Connection, content: int, start: int, stop: int, limit: int = -1
 ) -> list[tuple[int, ChunkRef]]:
-    """Return the chunks that lie wholly in the bytes [start, stop) of a content, each with its offset. There may be
-    gaps between them: inline bytes, and chunks of which the content has only a part."""
+    """Return (offset, chunk) for the chunks that lie entirely within [start, stop) of a content. Inline bytes and
+    partially used chunks leave gaps between them."""
     rows = db.execute(
         "SELECT offset, digest, length FROM content_chunk JOIN chunk USING (digest, length)"
         " WHERE content = ? AND offset >= ? AND offset < ? AND offset + length <= ? ORDER BY offset LIMIT ?",
@@ -102,14 +100,13 @@ def whole_chunks(
 
 
 def content_size(db: sqlite3.Connection, content: int) -> int:
-    """Return how many bytes a content has. A version that refers to it may have fewer."""
+    """Return the size of a content in bytes. A version that references it may be shorter."""
     row = db.execute(_SIZE, {"id": content}).fetchone()
     return int(row[0])
 
 
 def append_inline(db: sqlite3.Connection, content: int, offset: int, data: bytes, row_bytes_max: int) -> None:
-    """Append bytes to a content that ends at ``offset``: to its last row, if that has at most ``row_bytes_max`` bytes
-    then, or else in a new one."""
+    """Append bytes to a content that ends at ``offset``, extending its last row if that fits ``row_bytes_max``."""
     last = db.execute(
         "SELECT offset, data FROM content_appended WHERE content = ? ORDER BY offset DESC LIMIT 1", (content,)
     ).fetchone()
@@ -119,8 +116,8 @@ def append_inline(db: sqlite3.Connection, content: int, offset: int, data: bytes
 
 
 def find_inline_run(db: Database, content: int, begin: int, stop: int) -> InlineRun | None:
-    """Return the inline bytes between the last chunk before ``stop`` and ``stop``, at most the first CHUNK_BYTES of
-    them. None if there are none. ``begin``: where the content's own pieces begin."""
+    """Return up to CHUNK_BYTES of the inline bytes that follow the last chunk before ``stop``, or None if there are
+    none. ``own_start``: the offset of the content's first own piece."""
     before = db.execute(
         "SELECT offset + length FROM content_chunk WHERE content = ? AND offset < ? ORDER BY offset DESC LIMIT 1",
         (content, stop),

@@ -1,9 +1,8 @@
-"""Repacking: moves contents into the newest pack, in bounded steps between entries. These are the contents of packs
-with many dead bytes, and those whose bytes are still in their rows.
+"""Repacking: moves contents from packs with many dead bytes, and from rows, into the newest pack, in bounded steps.
 
-A pack is evacuated from its end and truncated as it goes, so a step frees at least as much space as it takes, however
-large the pack is. Records do not name their content. So a round begins with a single scan of the table ``content`` for
-all packs that it will evacuate. Nothing is added to these packs afterwards, as none of them is the newest.
+A pack is evacuated from its end and truncated progressively, so a step frees at least as much space as it uses, however
+large the pack is. Records do not store their content id, so a round starts with one scan of the ``content`` table for
+all packs that it will evacuate. These packs cannot grow afterwards, because none of them is the newest.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _IN_ROWS: Final = (
 
 
 class Pressure(Enum):
-    """How short of space the disk is."""
+    """How short of free space the disk is."""
 
     NONE = auto()
     LOW = auto()
@@ -47,14 +46,14 @@ _DEAD_PERCENTS: Final = {
 
 
 class Budget(NamedTuple):
-    """The limits of one step: the bytes that it may copy, and the rows or pages that it may change."""
+    """The limits of one reclamation step: the bytes that it may copy, and the rows or pages that it may change."""
 
     size: int
     rows: int
 
 
 class _Records:
-    """The places and ids of the contents that the scan found in one pack."""
+    """The locations and ids of the contents that the scan found in one pack."""
 
     def __init__(self) -> None:
         self.places, self.contents = array("q"), array("q")
@@ -66,22 +65,22 @@ class _Records:
 
 
 class Repacking:
-    """Carries out the rounds. ``transaction``: as ``StateMachine.local_transaction``. A step that raises has changed
-    nothing, and can be repeated."""
+    """Runs rounds of repacking between entries. ``transaction``: see ``StateMachine.local_transaction``. A step that
+    raises has changed nothing and can be retried."""
 
     def __init__(
         self, db: sqlite3.Connection, meta: Meta, packs: PackWriter,
         transaction: Callable[[], AbstractContextManager[object]],
     ) -> None:  # fmt: skip
         self._db, self._meta, self._packs, self._transaction = db, meta, packs, transaction
-        self._planned: dict[int, _Records] = {}  # the packs of this round, the emptiest first
-        self._scanned = self._scan_stop = 0  # the last content that the scan has seen, and the last that it has to see
-        self._current: int | None = None  # the pack that is being evacuated; its records are sorted
-        self._damaged: dict[int, int] = {}  # pack with an unreadable content → rounds for which it is still skipped
+        self._planned: dict[int, _Records] = {}  # the packs of this round, emptiest first
+        self._scanned = self._scan_stop = 0  # the last content id scanned, and the last one to scan
+        self._current: int | None = None  # the pack being evacuated; its records are sorted
+        self._damaged: dict[int, int] = {}  # pack number → rounds for which it is still skipped
 
     def step(self, budget: Budget, pressure: Pressure) -> bool:
-        """Do one step; return False if there is nothing to do. Under pressure, fewer dead bytes are worth copying a
-        pack, and nothing is moved that frees no space."""
+        """Run one step. Return False if there is nothing to do. Under pressure, a pack is worth copying with fewer dead
+        bytes, and moves that free no space are skipped."""
         if not self._packs.accepts:
             return False
         if not self._planned and not self._plan(pressure):
@@ -99,11 +98,11 @@ class Repacking:
         return dead * 2 > size
 
     def _by_emptiness(self) -> list[tuple[int, int, int]]:
-        """Return number, size and live bytes of all packs, the emptiest first."""
+        """Return (number, size, live bytes) for each pack."""
         return self._db.execute("SELECT number, size, live FROM pack ORDER BY 1.0 * live / size, number").fetchall()
 
     def _plan(self, pressure: Pressure) -> bool:
-        """Begin a round. Return False if no pack is worth it."""
+        """Choose the packs for a new round. Return False if none is worth repacking."""
         self._damaged = {number: rounds - 1 for number, rounds in self._damaged.items() if rounds}
         newest, most = self._packs.newest, self._packs.sizes.most
         newest_min = most // (4 if pressure is Pressure.NONE else limits.REPACK_URGENT_PACK_PARTS)
@@ -121,7 +120,7 @@ class Repacking:
         return bool(chosen)
 
     def _next_stop(self, after: int) -> int:
-        """Return the id up to which one step scans. Ids have gaps, so rows are counted."""
+        """Return the last content id that one step scans. Ids have gaps, so this counts rows."""
         query = "SELECT id FROM content WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
         found = self._db.execute(query, (after, limits.REPACK_SCANNED_ROWS_MAX)).fetchone()
         return self._meta.last_content if found is None else int(found[0])
@@ -135,11 +134,11 @@ class Repacking:
             records.contents.append(content)
         self._scanned = rows[-1][0] if len(rows) == most else stop
         count = sum(len(records.places) for records in self._planned.values())
-        while count > limits.REPACK_PLANNED_ROWS_MAX and len(self._planned) > 1:  # the fullest wait for the next round
+        while count > limits.REPACK_PLANNED_ROWS_MAX and len(self._planned) > 1:  # defer the fullest to the next round
             count -= len(self._planned.popitem()[1].places)
 
     def _evacuate(self, budget: Budget, pressure: Pressure) -> None:
-        """Move the last contents of the emptiest pack, and truncate or drop it."""
+        """Move the last contents of the emptiest pack, then truncate or drop the pack."""
         if self._current is None:
             known = [number for number, _, _ in self._by_emptiness() if number in self._planned]
             self._planned = {number: self._planned[number] for number in known}
@@ -157,9 +156,9 @@ class Repacking:
             self._current = None
 
     def _move_tail(self, number: int, records: _Records, budget: Budget, pressure: Pressure) -> int:
-        """Return how many of the records are left for later steps."""
+        """Move contents from the end of a pack, and return the number of records left for later steps."""
         size, live = self._db.execute("SELECT size, live FROM pack WHERE number = ?", (number,)).fetchone() or (0, 0)
-        # The dead bytes were at its end. A small remainder is moved anyway, so that small packs do not accumulate.
+        # Stop once the dead bytes are gone. A small remainder is moved anyway, so that small packs do not accumulate.
         if size >= self._packs.sizes.most // 4 and not self._is_wasteful(size, live, pressure):
             return 0
         left, moved, rows = len(records.places), 0, 0
@@ -185,7 +184,7 @@ class Repacking:
         return 0 if number in self._damaged else left
 
     def _move_from_rows(self, budget: Budget) -> bool:
-        """Move contents that stayed in their rows while no pack could take them. Return False if there are none."""
+        """Pack the contents that were stored in rows while no pack was writable. Return False if there are none."""
         if self._packs.stayed is None:
             return False
         after = max(self._packs.stayed - 1, 0)

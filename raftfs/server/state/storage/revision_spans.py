@@ -1,8 +1,7 @@
-"""The revisions of commands that take several of them: transactions, and copies of directories.
+"""The revision ranges of commands that use several revisions: transactions and directory copies.
 
-Such a command is atomic, so no read may show half of it. A read at any of its revisions shows the tree of the last one.
-So each version can be read at its own revision. The table ``jump`` has the first and last revision of each such
-command.
+Such a command is atomic, so a read at any of its revisions sees the tree at its last one. This also keeps each version
+readable at its own revision. The ``jump`` table has the first and last revision of each such command.
 """
 
 from __future__ import annotations
@@ -11,25 +10,25 @@ import sqlite3
 
 
 def add_revision_span(db: sqlite3.Connection, first: int, last: int) -> None:
-    """Note that a command took the revisions from ``first`` to ``last``. Does nothing if that is only one."""
+    """Record that a command used the revisions ``first`` to ``last``, unless they are the same."""
     if last > first:
         db.execute("INSERT INTO jump VALUES (?, ?)", (first, last))
 
 
 def visible_revision(db: sqlite3.Connection, revision: int) -> int:
-    """Return the revision whose tree a read at ``revision`` shows. A revision that was pruned is returned unchanged."""
+    """Return the revision whose tree a read at ``revision`` sees. A pruned revision is returned unchanged."""
     around = _span_around(db, revision)
     return revision if around is None or revision < _oldest(db) else around[1]
 
 
 def last_shown_before(db: sqlite3.Connection, revision: int) -> int:
-    """Return the last revision at which a read does not yet show the change that came with ``revision``."""
+    """Return the last revision at which a read does not yet see the change made at ``revision``."""
     around = _span_around(db, revision - 1)
     return revision - 1 if around is None else around[0] - 1
 
 
 def first_with(db: sqlite3.Connection, revision: int) -> int:
-    """Return the first revision of the command that took ``revision``."""
+    """Return the first revision of the command that used ``revision``."""
     row = db.execute(
         "SELECT first, last FROM jump WHERE first <= ? ORDER BY first DESC LIMIT 1", (revision,)
     ).fetchone()
@@ -37,7 +36,7 @@ def first_with(db: sqlite3.Connection, revision: int) -> int:
 
 
 def forget_revision_spans(db: sqlite3.Connection, limit: int) -> int:
-    """Delete up to ``limit`` rows for revisions that cannot be read any more. Returns how many there were."""
+    """Delete up to ``limit`` spans whose revisions are no longer readable, and return the number deleted."""
     return db.execute(
         "DELETE FROM jump WHERE first IN"
         " (SELECT first FROM jump WHERE first <= :oldest AND last <= :oldest ORDER BY first LIMIT :limit)",
@@ -46,8 +45,7 @@ def forget_revision_spans(db: sqlite3.Connection, limit: int) -> int:
 
 
 def _span_around(db: sqlite3.Connection, revision: int) -> tuple[int, int] | None:
-    """Return the first and last revision of the command that took ``revision``. None if ``revision`` is the last or
-    only one of them."""
+    """Return the first and last revision of the command that used ``revision``, or None if ``revision`` is its last."""
     row: tuple[int, int] | None = db.execute(
         "SELECT first, last FROM jump WHERE first <= ? ORDER BY first DESC LIMIT 1", (revision,)
     ).fetchone()

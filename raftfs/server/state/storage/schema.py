@@ -1,8 +1,8 @@
-"""The state database: its tables, opening and closing it, its row of counters, and the translation of SQLite's errors.
+"""The state database: its schema, opening and closing, the row of counters, and the translation of SQLite errors.
 
-Present and past rows are in separate tables. The live tables have one row for each name and each inode, so that
-lookups, lists and the test for an empty directory never read history. A row that ends moves to the table with the
-suffix ``_past``, with the revision at which it ended (``rev_to``, exclusive).
+Current and past rows are in separate tables. The live tables have one row per name and per inode, so that lookups,
+listings and emptiness checks never read history. A superseded row moves to the table with the suffix ``_past``,
+together with the revision at which it ended (``rev_to``, exclusive).
 """
 
 from __future__ import annotations
@@ -37,17 +37,16 @@ T = TypeVar("T")
 
 ROOT_INODE: Final = 1
 INTEGER_MAX: Final = 2**63 - 1
-"""SQLite's largest integer; a number from a command is checked against it before it reaches a query."""
+"""SQLite's largest integer. Numbers from commands are checked against it before they reach a query."""
 
 SQLITE_ERRORS: Final = (sqlite3.DatabaseError, UnicodeDecodeError)
-"""The exceptions of opening a database. If the schema is damaged, SQLite's message may quote bytes that Python cannot
-decode."""
+"""The exceptions that opening a database can raise. The message about a corrupt schema may quote undecodable bytes."""
 
 _APPLICATION_ID: Final = 0x52465331  # "RFS1"
-_BUSY_S: Final = 1.0  # only a checkpoint waits for readers; if that is in vain, the log is fsynced instead
+_BUSY_S: Final = 1.0  # only a checkpoint waits for readers; on timeout, the WAL is fsynced instead
 _STATEMENTS_CACHED: Final = 256
 
-# The tables of FORMAT_VERSION_MIN; LAYOUT_CHANGES turn them into those of later formats. The format itself is stored as
+# The schema of FORMAT_VERSION_MIN, which SCHEMA_MIGRATIONS upgrade to later formats. The format number is stored as
 # SQLite's user_version, which every release can read.
 _TABLES: Final = (
     """CREATE TABLE meta (
@@ -63,8 +62,8 @@ _TABLES: Final = (
         rev_to INTEGER NOT NULL, ended_ms INTEGER NOT NULL, gone INTEGER NOT NULL,
         PRIMARY KEY (parent, name, rev_from)) WITHOUT ROWID""",
     "CREATE INDEX dirent_past_by_end ON dirent_past (rev_to)",
-    # gone: the inode was removed with this name, and its last version is still among the live rows (see pruning).
-    # content is NULL for a directory; metadata is msgpack, NULL if there are none (see namespace.encode_metadata).
+    # gone: the inode was deleted with this name, and its last version is still a live row (see history.pruning).
+    # content is NULL for a directory. metadata is MessagePack, or NULL if empty (see namespace.encode_metadata).
     """CREATE TABLE version (
         inode INTEGER PRIMARY KEY, rev_from INTEGER NOT NULL, size INTEGER NOT NULL, created_ms INTEGER NOT NULL,
         modified_ms INTEGER NOT NULL, content INTEGER, content_type TEXT, metadata BLOB)""",
@@ -73,8 +72,8 @@ _TABLES: Final = (
         modified_ms INTEGER NOT NULL, content INTEGER, content_type TEXT, metadata BLOB, rev_to INTEGER NOT NULL,
         ended_ms INTEGER NOT NULL, PRIMARY KEY (inode, rev_from)) WITHOUT ROWID""",
     "CREATE INDEX version_past_by_end ON version_past (rev_to)",
-    # The bytes of a content: the inline ones with which it was made, then appended ones, inline or as chunks (see
-    # pieces). Several versions may share a content; each consists of as many of its first bytes as its size says.
+    # A content consists of its initial inline bytes, followed by appended inline bytes and chunks (see pieces). Several
+    # versions may share a content; each version is a prefix of it.
     "CREATE TABLE content (id INTEGER PRIMARY KEY, data BLOB NOT NULL)",
     """CREATE TABLE content_appended (
         content INTEGER NOT NULL, offset INTEGER NOT NULL, data BLOB NOT NULL, PRIMARY KEY (content, offset))
@@ -82,17 +81,16 @@ _TABLES: Final = (
     """CREATE TABLE content_chunk (
         content INTEGER NOT NULL, offset INTEGER NOT NULL, digest BLOB NOT NULL, length INTEGER NOT NULL,
         PRIMARY KEY (content, offset)) WITHOUT ROWID""",
-    # more: how many versions refer to a content beyond the first one (no row: none). content_freed: contents without
-    # versions, whose chunks and appended bytes are still to be deleted.
+    # more: the content's reference count minus one (no row: 0). content_freed: unreferenced contents whose chunks and
+    # appended bytes are still to be deleted.
     "CREATE TABLE content_share (content INTEGER PRIMARY KEY, more INTEGER NOT NULL)",
     "CREATE TABLE content_freed (content INTEGER PRIMARY KEY)",
-    # holds: number of rows of content_chunk with this digest. seq: rises with each new chunk, for backfill.
+    # holds: the number of content_chunk rows with this digest. seq: increases with each new chunk, for backfill.
     """CREATE TABLE chunk (
         digest BLOB PRIMARY KEY, length INTEGER NOT NULL, holds INTEGER NOT NULL, seq INTEGER NOT NULL)
         WITHOUT ROWID""",
     "CREATE UNIQUE INDEX chunk_by_seq ON chunk (seq)",
-    # An upload's id is the content id under which its chunks are kept, so that committing it is O(1).
-    # ``plan`` is msgpack.
+    # An upload's id is the content id that its chunks are stored under, so committing is O(1). plan is MessagePack.
     """CREATE TABLE upload (
         id INTEGER PRIMARY KEY, path TEXT NOT NULL, offset INTEGER NOT NULL, expires_ms INTEGER NOT NULL,
         expires_at_ms INTEGER NOT NULL, name TEXT UNIQUE, plan BLOB)""",
@@ -100,16 +98,16 @@ _TABLES: Final = (
     """CREATE TABLE outcome (
         seq INTEGER PRIMARY KEY, key TEXT NOT NULL UNIQUE, fingerprint BLOB NOT NULL, time_ms INTEGER NOT NULL,
         result BLOB NOT NULL)""",
-    # For watches: the changes (msgpack) of the command that moved the revision from since to revision.
+    # For watches: the changes (MessagePack) of the command that advanced the tree from since to revision.
     """CREATE TABLE event (
         revision INTEGER PRIMARY KEY, since INTEGER NOT NULL, time_ms INTEGER NOT NULL, changes BLOB NOT NULL)""",
-    # digest is NULL for a client certificate; grants are msgpack. Ids are never used again.
+    # digest is NULL for a client certificate. grants is MessagePack. Ids are never reused.
     """CREATE TABLE token (
         id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE, grants BLOB NOT NULL, digest BLOB UNIQUE,
         created_ms INTEGER NOT NULL, expires_at_ms INTEGER, requests_per_s INTEGER NOT NULL)""",
-    # The first and last revision of each command that took several (see revisionspans).
+    # The first and last revision of each command that used several (see revision_spans).
     "CREATE TABLE jump (first INTEGER PRIMARY KEY, last INTEGER NOT NULL)",
-    # Fencing tokens are never used again, not even for another name.
+    # Fencing tokens are never reused, not even for another name.
     """CREATE TABLE lease (
         token INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE, holder TEXT NOT NULL,
         acquired_ms INTEGER NOT NULL, expires_at_ms INTEGER NOT NULL)""",
@@ -117,16 +115,16 @@ _TABLES: Final = (
         name TEXT PRIMARY KEY, revision INTEGER NOT NULL, created_ms INTEGER NOT NULL, expires_at_ms INTEGER)
         WITHOUT ROWID""",
     "CREATE TABLE setting (name TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID",
-    # How far pruning has come (see pruning), and the pruned directories that still have live rows below them.
+    # The progress of pruning (see history.pruning), and the pruned directories that still have live rows below them.
     """CREATE TABLE pruning (
         id INTEGER PRIMARY KEY CHECK (id = 1), oldest INTEGER NOT NULL, whole INTEGER NOT NULL,
         by_age INTEGER NOT NULL, by_number INTEGER NOT NULL)""",
     "INSERT INTO pruning VALUES (1, 0, 0, 0, 0)",
     "CREATE TABLE directory_gone (inode INTEGER PRIMARY KEY, rev_to INTEGER NOT NULL, ended_ms INTEGER NOT NULL)",
-    # For each directory, what is below it now (no row: nothing), and its quota (NULL: no limit). See quotas.
+    # Each directory's current usage (no row: empty) and its quota (NULL: unlimited); see files.quotas.
     "CREATE TABLE below (inode INTEGER PRIMARY KEY, files INTEGER NOT NULL, bytes INTEGER NOT NULL)",
     "CREATE TABLE quota (inode INTEGER PRIMARY KEY, files INTEGER, bytes INTEGER)",
-    # The configuration of the members, from the entry with index ``at``; its data are not decoded here.
+    # The membership configuration from the entry with the index ``at``. Its data is opaque to this package.
     "CREATE TABLE membership (id INTEGER PRIMARY KEY CHECK (id = 1), at INTEGER NOT NULL, data BLOB NOT NULL)",
     f"INSERT INTO version VALUES ({ROOT_INODE}, 0, 0, 0, 0, NULL, NULL, NULL)",
     f"INSERT INTO meta VALUES (1, 0, 0, 0, 0, {ROOT_INODE}, 0, 0, 0, zeroblob(32))",
@@ -135,8 +133,8 @@ _TABLES: Final = (
 
 
 class Applied(NamedTuple):
-    """The position of a state in the log: index and term of the last applied entry. ``revision``: the tree's;
-    ``state_hash``: 32 bytes, equal on all nodes at the same index; ``version``: the active format."""
+    """The ``index`` and ``term`` of the last applied entry, with the tree's ``revision``, the ``state_hash`` (32 bytes,
+    equal on all nodes at the same index) and the active data ``format`` after it."""
 
     index: int  # type: ignore[assignment]  # tuple.index is of no use here
     term: int
@@ -147,9 +145,8 @@ class Applied(NamedTuple):
 
 @dataclass(slots=True)
 class Meta:
-    """The columns of the table ``meta``, and the active format as ``version``. The ``last_...`` fields are the highest
-    numbers given so far. ``clock_ms``: the state's time. ``formats``: the rules of each format; ``rules``: those of the
-    active one."""
+    """The counters in the ``meta`` table, and the active data ``format``. The ``last_...`` fields are the highest ids
+    assigned so far. ``clock_ms``: the state's time. ``formats``: the rules by format. ``rules``: the active rules."""
 
     formats: Mapping[int, Rules]
     applied_index: int
@@ -163,14 +160,13 @@ class Meta:
     state_hash: bytes
     version: int
     token: int = 0
-    """id of the token of the command that is being applied (``Envelope.token``); not stored"""
+    """The id of the token of the command being applied (``Envelope.token``). Not persisted."""
     rules: Rules = field(init=False)
 
     def __post_init__(self) -> None:
         self.rules = self.formats[self.version]
 
     def switch(self, version: int) -> None:
-        """Make another format the active one."""
         self.version, self.rules = version, self.formats[version]
 
     def next_inode(self) -> int:
@@ -186,8 +182,7 @@ class Meta:
         return self.revision
 
     def become(self, other: Meta) -> None:
-        """Take over all values of ``other``. All parts of the state machine share this object, so it is not
-        replaced."""
+        """Update this object in place, because all parts of the state machine share it."""
         for each in fields(Meta):
             setattr(self, each.name, getattr(other, each.name))
 
@@ -196,7 +191,6 @@ class Meta:
 
 
 def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> Meta:
-    """Return the counters as of the last committed entry."""
     row = db.execute(
         "SELECT applied_index, applied_term, revision, clock_ms, last_inode, last_content, last_chunk, last_outcome,"
         " state_hash, user_version FROM meta, pragma_user_version"
@@ -207,7 +201,7 @@ def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> M
 
 
 def load_configuration(db: sqlite3.Connection) -> tuple[int, bytes] | None:
-    """Return index and data of the last entry with a configuration of the members; None if there was none."""
+    """Return the index and data of the last membership configuration entry, if any."""
     row = db.execute("SELECT at, data FROM membership").fetchone()
     return None if row is None else (row[0], row[1])
 
@@ -231,7 +225,7 @@ def store_meta(db: sqlite3.Connection, meta: Meta) -> None:
 
 
 def set_version(db: sqlite3.Connection, present: int, version: int) -> None:
-    """Change the tables from the format ``present`` to ``version``, within the caller's transaction."""
+    """Migrate the schema from the format ``current`` to ``version``, within the caller's transaction."""
     for step in range(max(present, FORMAT_VERSION_MIN) + 1, version + 1):
         for statement in LAYOUT_CHANGES.get(step, ()):
             db.execute(statement)
@@ -239,17 +233,17 @@ def set_version(db: sqlite3.Connection, present: int, version: int) -> None:
 
 
 def open_writer(path: Path, version: int = UNDECIDED) -> Database:
-    """Open the database for its only writer and check all its pages, or create it with the format ``version``.
+    """Open the database for its only writer and verify all pages, or create it with the format ``version``.
 
-    The caller must copy the write-ahead log only with ``copy_log``, and close the connection with ``close_writer``.
-    Raises DataTooNew, DataTooOld, CorruptData, StorageFull.
+    The caller must checkpoint only with ``checkpoint_wal``, and close the connection with ``close_writer``. Raises
+    DataTooNew, DataTooOld, CorruptData, StorageFull.
     """
     sums = PageSums(path)
     if not path.exists():
-        # The log of an earlier database must not be applied to the new one.
+        # The WAL of an earlier database must not be applied to the new one.
         _delete_log(path)
         sums.begin()
-        with suppress(OSError):  # SQLite reports the error better, and gives the files of its log the same permissions
+        with suppress(OSError):  # SQLite reports errors better, and gives its WAL files the same permissions
             open_private(path, "xb").close()
     else:
         if sums.path.exists():
@@ -269,7 +263,7 @@ def open_writer(path: Path, version: int = UNDECIDED) -> Database:
 
 
 def _check_pages(path: Path, sums: PageSums) -> None:
-    """Compare all pages with their checksums, and delete a log that has lost its end. Raises CorruptData."""
+    """Verify all pages against their checksums, and delete a truncated WAL. Raises CorruptData."""
     if sums.is_empty():
         return
     db = open_reader(path)
@@ -291,9 +285,9 @@ def _check_pages(path: Path, sums: PageSums) -> None:
 
 
 def refers_to_lost(path: Path) -> bool:
-    """Return True if the log refers to bytes that are not in the packs, as a power cut took them before they were
-    synced. Nothing of such a log was copied into the database, so it can be deleted. Other damage of packs concerns
-    single contents, which the running node repairs."""
+    """Return True if the WAL references pack bytes that a power failure lost before they were synced. No part of such a
+    WAL was checkpointed, so it can be deleted. Other corruption in packs affects individual contents, which the running
+    node repairs."""
     sums = PageSums(path)
     if not sums.path.exists() or sums.is_empty() or not beside(path, "-wal").exists():
         return False  # packs are used only after the first checkpoint
@@ -301,8 +295,8 @@ def refers_to_lost(path: Path) -> bool:
         return False
     try:
         sums.check(Log(b"", 0))
-        packs = _query_packs(path, "mode=ro&immutable=1", unsynced)  # so SQLite does not look at the log
-    except CorruptData:  # a part of the log was copied, before which the packs were synced
+        packs = _query_packs(path, "mode=ro&immutable=1", unsynced)  # makes SQLite ignore the WAL
+    except CorruptData:  # part of the WAL was checkpointed, and the packs were synced before that
         return False
     durable = {number: size for number, size, _, _ in packs}
     return any(size > durable.get(number, 0) for number, size in lost.items())
@@ -319,14 +313,14 @@ def _query_packs(path: Path, how: str, query: Callable[[Database], T]) -> T:
 
 
 def _delete_log(path: Path) -> None:
-    """Delete the write-ahead log and its index, durably, so that they are never applied to another database."""
+    """Durably delete the WAL and its index, so that they are never applied to another database."""
     for suffix in ("-wal", "-shm"):
         beside(path, suffix).unlink(missing_ok=True)
     fsync.sync_directory(path.parent)
 
 
 def _create_sums(path: Path, sums: PageSums) -> None:
-    """Check a database that has no checksums, such as a copy of another one, and create them."""
+    """Verify a database that has no page checksums, such as a copy of another one, and create them."""
     log.warning("%s has no page checksums: checking the database and creating them", path)
     db = _open(path, "rw", writer=True)
     try:
@@ -342,16 +336,17 @@ def _create_sums(path: Path, sums: PageSums) -> None:
 
 
 def find_damage(db: sqlite3.Connection, check: str = "quick_check") -> str | None:
-    """Return the first damage that SQLite's pragma ``check`` finds; None if there is none.
+    """Return the first problem that the SQLite pragma named by ``check`` reports, if any.
 
-    SQLite 3.40, as in Debian 12, reports NULL in every row of a table without rowid whose key is not its first columns,
-    such as ``lock``. So such a report counts only if the column has a NULL indeed."""
+    SQLite 3.40 (Debian 12) falsely reports a NULL in every row of a WITHOUT ROWID table whose key is not its first
+    columns, such as ``lock``. So such a report counts only if the column really contains a NULL.
+    """
     harmless = {"ok"}
     with closing(db.execute(f"PRAGMA {check}({2**31 - 1})")) as reports:
         for (found,) in reports:
             if found not in harmless:
                 null = re.fullmatch(r"NULL value in (\w+)\.(\w+)", found)
-                # Not IS NULL, which SQLite answers from the column's declaration.
+                # IS NULL would not work: SQLite evaluates it from the column's declaration.
                 if not null or db.execute(f"SELECT 1 FROM [{null[1]}] WHERE quote([{null[2]}]) = 'NULL'").fetchone():
                     return str(found)
                 harmless.add(found)
@@ -359,12 +354,9 @@ def find_damage(db: sqlite3.Connection, check: str = "quick_check") -> str | Non
 
 
 def copy_log(db: Database, path: Path, *, wait: bool) -> bool:
-    """Copy the write-ahead log into the database, store the checksums of the changed pages, and then empty the log,
-    unless readers still need it (``wait``: after waiting for them for a second). Return False if readers kept a part of
-    the log from being copied.
-
-    Raises StorageFull (nothing is lost, and a later call may succeed), CorruptData.
-    """
+    """Copy the WAL into the database, store the checksums of the changed pages, and empty the WAL unless readers still
+    need it (``wait``: wait up to a second for them). Return False if readers prevented a complete copy. Raises
+    CorruptData, or StorageFull, in which case nothing is lost and a later call may succeed."""
     sums = PageSums(path)
     db.packs.sync()
     try:
@@ -392,10 +384,10 @@ def _reserve(sums: PageSums, path: Path, pages: int) -> None:
 
 
 def close_writer(db: Database, path: Path) -> None:
-    """Close the writer's connection.
+    """Close the writer's connection, leaving any part of the WAL that cannot be checkpointed.
 
-    A part of the log that could not be copied stays there. SQLite would copy it when the last connection closes,
-    without new checksums. So a read-only connection, which never copies anything, is opened before and closed last.
+    SQLite would checkpoint that part when the last connection closes, without updating the checksums. So a read-only
+    connection, which never checkpoints, is opened first and closed last.
     """
     with suppress(StorageFull, CorruptData, *SQLITE_ERRORS):
         copy_log(db, path, wait=False)
@@ -409,15 +401,11 @@ def close_writer(db: Database, path: Path) -> None:
 
 
 def open_reader(path: Path) -> Database:
-    """Open an existing database, read-only. Raises DataTooNew, DataTooOld, CorruptData.
-
-    A read-only connection never copies the write-ahead log into the database; only the writer does.
-    """
+    """Open an existing database read-only; it never checkpoints. Raises DataTooNew, DataTooOld, CorruptData."""
     return _open(path, "ro", writer=False)
 
 
 def _connect(path: Path, how: str) -> Database:
-    """Open a connection. ``how``: parameters of SQLite's URI."""
     try:
         db = sqlite3.connect(
             f"{path.absolute().as_uri()}?{how}",
@@ -453,16 +441,16 @@ def _open(path: Path, mode: str, *, writer: bool, version: int = UNDECIDED) -> D
 
 
 def _prepare_writer(db: sqlite3.Connection, version: int) -> None:
-    if not _pragma(db, "auto_vacuum"):  # a new database; in others, SQLite would write the same value again
+    if not _pragma(db, "auto_vacuum"):  # only for a new database; otherwise SQLite would rewrite the same value
         db.execute("PRAGMA auto_vacuum = INCREMENTAL")  # see shrink_file
     db.execute("PRAGMA journal_mode = WAL")
     db.execute("PRAGMA synchronous = NORMAL")
     db.execute(f"PRAGMA cache_size = -{STATE_WRITER_CACHE_BYTES // 1024}")
-    db.execute("PRAGMA wal_autocheckpoint = 0")  # see copy_log
+    db.execute("PRAGMA wal_autocheckpoint = 0")  # see checkpoint_wal
     db.execute(f"PRAGMA journal_size_limit = {STATE_WAL_BYTES}")
     db.execute("PRAGMA cell_size_check = ON")
     db.execute("PRAGMA secure_delete = ON")  # the default depends on how SQLite was built
-    db.execute("PRAGMA temp_store = MEMORY")  # so that a rollback needs no room on another disk
+    db.execute("PRAGMA temp_store = MEMORY")  # so that a rollback needs no free space on another disk
     if db.execute("SELECT count(*) FROM sqlite_master").fetchone()[0] or _pragma(db, "application_id"):
         return
     db.execute("BEGIN IMMEDIATE")
@@ -473,7 +461,7 @@ def _prepare_writer(db: sqlite3.Connection, version: int) -> None:
 
 
 def refuse_newer(path: Path, version: int) -> None:
-    """Raises DataTooNew if this release does not support ``version``, the format of the database at ``path``."""
+    """Raise DataTooNew if ``version``, the format of the database at ``path``, is too new for this release."""
     if version > FORMAT_VERSION:
         raise DataTooNew(
             f"{path} has data format {version}, but this release supports formats up to {FORMAT_VERSION}: install a "
@@ -495,14 +483,14 @@ def _check_format(db: sqlite3.Connection, path: Path) -> None:
 
 
 def shrink_file(db: sqlite3.Connection, pages_max: int, *, keeps_spare: bool) -> bool:
-    """Move up to ``pages_max`` pages from the end of the file to free places, and shorten the file. Return False if
-    there is nothing to do. ``keeps_spare``: keep some free pages for the next writes."""
+    """Shrink the file by moving up to ``pages_max`` pages from its end into free pages. Return False if there is
+    nothing to do. ``keeps_spare``: keep some free pages for upcoming writes."""
     if _pragma(db, "auto_vacuum") == 0:
         return False
     kept = max(STATE_SPARE_BYTES // PAGE_BYTES, _pragma(db, "page_count") // 8) if keeps_spare else 0
     pages = min(_pragma(db, "freelist_count") - kept, pages_max)
     if pages > 0:
-        db.executescript(f"PRAGMA incremental_vacuum({pages})")  # execute would move one
+        db.executescript(f"PRAGMA incremental_vacuum({pages})")  # execute() would move only one page
     return pages > 0
 
 
@@ -511,10 +499,10 @@ def _pragma(db: sqlite3.Connection, name: str) -> int:
 
 
 def translate(path: Path, error: Exception) -> Exception:
-    """Return the exception for an error of SQLite: CorruptData, StorageFull, or the error itself if it is a bug.
+    """Return the exception to raise for a SQLite error: CorruptData, StorageFull, or the error itself if it is a bug.
 
-    Ends the process if SQLite could not write or fsync. SQLite would try again, and the kernel may then report success
-    for data that never reached the disk.
+    Terminate the process if a write or fsync failed. SQLite would retry, and the kernel might then report success for
+    data that never reached the disk.
     """
     if isinstance(error, UnicodeDecodeError):
         return CorruptData(f"{path} is corrupt: its schema is not valid text")
@@ -524,7 +512,7 @@ def translate(path: Path, error: Exception) -> Exception:
     if code == sqlite3.SQLITE_IOERR_WRITE:
         return _refused_write(path, error)
     primary = None if code is None else code & 0xFF
-    # If there is no room for the log's index, SQLite reports an I/O error.
+    # SQLite reports a lack of space for the WAL index as an I/O error.
     if primary == sqlite3.SQLITE_FULL or code == sqlite3.SQLITE_IOERR_SHMSIZE:
         return StorageFull(f"no space left for {path}", outcome="unknown")
     missing = "no such table" in str(error) or "no such column" in str(error)
@@ -534,8 +522,8 @@ def translate(path: Path, error: Exception) -> Exception:
 
 
 def _refused_write(path: Path, error: Exception) -> StorageFull:
-    """Find out why SQLite could not write: it reports an I/O error even if a disk quota is exceeded. So a test file is
-    written. Return StorageFull if that fails for want of space; end the process otherwise."""
+    """Write a probe file to find out why a write failed, because SQLite reports an exceeded disk quota as an I/O error.
+    Return StorageFull if the probe fails for lack of space; otherwise terminate the process."""
     probe = beside(path, "-probe")
     try:
         with fsync.writing(path):

@@ -1,8 +1,7 @@
-"""The revisions at which the minutes of the past began, so that a read can name a time instead of a revision.
+"""Maps times to revisions, so that a read can specify a time instead of a revision.
 
-Events know the time of each change exactly, but only of the latest ones. The table ``minute`` has a row for each minute
-in which the tree changed, for as long as history is kept. So a time that the events do not reach is rounded down to its
-minute.
+Events have exact timestamps, but cover only recent changes. The ``minute`` table has a row for each minute in which the
+tree changed, for the whole retained history. A time older than the events is therefore rounded down to its minute.
 """
 
 from __future__ import annotations
@@ -23,28 +22,26 @@ _MINUTE_MS: Final = 60_000
 
 
 def note_minute(db: sqlite3.Connection, clock_ms: int, revision: int) -> int:
-    """Remember that the tree had this revision when the present minute began, unless it has changed in it before.
-    Return the time at which the minute ends."""
+    """Record the revision at the start of the current minute, unless already recorded. Return the minute's end time."""
     db.execute("INSERT OR IGNORE INTO minute VALUES (?, ?)", (_start(clock_ms), revision))
     return _start(clock_ms) + _MINUTE_MS
 
 
 def forget_minutes(db: sqlite3.Connection, oldest: int) -> None:
-    """Delete the minutes of revisions before ``oldest``. The last one of them stays, as ``oldest`` was the present
-    revision after it."""
+    """Delete the minutes before the revision ``oldest``, except the last one, after which ``oldest`` was current."""
     kept = db.execute("SELECT start_ms FROM minute WHERE revision > ? ORDER BY start_ms LIMIT 1", (oldest,)).fetchone()
     if kept:
         db.execute("DELETE FROM minute WHERE start_ms < (SELECT max(start_ms) FROM minute WHERE start_ms < ?)", kept)
 
 
 def find_revision(db: sqlite3.Connection, time_ms: int, rules: Rules) -> int:
-    """Return the revision that was the present one at ``time_ms``, or when its minute began if the events do not reach
-    that far. Raises Pruned if neither is known."""
+    """Return the revision that was current at ``time_ms``, or at the start of its minute if the events do not reach
+    back that far. Raises Pruned if neither is known."""
     current, clock_ms, version = db.execute(
         "SELECT revision, clock_ms, user_version FROM meta, pragma_user_version"
     ).fetchone()
     oldest = db.execute("SELECT since FROM event ORDER BY revision LIMIT 1").fetchone()
-    first = int(current if oldest is None else oldest[0])  # the event that led to this revision is deleted
+    first = int(current if oldest is None else oldest[0])  # the event that produced this revision is pruned
 
     def made_ms(revision: int) -> int:
         query = "SELECT time_ms FROM event WHERE revision >= ? ORDER BY revision LIMIT 1"
@@ -61,7 +58,7 @@ def find_revision(db: sqlite3.Connection, time_ms: int, rules: Rules) -> int:
 
 
 def _at_minute(db: sqlite3.Connection, time_ms: int, current: int) -> int | None:
-    """Return the revision at the beginning of a minute; None if that was before the first minute that is known."""
+    """Return the revision at the start of the minute of ``time_ms``, or None if that precedes all known minutes."""
     first = db.execute("SELECT start_ms, revision FROM minute ORDER BY start_ms LIMIT 1").fetchone()
     start = _start(time_ms)
     if first is None or (start < first[0] and first[1]):

@@ -20,31 +20,31 @@ TIMELINES_SINCE: Final = 5
 """The first data format with the table ``timeline``."""
 
 _ID_BYTES: Final = 16
-_ENDED: Final = -1  # instead of a term: the next change starts a new timeline
+_ENDED: Final = -1  # stored in place of a term: the next change starts a new timeline
 
 
 def find_timeline(db: sqlite3.Connection, revision: int) -> str | None:
-    """Return the id of the timeline that contains a revision; None if that timeline is no longer kept."""
+    """Return the id of the timeline that contains a revision, or None if that timeline was pruned."""
     query = "SELECT id FROM timeline WHERE first_revision <= ? ORDER BY first_revision DESC LIMIT 1"
     row = db.execute(query, (revision,)).fetchone()
     return None if row is None else str(row[0].hex())
 
 
 def load_identity(db: sqlite3.Connection) -> str | None:
-    """Return the identity of the cluster; None before the first entry."""
+    """Return the cluster's identity, or None before the first entry."""
     row = db.execute("SELECT identity FROM cluster_identity").fetchone()
     return None if row is None else str(row[0].hex())
 
 
 class Timelines:
-    """Adds and deletes the rows of the table."""
+    """Starts, ends and prunes the timelines in the ``timeline`` table."""
 
     def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
         self._db, self._meta = db, meta
-        self._term: int | None = None  # of the current timeline, cached so that a write costs no query
+        self._term: int | None = None  # cached so that a write needs no query
 
     def discard(self) -> None:
-        """Drop the cache, because an entry was rolled back."""
+        """Drop the cached term, because an entry was rolled back."""
         self._term = None
 
     def end(self) -> None:
@@ -57,7 +57,7 @@ class Timelines:
             self._term = None
 
     def note_entry(self, revision_before: int) -> None:
-        """Start a timeline if the entry that was just applied needs one. Its term and hash must be in ``Meta``."""
+        """Start a timeline if the entry just applied needs one. ``StateMeta`` must already have its term and hash."""
         meta = self._meta
         if meta.version < TIMELINES_SINCE:
             return

@@ -1,4 +1,4 @@
-"""From chunks back to what needs them, whatever was renamed, replaced, copied and removed meanwhile."""
+"""The reverse lookup from chunks to the files that use them, across renames, overwrites, copies and deletions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.server.state.driver import Driver, chunk
 
 
 def upload(driver: Driver, path: str, *chunks: ChunkRef) -> int:
-    """An unfinished upload of these chunks."""
+    """Create an unfinished upload of these chunks, and return its id."""
     begun = driver.do(UploadBegin(path, 1_000_000)).upload
     assert begun is not None
     offset = 0
@@ -30,7 +30,7 @@ def upload(driver: Driver, path: str, *chunks: ChunkRef) -> int:
 
 
 def put(driver: Driver, path: str, *chunks: ChunkRef) -> int:
-    """A file of these chunks; its revision."""
+    """Create a file from these chunks, and return its revision."""
     size = sum(ref.length for ref in chunks)
     return driver.do(CommitFile(path, size, upload=upload(driver, path, *chunks), parents=True)).revision
 
@@ -102,7 +102,7 @@ def test_the_clock_is_that_of_the_last_command(driver: Driver) -> None:
 
 
 def test_a_version_that_came_back_has_a_path(driver: Driver) -> None:
-    """It is older than the name that it has since."""
+    """The version is older than the directory entry that it got when it was reinstated."""
     first, second = put(driver, "/d/f", chunk(1)), put(driver, "/d/f", chunk(2))
     driver.do(Forget("/d/f", [second]))
     driver.put("/d/f", b"newest")

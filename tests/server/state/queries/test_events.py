@@ -1,6 +1,6 @@
-"""What watchers are told: each kind of change as what it is, in order, and an error when something is missing.
+"""Watch events: each kind of change is reported in order, and a gap is an error.
 
-That nothing is left out, whatever happens, is compared in ``test_model``, where mirrors are made of events alone.
+``test_model`` checks completeness, by maintaining mirrors of the tree from events alone.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def test_each_kind_of_change(driver: Driver) -> None:
 
 
 def test_a_command_that_takes_several_revisions_is_one_event(driver: Driver) -> None:
-    """Also for a client that knows one of them from elsewhere, such as the ETag of a file."""
+    """This also holds when watching from a revision inside the command, such as one taken from a file's ETag."""
     for name in "abc":
         driver.do(CommitFile(f"/d/{name}", 0, data=b"", parents=True))
     driver.do(Copy("/d", "/e"))
@@ -99,7 +99,7 @@ def test_events_go_by_number_and_by_age(tmp_path: Path) -> None:
 
 
 def test_the_newest_events_stay_whatever_their_age(tmp_path: Path) -> None:
-    """A clock that is years ahead for one command deletes no event that a client still needs."""
+    """A clock that is far ahead for one command must not delete events that a client still needs."""
     with Driver(tmp_path / "state.db", partial(in_format, events_min=2)) as driver:
         for name in "abcde":
             driver.put(f"/{name}")

@@ -1,4 +1,4 @@
-"""The export: the tree at one revision with what its files consist of, in pages that lose and repeat nothing."""
+"""The export lists the tree at one revision with each file's chunks, in pages that neither skip nor repeat anything."""
 
 from __future__ import annotations
 
@@ -183,7 +183,7 @@ def test_random_histories_are_shown_as_they_were(tmp_path: Path) -> None:
 
 
 def test_pieces_that_become_a_chunk_between_two_pages_count_once(driver: Driver) -> None:
-    """The next page begins within the chunk then."""
+    """The next page then starts in the middle of the new chunk."""
     pieces = [bytes([number]) * 700 for number in range(60)]
     for piece in pieces:
         driver.do(Append("/log", len(piece), data=piece))

@@ -1,4 +1,4 @@
-"""Lists in the order of whole keys, compared with plain sorting."""
+"""Listings in S3 key order, compared with sorting the keys directly."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ KEYS = st.text("a-/0\u00e9\U0001f600", max_size=8)
 
 
 def keys(driver: Driver, limit: int = 100, top: str = "/top", **options: object) -> list[str]:
-    """All pages of a list, as keys below the top."""
+    """Return the keys of all pages, relative to ``top``."""
     found, after = list[str](), options.pop("after", None)
     while True:
         page = driver.reader.keys(top, limit=limit, after=after, **options)  # type: ignore[arg-type]
@@ -45,7 +45,7 @@ def test_any_tree(shared: Driver, names: list[str], folders: set[str], after: st
     shared.do(Remove("/top", "any", recursive=True))
     shared.do(MakeDirectory("/top"))
     for name in names:
-        shared.put(f"/top/{name}", parents=True)  # refused where a file is above it
+        shared.put(f"/top/{name}", parents=True)  # rejected if an ancestor is a file
     for name in folders:
         shared.do(MakeDirectory(f"/top/{name}", parents=True))
     entries = shared.reader.list("/top", limit=1000, recursive=True).entries
@@ -92,7 +92,6 @@ def test_an_old_revision(driver: Driver) -> None:
 
 
 def test_the_history_of_all_keys(driver: Driver) -> None:
-    """What was removed, replaced, and renamed away, in pages of any size."""
     for path, data in (("a-b", b"1"), ("a/b", b"22"), ("a/b", b"333"), ("c", b"4")):
         driver.put(f"/top/{path}", data, parents=True)
     driver.do(Remove("/top/a", "any", recursive=True))
@@ -138,7 +137,6 @@ def test_directories_that_are_keys_are_in_the_history_as_they_are(driver: Driver
 
 
 def test_directories_that_were_each_in_the_other(driver: Driver) -> None:
-    """Their history has an end."""
     driver.put("/top/a/b/f", b"1", parents=True)
     driver.do(Rename("/top/a/b", "/top/b"))
     driver.do(Rename("/top/a", "/top/b/a"))

@@ -1,4 +1,4 @@
-"""A directory of 200,000 entries: each page costs what the first one costs, in work and in memory."""
+"""In a directory of 200,000 entries, every page costs the same work and memory as the first."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.server.state.driver import Driver
 
 ENTRIES = 200_000
 PAGE_MEMORY_BYTES_MAX = 8 * 1024 * 1024
-STEP = 100  # SQLite counts its instructions in steps of so many
+STEP = 100  # the interval of SQLite's progress handler
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +27,7 @@ def long(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Driver]:
 
 
 def fill(driver: Driver, parent: int, inode: int) -> None:
-    """The rows that so many commits leave, written at once."""
+    """Insert the rows of ENTRIES files directly, instead of committing each file."""
     db = driver.machine._db
     numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < :entries - 1)"
     names = f"{numbers} INSERT INTO dirent SELECT :parent, printf('f%06d', i), :inode + i, 1 FROM n"
@@ -41,7 +41,7 @@ def fill(driver: Driver, parent: int, inode: int) -> None:
 
 @pytest.mark.parametrize("changes", [False, True], ids=["at rest", "while files change"])
 def test_each_page_costs_the_same(long: Driver, changes: bool) -> None:
-    """With ``changes``, the later pages are of a revision that is past."""
+    """With ``changes``, the later pages are read at a past revision."""
     steps, names, cursor = [0], 0, None
     long.reader._db.set_progress_handler(lambda: steps.append(steps.pop() + 1), STEP)
     costs = []

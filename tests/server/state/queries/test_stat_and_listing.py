@@ -1,4 +1,4 @@
-"""Stat and open, now and at old revisions; lists, their pages, order, cursors and patterns."""
+"""Stat and open at current and old revisions, and listings: pagination, order, cursors and globs."""
 
 from __future__ import annotations
 
@@ -176,7 +176,7 @@ def test_large_directory_is_paged(driver: Driver) -> None:
 
 
 def test_recursive_list_of_many_large_directories_reads_ahead_only_so_far(driver: Driver) -> None:
-    """Every level of a chain holds more than one read: what is dropped on the way down is read again."""
+    """Each nested directory has more entries than one query returns, so dropped entries must be reread."""
     paths, parent = [], ""
     for _ in range(12):
         driver.do(MakeDirectory(f"{parent}/0-dir"))
@@ -286,7 +286,7 @@ def test_snapshot_ends_after_an_error(driver: Driver) -> None:
 
 
 def test_no_read_sorts_or_scans(driver: Driver) -> None:
-    """What pages and lookups cost does not grow with the directory: every query walks an index."""
+    """Every query uses an index, so its cost does not grow with the directory."""
     queries = [
         "SELECT inode FROM dirent WHERE parent = 1 AND name = 'x'",
         "SELECT d.name, v.size FROM dirent d CROSS JOIN version v ON v.inode = d.inode"

@@ -1,4 +1,4 @@
-"""Idempotency keys: a retry gets the first outcome, whatever happened since."""
+"""Idempotency keys: a retry gets the original result, regardless of what happened since."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def _envelope(key: str, fingerprint: bytes) -> bytes:
 
 
 def test_failures_of_the_attempt_are_not_remembered(driver: Driver) -> None:
-    """A retry brings a new upload; it must get its chance."""
+    """A retry comes with a new upload, which must be able to succeed."""
     assert driver.do(CommitFile("/f", 100, upload=77), key="k").code is Code.UPLOAD_NOT_FOUND
     upload = driver.do(UploadBegin("/f", 1_000)).upload
     assert upload is not None
@@ -106,7 +106,7 @@ def test_a_clock_that_jumps_makes_no_retry_a_second_change(driver: Driver) -> No
 
 
 def _many_keys_come(driver: Driver) -> None:
-    """So many that age decides about all before. The counter is set forward instead of storing them."""
+    """Advance the counter as if enough keys had been stored that all earlier results can expire."""
     driver.machine._meta.last_outcome += limits.IDEMPOTENCY_KEYS_MIN
 
 
@@ -123,7 +123,7 @@ def test_outcomes_are_dropped_by_age(driver: Driver) -> None:
 
 
 def test_outcomes_are_dropped_by_number(driver: Driver) -> None:
-    """The newest IDEMPOTENCY_KEYS_MAX stay. The counter is set forward instead of storing a million of them."""
+    """The newest IDEMPOTENCY_KEYS_MAX are retained. The test advances the counter instead of storing a million."""
     first = driver.do(MakeDirectory("/a"), key="first")
     driver.do(MakeDirectory("/b"), key="second")
     driver.machine._meta.last_outcome = limits.IDEMPOTENCY_KEYS_MAX

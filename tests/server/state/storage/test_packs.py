@@ -1,4 +1,4 @@
-"""Small contents in packs: they are read wherever they are, survive power cuts and full disks, and give space back."""
+"""Small contents in packs: they read like contents in rows, survive power failures and full disks, and free space."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def places(path: Path) -> list[Place]:
 
 
 def random_entry(dice: random.Random, index: int) -> list[bytes]:
-    """Puts, appends, removals and pruning, of which some are refused."""
+    """Return an entry of random puts, appends, deletions and prunes, some of which are rejected."""
     commands = []
     for _ in range(dice.randint(1, 6)):
         path, data = f"/{dice.randint(1, 30)}", dice.randbytes(dice.choice((0, 5, 50, 500, 5_000)))
@@ -81,7 +81,7 @@ def random_entry(dice: random.Random, index: int) -> list[bytes]:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_a_node_with_packs_has_the_state_of_one_with_rows(tmp_path: Path, seed: int) -> None:
-    """Also if it is closed or killed between two entries, and however small the packs are."""
+    """This holds across restarts, checkpoints and repacking, even with very small packs."""
     dice = random.Random(seed)
     paths = [tmp_path / "rows", tmp_path / "packs"]
     settings = encode(Envelope(SetSettings({"history_age_s": 5, "history_versions": 2}), 1))
@@ -107,7 +107,7 @@ def test_a_node_with_packs_has_the_state_of_one_with_rows(tmp_path: Path, seed: 
 
 @pytest.mark.parametrize("lost", ["all", "the end", "a sector"])
 def test_a_power_cut_may_take_what_was_not_synced(tmp_path: Path, lost: str) -> None:
-    """The log has the transactions, and the packs lack their bytes: the state becomes that of the last checkpoint."""
+    """After the simulated power failure, the WAL has the transactions but the packs lack their bytes."""
     live, dead = tmp_path / "live", tmp_path / "dead"
     live.mkdir()
     with Driver(live / "state.db", machine_with) as driver:
@@ -132,7 +132,7 @@ def test_a_power_cut_may_take_what_was_not_synced(tmp_path: Path, lost: str) -> 
 
 
 def test_while_a_reader_holds_the_log_it_refers_to_synced_bytes_only(driver: Driver) -> None:
-    """A part of the log may be in the database already, so that the log cannot be dropped after a power cut."""
+    """Part of the WAL may already be in the database, so the WAL could not be dropped after a power failure."""
     driver.put("/a", b"a" * 3_000)
     with driver.reader.snapshot():
         driver.reader.applied()
@@ -167,7 +167,7 @@ def test_damage_is_told_with_file_and_offset(driver: Driver) -> None:
 
 @pytest.mark.parametrize("how", ["flipped", "truncated", "deleted"])
 def test_damage_in_the_newest_bytes_does_not_prevent_a_start(driver: Driver, how: str) -> None:
-    """After a clean stop, the table still lists them as not synced."""
+    """After a clean shutdown, the table still lists these bytes as unsynced."""
     driver.put("/a", b"a" * 3_000)
     driver.close()
     (path,) = packs(driver.path)

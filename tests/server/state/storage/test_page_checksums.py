@@ -1,7 +1,7 @@
-"""Damage of the database while its node is stopped: any byte of it, of its log and of the checksums.
+"""Corruption at any offset of the database, its WAL, its checksums or its packs while the node is stopped.
 
-Each state is opened with some of its bytes damaged. It is refused by name, or it holds, byte for byte, what some entry
-left (the log of entries brings the rest); never anything else.
+Opening the corrupt state must either fail with an error that names the file, or yield exactly the state after some
+entry, from which the Raft log can catch up.
 """
 
 from __future__ import annotations
@@ -72,7 +72,6 @@ def entry(index: int) -> bytes:
 
 
 def rows(path: Path) -> str:
-    """A hash of every row of every table."""
     found = hashlib.sha256()
     for row in every_row(path):
         found.update(repr(row).encode())
@@ -84,7 +83,7 @@ def machine_at(path: Path) -> StateMachine:
 
 
 class Made:
-    """A state that died with a partly used log: copied at the moment of death. ``history``: its rows by index."""
+    """The files of a state, copied after a close or a simulated crash. ``history``: the hash of its rows by index."""
 
     def __init__(self, folder: Path, *, kind: str) -> None:
         self.folder = folder / "dead"
@@ -109,7 +108,7 @@ class Made:
         if index == 20:
             machine.checkpoint()
         elif index == 30 and kind == "copied":
-            # All is copied, and a reader keeps the log from being emptied: it goes on behind what was copied.
+            # The whole WAL is copied, but a reader prevents emptying it, so new frames follow the copied ones.
             with reader.snapshot():
                 reader.applied()
                 schema.copy_log(machine._db, machine._path, wait=False)
@@ -127,7 +126,7 @@ class Made:
 
 @pytest.fixture(scope="module")
 def memory() -> Iterator[Path]:
-    """Thousands of files are copied, opened and synced: not on a disk."""
+    """A directory in RAM if possible, because the tests copy, open and sync thousands of files."""
     place = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
     with tempfile.TemporaryDirectory(dir=place) as folder:
         yield Path(folder)
@@ -141,8 +140,8 @@ def made(request: pytest.FixtureRequest, memory: Path) -> Made:
 
 
 def judge(made: Made, folder: Path, opener: Callable[[Path], StateMachine] = machine_at) -> str:
-    """Open a damaged state. Return "refused", "found by a read", or "index N" for the entry up to which it is whole.
-    AssertionError if it holds rows that no entry left."""
+    """Open a corrupt state. Return "refused", "found by a read", or "index N" if it is intact up to entry N. Raise
+    AssertionError if its rows match no entry."""
     try:
         machine = opener(folder / "state.db")
     except CorruptData as error:
@@ -202,17 +201,17 @@ def test_damage_is_refused_or_does_no_harm(made: Made, memory: Path) -> None:
 
 
 class Unchecked(StateMachine):
-    """A machine that opens its database as SQLite finds it."""
+    """A state machine that opens its database without verifying the page checksums."""
 
     def __init__(self, path: Path) -> None:
         hidden = path.rename(path.with_suffix(".hidden"))
-        page_checksums.PageSums(path).begin()  # as if nothing had been copied into the database yet
+        page_checksums.PageSums(path).begin()  # as if nothing had been checkpointed yet
         hidden.rename(path)
         super().__init__(path)
 
 
 def test_without_checksums_wrong_rows_are_found(memory: Path) -> None:
-    """The judge notices a node that does not look: SQLite alone serves what was damaged."""
+    """Validates the test harness: SQLite alone serves corrupt data, and ``open_and_classify`` notices."""
     (memory / "unchecked").mkdir()
     made = Made(memory / "unchecked", kind="closed")
     with pytest.raises(AssertionError, match=r"(flip|zero) state\.db at"):
@@ -220,7 +219,7 @@ def test_without_checksums_wrong_rows_are_found(memory: Path) -> None:
 
 
 def test_pages_are_verified_while_the_database_is_in_use(tmp_path: Path) -> None:
-    """Also between a checkpoint that a reader held up and the next one, when pages are newer than their checksums."""
+    """This includes the time after a checkpoint that a reader cut short, when pages are newer than their checksums."""
 
     def verify() -> int:
         return next(first for first in range(1, 10**6, 7) if machine.verify_pages(first, 7) < 7)
@@ -249,8 +248,7 @@ def test_pages_are_verified_while_the_database_is_in_use(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("shorter", [False, True])
 def test_checksums_that_a_crash_took_are_made_again(tmp_path: Path, shorter: bool) -> None:
-    """It came while they were written: the header that tells of them was kept, and they were not. ``shorter``: nor was
-    the new length of their file."""
+    """The crash preserved the new header but not the checksums; with ``shorter``, not the file's length either."""
     live, dead = tmp_path / "live", tmp_path / "dead"
     live.mkdir()
     machine = StateMachine(live / "state.db", version=FORMAT_VERSION, packs=PackSizes(least=100_000))
@@ -260,7 +258,7 @@ def test_checksums_that_a_crash_took_are_made_again(tmp_path: Path, shorter: boo
     with closing(Reader(live / "state.db")) as reader:
         machine.apply(2, 1, [encode(Envelope(CommitFile("/large", 30_000, data=bytes(30_000)), 2))])
         with reader.snapshot():
-            reader.applied()  # who reads keeps the log from being emptied
+            reader.applied()  # an open read transaction prevents emptying the WAL
             machine.checkpoint()
             shutil.copytree(live, dead)
     machine.close()

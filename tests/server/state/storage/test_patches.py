@@ -1,4 +1,4 @@
-"""Small overwrites as patches, and their folding: compared with plain bytes, whatever else happens to the files."""
+"""Patches and their compaction, compared with ordinary byte strings under arbitrary other changes to the files."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from tests.server.state.reference_model.retention import check_references
 
 
 class Files:
-    """A state, and the chunks that its files refer to."""
+    """A state together with an in-memory store of the chunks that its files reference."""
 
     def __init__(self, driver: Driver) -> None:
         self.driver, self.reader, self.chunks = driver, driver.reader, dict[bytes, bytes]()

@@ -1,4 +1,4 @@
-"""Freeing space needs no space: small and tiny files on a real file system that is full."""
+"""Reclaiming space needs almost no free space: small and tiny files on a real file system that is full."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def free(disk: Path) -> int:
 
 
 def leave_free(driver: Driver, size: int) -> None:
-    """Another program takes all space but ``size`` bytes."""
+    """Fill the disk except for ``size`` bytes, as another program might."""
     disk = driver.path.parent
     driver.machine.empty_log()
     (disk / "kept").write_bytes(bytes(size))
@@ -95,7 +95,7 @@ def test_a_step_without_space_changes_nothing_and_stops_nothing(disk: Path) -> N
         prune(driver)
         leave_free(driver, 256 * KIB)
         with pytest.raises(StorageFull):
-            driver.reclaim(Pressure.FULL)  # as under a quota, which the reported free space does not show
+            driver.reclaim(Pressure.FULL)  # as under a disk quota, which the reported free space ignores
         assert driver.machine.empty_log()
         assert free(disk) > 200 * KIB, "the failed step has returned what it took"
         driver.do(Remove("/1"))
@@ -121,7 +121,7 @@ def test_dead_packs_are_deleted_before_anything_is_copied(tmp_path: Path) -> Non
 
 
 def test_a_power_cut_after_any_step_loses_nothing(tmp_path: Path) -> None:
-    """Both extremes: everything reached the disk, or the write-ahead log since the last checkpoint did not."""
+    """Covers both extremes: everything reached the disk, or the WAL since the last checkpoint did not."""
     live = tmp_path / "live"
     live.mkdir()
     with Driver(live / "state.db", machine_with(MIB)) as driver:

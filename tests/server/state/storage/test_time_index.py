@@ -1,4 +1,4 @@
-"""Which revision a time had: exactly while the events tell, and to the minute for as long as history is kept."""
+"""Mapping times to revisions: exact while the events are retained, and to the minute for the rest of the history."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def few_events(path: Path) -> Driver:
 
 
 def make(driver: Driver, *times_ms: int) -> None:
-    """A directory at each of these times after noon; the tree has as many revisions then."""
+    """Create one directory, and thus one revision, at each of these times after noon."""
     for time_ms in times_ms:
         driver.do(MakeDirectory(f"/{driver.machine.revision + 1}"), at_ms=NOON_MS + time_ms)
 

@@ -1,4 +1,4 @@
-"""Timelines tell apart two histories that reach the same revision."""
+"""Timelines distinguish two histories that reach the same revision."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def write(driver: Driver, term: int, time_ms: int, leap: Leap | None = None) -> 
 
 @pytest.fixture
 def twins(tmp_path: Path) -> Iterator[tuple[Driver, Driver]]:
-    """Two states with the same history, as a store and a snapshot of its disks."""
+    """Two states with the same history, like a cluster and a snapshot of its disks."""
     with ExitStack() as stack:
         one, two = (stack.enter_context(Driver(tmp_path / name)) for name in "ab")
         for time_ms in (1, 2):
@@ -57,7 +57,7 @@ def test_a_rollback_is_detected_after_the_revision_is_reached_again(
 
 
 def test_a_clock_step_starts_a_timeline_without_an_election(twins: tuple[Driver, Driver]) -> None:
-    """As when virtual machines are restored with their memory. The step comes with a command that changes nothing."""
+    """Models virtual machines restored with their memory. The step arrives with a command that changes nothing."""
     original, restored = twins
     lost = write(original, 1, 3)
     restored.entry(encode(Envelope(Prune(), 90_000, leap=Leap(2, 89_998))))
