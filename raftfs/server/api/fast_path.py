@@ -1,7 +1,7 @@
-"""The lane of a node: puts that need no task, and gets that share a barrier.
+"""The fast path of a node (see ``raftfs.http.fast_path``): PUTs that need no task, and GETs that share a read barrier.
 
-``raftfs.http.fast_path`` explains lanes. A put is proposed at once if this node leads. The gets that arrive in one turn
-of the event loop wait for one barrier, and those that arrive meanwhile for the next one.
+The leader proposes a PUT immediately. GETs that arrive in the same event loop iteration wait for one read barrier; GETs
+that arrive during that wait share the next.
 """
 
 from __future__ import annotations
@@ -35,24 +35,24 @@ if TYPE_CHECKING:
     from raftfs.server.state import CommitFile, Result
 
 _READ: Final = ReadOptions(timeout_s=limits.SLOW_S)
-_GETS_AT_ONCE_MAX: Final = 64  # answered before the rest of the node has its turn
+_GETS_AT_ONCE_MAX: Final = 64  # served before yielding to the event loop
 
 
 @lru_cache(256)
 def _read_put(headers: SentHeaders, parents: bool) -> tuple[CommitFile, str | None]:
-    """Return what the headers of a PUT say: the command without path and bytes, and the idempotency key."""
+    """Return the command (without path and data) and the idempotency key that the headers of a PUT specify."""
     return file_command(headers, parents), parse_key(headers)
 
 
 class NodeLane:
-    """Takes gets of small files on any node, and puts on the leader, of callers whose token is known here."""
+    """Serves small-file GETs on any node and PUTs on the leader, if this node already knows the caller's token."""
 
     def __init__(self, app: NodeApp, service: Service) -> None:
         self._app, self._service = app, service
         self._parents = Query("", WriteRoutes(service).handlers()["files", "PUT"].query).get("parents")
         self._trusts = lru_cache(256)(app.trusts)
-        self._gets: list[tuple[Call, Caller | None]] = []  # wait for the next barrier
-        self._reads = False  # True while ``_read`` runs
+        self._gets: list[tuple[Call, Caller | None]] = []  # waiting for the next read barrier
+        self._reads = False
 
     def __repr__(self) -> str:
         return f"<NodeLane, {len(self._gets)} gets waiting>"
@@ -75,7 +75,7 @@ class NodeLane:
                 with self._service.access.acting(caller):
                     begun = self._put(request) if request.write else None
         except RaftfsError as error:
-            if isinstance(error, TooManyRequests | Overloaded):  # it is not counted, or checked, twice
+            if isinstance(error, TooManyRequests | Overloaded):  # the slow path must not count or check it again
                 go_on = partial(outcome, error)
             asyncio.get_running_loop().call_soon(call.leave)  # nothing was proposed
             return go_on
@@ -100,15 +100,14 @@ class NodeLane:
         try:
             result = check(begun.result())
             status, data = write_entry(result)
-            if self._app.audited:  # the audit log needs no more of the response
+            if self._app.audited:  # the audit log needs only the status and revision
                 call.answer(Response(status=status, headers=revision_headers(result)), data)
             else:
                 call.relay(status, data)
-        except (Exception, asyncio.CancelledError):  # the general way finds it, too, and decides what follows
+        except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
             call.leave()
 
     async def _read(self) -> None:
-        """Answer the gets that wait, until there are none."""
         try:
             while self._gets:
                 gets, self._gets = self._gets, []
@@ -117,16 +116,16 @@ class NodeLane:
                     for start in range(0, len(gets), _GETS_AT_ONCE_MAX):
                         self._answer(gets[start : start + _GETS_AT_ONCE_MAX])
                         await asyncio.sleep(0)
-                except Exception:  # the general way finds it, too
+                except Exception:  # the slow path will hit the same error
                     for call, _ in gets:
-                        call.leave()  # if it is not answered yet
+                        call.leave()  # does nothing if the call already has its response
         finally:
             self._reads = False
 
     def _answer(self, gets: list[tuple[Call, Caller | None]]) -> None:
-        """Answer gets from the present state, after a barrier."""
+        """Serve GETs from the current state. A read barrier must have completed."""
         infos: dict[int, ReadInfo] = {}  # by the caller's token
-        answers: dict[str, tuple[Response, bytes]] = {}  # by path: no header of a plain request changes them
+        answers: dict[str, tuple[Response, bytes]] = {}  # by path; no fast-path header affects the response
         with self._service.reader.snapshot():
             for call, caller in gets:
                 token, path = 0 if caller is None else caller.token, call.request.path
@@ -144,7 +143,7 @@ class NodeLane:
                     call.leave(partial(outcome, error))
 
     def _look(self, caller: Caller | None) -> ReadInfo:
-        """Return which state a caller gets to see. Raises Unauthorized if its token is not valid any more."""
+        """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
         with nullcontext() if caller is None else self._service.access.acting(caller, counted=False):
             return self._service.freshness.info(self._service.reader, _READ, None)
 

@@ -1,7 +1,4 @@
-"""The routes whose modules need pydantic. ``NodeApp`` imports them when the first of them is called.
-
-A node that only stores files never needs them, and so starts faster.
-"""
+"""Routes that need pydantic. ``NodeApp`` imports them on first use, so a node starts faster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/openapi.json``: the OpenAPI document, made of the declarations above the handlers and of ``raftfs.models``."""
+"""``/openapi.json``: the OpenAPI document, generated from the route declarations and ``raftfs.models``."""
 
 from __future__ import annotations
 
@@ -46,14 +46,14 @@ class DocumentRoute(Routes):
     async def get(self, request: Request) -> Response:
         shown = await asyncio.to_thread(document)
         folder = request.client.folder or request.headers.get(header_names.FOLDER, "")
-        if folder and folder.isascii():  # JSON cannot hold other bytes
+        if folder and folder.isascii():  # other bytes may not be encodable as JSON
             shown = shown | {"servers": [{"url": folder}]}
         return Response(msgspec.json.encode(shown), content_type=_JSON)
 
 
 @cache
 def document() -> dict[str, Any]:
-    """Return the OpenAPI document, except for the folder in which a proxy may show the API."""
+    """Return the OpenAPI document, without the URL prefix that a reverse proxy may add."""
     known = list(operations())
     schemas = _Schemas(known)
     paths: dict[str, dict[str, Any]] = {}
@@ -68,7 +68,7 @@ def document() -> dict[str, Any]:
             "license": {"name": "Apache License 2.0", "identifier": "Apache-2.0"},
         },
         "servers": [{"url": "/"}],
-        # The empty one stands for servers without authentication.
+        # The empty requirement is for servers without authentication.
         "security": [{"token": []}, {"certificate": []}, {}],
         "paths": paths,
         "components": {
@@ -101,7 +101,6 @@ def _operation(one: Operation, schemas: _Schemas) -> dict[str, Any]:
 
 
 def answers(one: Operation) -> dict[int, Answer]:
-    """Return all responses that the operation can have, by status."""
     found = dict(one.answers)
     if FORWARD in one.query:
         found[307] = Answer("Another node must handle the request, and `forward` is `never`.", _JSON, (_LOCATION,))
@@ -131,24 +130,24 @@ def _response(answer: Answer, schemas: _Schemas) -> dict[str, Any]:
 
 
 def _model(content: Content | None) -> type[BaseModel] | None:
-    """Return the model of a content; None for a media type."""
+    """Return the pydantic model that ``content`` refers to, or None for a media type."""
     if not isinstance(content, str):
         return content
     return None if "/" in content else getattr(models, content)
 
 
 class _Plain(GenerateJsonSchema):
-    """Generates schemas without a title for each field, which would only repeat its name."""
+    """Omits the title of each field, which would only repeat the field's name."""
 
     def field_title_should_be_set(self, schema: Any) -> bool:
         return False
 
 
 class _Schemas:
-    """The schemas of all models that the operations use, as components of the document."""
+    """The JSON schemas of all models that the operations use."""
 
     def __init__(self, known: Iterable[Operation]) -> None:
-        # A dict keeps the order of the routes, so that the document is always the same.
+        # A dict preserves the order of the routes, which makes the document deterministic.
         wanted: dict[tuple[type[BaseModel], JsonSchemaMode], None] = {(Problem, "serialization"): None}
         for one in known:
             wanted |= {(model, "validation"): None for body in one.body if (model := _model(body))}
@@ -160,7 +159,7 @@ class _Schemas:
         self.components: dict[str, Any] = shown["$defs"]
 
     def contents(self, contents: Iterable[Content], types: Sequence[str], mode: JsonSchemaMode) -> dict[str, Any]:
-        """Return a schema for each media type. ``types``: the media types of a model."""
+        """Return the OpenAPI ``content`` object: a schema per media type. ``types``: the media types for models."""
         found: dict[str, Any] = {}
         for content in contents:
             if model := _model(content):

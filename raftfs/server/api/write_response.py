@@ -1,5 +1,4 @@
-"""The response to the write of a file as bytes, for the lane: it sends thousands in a second, and their heads differ
-only in a few numbers."""
+"""Serializes fast-path PUT responses from a cached template: thousands per second differ only in a few numbers."""
 
 from __future__ import annotations
 
@@ -14,13 +13,13 @@ from raftfs.server.api.files.writing import entry_response
 from raftfs.server.api.protocol.entry_fields import entry
 from raftfs.server.state import Code, Result, Stat
 
-_REVISION: Final = 2**62  # numbers that no response has
+_REVISION: Final = 2**62  # values that no real response contains
 _LENGTH: Final = 2**61
 _encode: Final = msgspec.json.Encoder().encode
 
 
 def write_entry(result: Result) -> tuple[int, bytes]:
-    """Return status and bytes of the response that ``entry_response`` returns."""
+    """Return the status and the serialized bytes of ``entry_response(result)``."""
     stat = result.stat
     if stat is None or result.replayed or stat.revision != result.revision:
         found = entry_response(result)
@@ -32,7 +31,7 @@ def write_entry(result: Result) -> tuple[int, bytes]:
 
 @lru_cache(16)
 def _model(code: Code, _second: int) -> tuple[int, bytes]:
-    """Return the status of such a response in this second, and its head with gaps for the numbers."""
+    """Return the status and a %-template of the response head. ``_second`` expires the cached Date header."""
     found = entry_response(Result(code, _REVISION, Stat("/", False, 0, 0, _REVISION, 0, 0)))
     head = write_head(found, length=_LENGTH).replace(b"%", b"%%")
     head = head.replace(b"%d" % _REVISION, b"%(revision)d").replace(b"%d" % _LENGTH, b"%(length)d")

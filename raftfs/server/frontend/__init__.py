@@ -1,12 +1,9 @@
-"""Finds the leader of a cluster and forwards requests to it and to the other nodes: in the frontend process, and inside
-every node.
+"""Forwards writes to the leader and reads to any node, and relays the responses. Runs in frontends and in every node.
 
-Writes go to the leader, reads to any node, and the answers come back unchanged. A small body is kept and sent again
-when the leader changes, under an idempotency key, so that the client does not notice. If a write is cut off and cannot
-be repeated, the answer says whether it was applied, or that this is unknown.
-
-This must never happen here: a whole large body in memory, a write that is tried twice without a key, a request that
-outlives its deadline, or a guess about an outcome. The package stores nothing and imports nothing of a node.
+Writes are retried under an idempotency key, which hides leader changes. This package stores nothing and imports nothing
+from a node. It must never buffer a whole large body, retry a write that may have been applied without a key, let a
+request outlive its deadline, or guess an outcome: an unknown outcome is reported as unknown. Start reading at
+``forward``.
 """
 
 from raftfs.server.frontend.app import Frontend, FrontendApp

@@ -1,4 +1,4 @@
-"""The frontend as a server: it forwards the API, and answers health checks, metrics and the dashboard itself."""
+"""The frontend server: forwards API requests, and serves health checks, metrics and the dashboard itself."""
 
 from __future__ import annotations
 
@@ -29,25 +29,24 @@ if TYPE_CHECKING:
 _ASK_S_MAX: Final = 2.0
 _CALLERS_KEPT: Final = 100
 _OWN: Final = {"livez": {"verbose": FLAG}, "readyz": {"verbose": FLAG}, "metrics": {}, "page": {}}
-"""The routes that the frontend answers itself, with the query parameters of each."""
+"""The routes that the frontend serves itself, with their query parameters."""
 
 
 class FrontendApp:
-    """The application that a :class:`raftfs.http.HttpServer` of a frontend serves. ``hosts``: requests for other host
-    names need a token; None: requests for any name are accepted."""
+    """The HTTP application of a frontend. Requests for a host not in ``hosts`` need a token; None allows any host."""
 
     def __init__(
         self, forwarder: Forwarder, *, deadline_s: float, requests_per_s: int = 0, hosts: HostNames | None = None
     ) -> None:
         self.metrics = HttpMetrics()
         self.deadline_s = deadline_s
-        # The audit log has the requests that the frontend has refused, or could not forward. Nodes log the others.
+        # The audit log records requests that the frontend rejected or could not forward. Nodes log the rest.
         self.audited = forwarder.guarded
         self._forwarder = forwarder
         self._addresses = AddressRateLimiter(requests_per_s)
         self._hosts = hosts
         self.lane = FrontendLane(forwarder, self._addresses, hosts)
-        # (Authorization header, certificate) of the callers that a node accepted last
+        # (Authorization header, certificate) of the callers that nodes accepted most recently.
         self._let_in: deque[tuple[str | None, str | None]] = deque(maxlen=_CALLERS_KEPT)
 
     async def respond(self, request: Request) -> Response:
@@ -57,7 +56,7 @@ class FrontendApp:
             request.client.unknown_host = request.headers["Host"].encode("ascii", "backslashreplace").decode()
         if request.write:
             return await self._forwarder.write(request)
-        if request.route not in _OWN:  # questions about the cluster are best answered by its leader
+        if request.route not in _OWN:  # cluster queries prefer the leader, which knows the most
             return await self._forwarder.read(request, leader_first=request.need not in (Need.PATHS, Need.LINK))
         request.read_query(_OWN[request.route])
         if request.need is not Need.NOTHING or request.client.unknown_host:
@@ -70,7 +69,7 @@ class FrontendApp:
                     [("process", True, "the process is running")], verbose=request.query.get("verbose")
                 )
             case "readyz":
-                leader = await self._forwarder.directory.find()  # the leader that was known may have gone
+                leader = await self._forwarder.directory.find()  # the cached leader may be gone
                 found = "no node reports a leader" if leader is None else f"{leader} is the leader"
                 return health_response(
                     [("leader", leader is not None, found)], verbose=request.query.get("verbose"),
@@ -82,8 +81,8 @@ class FrontendApp:
                 return page_response(request)
 
     async def _ask_nodes(self, request: Request) -> Response | None:
-        """Ask a node if it accepts this caller, and return its refusal, or None. While no node answers, callers that
-        were accepted before still are. Raises Unavailable for others."""
+        """Have a node authenticate the caller, and return its rejection or None. While no node responds, recently
+        accepted callers are still accepted, and others get Unavailable."""
         shown = request.headers.get("Authorization"), request.client.certificate
         asked = replace(
             request, method="GET", target="/v1/whoami", route="whoami",
@@ -96,7 +95,7 @@ class FrontendApp:
                 return None
             raise
         if answer.status == 401 and request.route == "page":
-            return None  # the dashboard asks the user for a token itself
+            return None  # the dashboard prompts for a token itself
         with suppress(ValueError):
             self._let_in.remove(shown)
         if answer.status != 200:
@@ -106,8 +105,7 @@ class FrontendApp:
 
 
 def load_certificates(config: FrontendSettings) -> tuple[Credentials | None, Credentials | None]:
-    """Return the credentials for the frontend's own port, and those for connections to nodes. Raises ConfigError if a
-    file cannot be used."""
+    """Return the TLS credentials for the listening port and for connections to nodes. Raises ConfigError."""
     tls = None if config.tls is None else frontend_credentials(config.tls)
     return tls, None if config.nodes_tls is None else dialing_credentials(config.nodes_tls)
 
@@ -118,10 +116,10 @@ def _host_names(config: FrontendSettings) -> HostNames:
 
 
 class Frontend:
-    """A frontend in this process: a context manager that serves while it is entered. ``url``: its address then."""
+    """An in-process frontend: an async context manager that serves at ``url`` while it is entered."""
 
     loading = False
-    """always False: a frontend has no data to load before it can serve"""
+    """Always False: a frontend has no data to load before it can serve."""
 
     def __init__(self, config: FrontendSettings) -> None:
         self._config = config
@@ -134,7 +132,7 @@ class Frontend:
         return f"<Frontend {self.url} of {self._config.nodes}>"
 
     async def __aenter__(self) -> Self:
-        """Raises OSError if the address cannot be listened on, and ConfigError if certificate files cannot be used."""
+        """Raises OSError if the address cannot be bound, and ConfigError if a certificate file is unusable."""
         config = self._config
         tls, nodes_tls = load_certificates(config)
         self._credentials = [each for each in (tls, nodes_tls) if each is not None]
@@ -143,7 +141,7 @@ class Frontend:
             stack.push_async_callback(upstream.close)
             directory = self._directory = NodeDirectory(upstream, config.nodes, secure=not config.insecure)
             stack.push_async_callback(directory.close)
-            # Nodes on loopback may not authenticate callers. That must not hold for callers behind this frontend.
+            # Nodes on loopback may skip authentication, which must not extend to the clients of this frontend.
             forwarder = Forwarder(directory, upstream, guarded=config.guarded)
             hosts = None if tls is not None else _host_names(config)
             app = FrontendApp(
@@ -163,10 +161,10 @@ class Frontend:
         await self._stack.aclose()
 
     def describe(self) -> str:
-        """Return the address and the known leader, in one line for logs."""
+        """Return the address and the known leader as one line for logs."""
         return f"frontend {self.url}: leader {self._directory.leader() or 'unknown'}"
 
     def reload(self) -> None:
-        """Read the certificate files again, for new connections. Files that cannot be used change nothing."""
+        """Reload the certificate files for new connections. Unusable files are ignored."""
         for each in self._credentials:
             each.reload()

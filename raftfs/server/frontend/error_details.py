@@ -1,4 +1,4 @@
-"""Reads a node's explanation of an error, so that a frontend that gives up can pass it on."""
+"""Extracts the details of a node's error response, so that a frontend can report the cause when it stops retrying."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class _Problem(msgspec.Struct):
 
 
 def explanation(headers: Mapping[str, str], body: object = None) -> str:
-    """Return the detail of a node's error response, or else its code."""
+    """Return the detail of a node's error response, falling back to its error code."""
     try:
         detail = msgspec.json.decode(body, type=_Problem).detail if isinstance(body, bytes) else ""
     except UNDECODABLE:
@@ -26,13 +26,13 @@ def explanation(headers: Mapping[str, str], body: object = None) -> str:
 
 
 def retry_after_s(response: Response) -> float:
-    """Return how long a node asks to wait before the next attempt; 0 if it does not say."""
+    """Return the retry delay that a node requested, or 0."""
     text = response.headers.get(header_names.RETRY_AFTER_MS, "")
     return int(text) / 1000 if text.isascii() and text.isdigit() and len(text) < 10 else 0.0
 
 
 def more_telling(earlier: Response | None, later: Response) -> Response:
-    """Return the error response that says more about the cause; the later one if they are alike."""
+    """Return the error response that says more about the cause; on a tie, the later one."""
     return later if earlier is None or _rank(later) >= _rank(earlier) else earlier
 
 

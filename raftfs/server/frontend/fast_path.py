@@ -1,7 +1,6 @@
-"""The lane of a frontend: a plain request goes on to a node in one frame, and the node's response back as it is.
+"""The fast path of a frontend (see ``raftfs.http.fast_path``): sends one frame and relays the response unchanged.
 
-``raftfs.http.fast_path`` explains lanes. If the node refuses, fails or is silent for a while, the general way goes on
-with this first attempt, and decides what follows from it.
+If the node rejects the request, fails or is slow, the slow path takes over the attempt in flight.
 """
 
 from __future__ import annotations
@@ -39,14 +38,14 @@ _HEADERS_KEPT: Final = 1024
 
 @lru_cache(_HEADERS_KEPT)
 def _headers(sent: SentHeaders, address: str, timeout_s: float, guarded: bool) -> msgspec.Raw:
-    """Return the headers for the node, of a request that came directly from the client at this address. Of the client's
-    own ones, only these change what a node answers to a plain request."""
+    """Return the headers to send to a node for a request that came directly from the client at ``address``. No client
+    header outside ``_FORWARDED_HEADERS`` affects a node's response to a fast-path request."""
     hop = hop_headers(Client(address), 0, timeout_s=timeout_s, guarded=guarded)
     return encode_headers([*hop.items(), *((name, sent[name]) for name in _PASSED_ON if name in sent)])
 
 
 class FrontendLane:
-    """Takes requests for a node to which a link stands. ``addresses`` and ``hosts``: those of the frontend."""
+    """Forwards fast-path requests to nodes with an established multiplexed connection."""
 
     def __init__(self, forwarder: Forwarder, addresses: AddressRateLimiter, hosts: HostNames | None) -> None:
         self.forwarder, self._addresses, self._hosts = forwarder, addresses, hosts
@@ -54,7 +53,7 @@ class FrontendLane:
         self._accepts = lru_cache(_HEADERS_KEPT)(self._read)
 
     def _read(self, headers: SentHeaders) -> bool:
-        """Return True if a request with these headers comes from a client, and under a known host name."""
+        """Return True if the request comes directly from a client and names a known host."""
         return not read_hops(headers) and (self._hosts is None or self._hosts.knows(headers.get("Host", "")))
 
     def take(self, call: Call) -> Resume | None:
@@ -74,7 +73,7 @@ class FrontendLane:
         return _Attempt(self, call, link).go_on
 
     def note_end(self, attempt: _Attempt) -> None:
-        """Note that an attempt was answered, has failed or was given up."""
+        """Release the timer and permit of an attempt that has completed, failed or been abandoned."""
         self.waiting.discard(attempt.call)
         self.forwarder.upstream.end()
         if not attempt.call.request.write:
@@ -82,7 +81,7 @@ class FrontendLane:
 
 
 class _Attempt:
-    """The first attempt at the request of a ``call``."""
+    """The first attempt at a request, sent on the fast path."""
 
     __slots__ = ("_found", "_lane", "_number", "call", "link", "sent_s")
 
@@ -122,7 +121,6 @@ class _Attempt:
             self._lane.forwarder.directory.worked(self.link.node, self.sent_s)
 
     def go_on(self) -> Awaitable[Response]:
-        """Go on with this attempt on the general way."""
         request, forwarder = self.call.request, self._lane.forwarder
         if self._found is None:
             answer = self.link.wait(self._number, self.sent_s)

@@ -1,7 +1,4 @@
-"""Forwards requests to the nodes of a cluster.
-
-A read may be sent to any node, any number of times. ``writing`` sends writes to the leader.
-"""
+"""Forwards requests to nodes. A read can be retried on any node; ``write_forwarding`` sends writes to the leader."""
 
 from __future__ import annotations
 
@@ -24,18 +21,18 @@ from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream, answer_headers, forward_headers, read_response
 from raftfs.server.frontend.write_forwarding import Begun, LocalWriter, Write
 
-_FRAMED: Final = ("files", "dirs")  # routes whose short answers to reads may come in a frame
+_FRAMED: Final = ("files", "dirs")  # their short read responses may arrive in a frame
 
 
 class Forwarder:
-    """Forwards requests to the nodes of one cluster. ``guarded``: only to nodes that authenticate callers."""
+    """Forwards requests to the nodes of one cluster. ``requires_auth``: only to nodes that authenticate callers."""
 
     def __init__(self, directory: NodeDirectory, upstream: Upstream, *, guarded: bool = False) -> None:
         self.directory, self.upstream, self.guarded = directory, upstream, guarded
 
     async def write(self, request: Request, local: LocalWriter | None = None, begun: Begun | None = None) -> Response:
-        """Have the leader do a write. ``begun``: the first attempt, if the lane has made it. Raises Unavailable (not
-        applied), UnknownOutcome, IncompleteBody."""
+        """Send a write to the leader. ``pending``: the fast path's attempt, if any. Raises Unavailable (not applied),
+        UnknownOutcome, IncompleteBody."""
         _check_hops(request)
         if request.has_query("forward=never") and not (local is not None and local.leads()):
             leader = self.directory.leader() or await self.directory.find()
@@ -46,9 +43,8 @@ class Forwarder:
         return await Write(self.directory, self.upstream, request, data, local, begun, guarded=self.guarded).run()
 
     async def read(self, request: Request, *, leader_first: bool = False, begun: Begun | None = None) -> Response:
-        """Have a node answer a read. If a node fails, is silent or cannot answer, the next one is asked, until the
-        deadline. ``leader_first``: ask the leader first if there is one, as it knows most about the cluster.
-        ``begun``: the first attempt, if the lane has made it."""
+        """Send a read to a node, failing over to other nodes until the deadline. ``leader_first``: find the leader
+        first, because it knows the most about the cluster. ``pending``: the fast path's attempt, if any."""
         _check_hops(request)
         if request.has_query("forward=never") and request.route == "files" and (other := self.directory.pick(set())):
             return _redirect(request, other)
@@ -98,8 +94,8 @@ class Forwarder:
         raise errors.Unavailable(f"no node responded in time; the last attempt failed with {reason}")
 
     async def _ask(self, request: Request, node: str, try_s: float, left_s: float, begun: Begun | None) -> Answer:
-        """Try a read at one node, until that node has shown no sign of life for ``try_s``. Raises ATTEMPT_ERRORS, and
-        Overloaded if too many requests wait for an answer."""
+        """Send a read to one node and wait until the node has been silent for ``silence_s``. Raises ATTEMPT_ERRORS, and
+        Overloaded if too many requests are in flight."""
         needed = Health.READY if _is_linearizable(request) else Health.RUNNING
         framed = request.route in _FRAMED
         async with self.upstream.turn(left_s) if framed and begun is None else contextlib.nullcontext():
@@ -114,7 +110,7 @@ class Forwarder:
                     return await upstream.send(node, request.method, request.target, headers, None)
 
     async def _relay(self, request: Request, answer: Answer) -> Response:
-        """Pass an answer on while it arrives; a small one when it is complete."""
+        """Stream a node's response to the client; a small response is buffered instead."""
         size = answer.content_length
         if request.is_head or (size is not None and size <= limits.INLINE_BYTES_MAX):
             try:
@@ -132,7 +128,7 @@ def _is_linearizable(request: Request) -> bool:
 
 
 def _redirect(request: Request, node: str) -> Response:
-    request.relayed = True  # that node checks the rights
+    request.relayed = True  # the target node checks permissions
     response = json_response({"node": node}, status=307)
     response.headers["Location"] = node + request.target
     return response
@@ -141,8 +137,8 @@ def _redirect(request: Request, node: str) -> Response:
 async def _pieces(
     answer: Answer, silence_s: float | None, takes_sockets: bool
 ) -> AsyncGenerator[bytes | SocketPart, None]:
-    """Iterate over the body of an answer. If it breaks off, or nothing comes for ``silence_s``, as from a node that is
-    frozen or has lost its power, the client's connection is broken, too: it never gets a short file."""
+    """Yield the body of a node's response. If it is interrupted, or stalls for ``silence_s`` (a frozen or powered-off
+    node), the client's connection is aborted too, so a truncated file never looks complete."""
     left_bytes = answer.content_length or 0
     try:
         while True:

@@ -1,7 +1,7 @@
-"""The nodes of a cluster: their addresses, the leader, and the nodes that failed lately.
+"""Tracks the nodes of a cluster: their addresses, the leader and recent failures.
 
-The sources are the configuration, ``/v1/cluster/leader`` of the nodes, and hints in their answers. All of it may be out
-of date, so callers report nodes that failed.
+The data comes from the configuration, ``/v1/cluster/leader`` and response hints. It may be stale, so callers report
+failures.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-_MEASURED_S_MAX: Final = 5.0  # time for a distant node to respond on a new connection
+_MEASURED_S_MAX: Final = 5.0  # lets a distant node respond on a new connection
 _RESPONSE_S_MAX: Final = 1.0  # a longer response time is not latency: the node was frozen
 
 
@@ -41,7 +41,7 @@ class _Ref(msgspec.Struct):
 
 
 class LeaderAnswer(msgspec.Struct):
-    """The answer of ``/v1/cluster/leader``: the leader as ``node`` knows it, its term, and the members."""
+    """The body of ``/v1/cluster/leader``: the leader, term and members as ``node`` knows them."""
 
     leader: _Ref | None
     term: int
@@ -53,22 +53,21 @@ _decode = msgspec.json.Decoder(LeaderAnswer).decode
 
 
 class _Node:
-    """The recent use of a node, by which the next one is chosen for a read."""
+    """The recent load and failures of a node, used to balance reads."""
 
     def __init__(self) -> None:
-        self.rest = Rest(limits.NODE_REST_S_MIN, limits.NODE_REST_S_MAX)  # begins with each failure
-        self.asked = 0  # reads that wait for the beginning of its answer; >= 0
-        self.response_s = 0.0  # the time that it last took to name the leader
-        self.late: asyncio.Task[LeaderAnswer | None] | None = None  # a question that no round waits for any more
+        self.rest = Rest(limits.NODE_REST_S_MIN, limits.NODE_REST_S_MAX)  # starts with each failure
+        self.asked = 0  # reads still waiting for response headers
+        self.response_s = 0.0  # of the last leader query
+        self.late: asyncio.Task[LeaderAnswer | None] | None = None  # a leader query that outlived its round
 
 
 class NodeDirectory:
-    """The nodes of one cluster. ``me``: this node's own URL, which is never asked or chosen. ``local``: returns the
-    leader that this node knows; ``term``: its term. ``secure``: addresses on other machines without TLS are not
-    believed.
+    """The known nodes of one cluster. ``me``: this node's URL, which is never queried or picked. ``local`` and ``term``
+    return the leader and term known to this node. ``secure``: ignore remote addresses without TLS.
 
-    A leader whose term is far behind the newest one belongs to the cluster as it was before a recovery. It is never
-    believed, as the present cluster would not have the writes that it acknowledges.
+    A leader whose term is far below the newest term belongs to the cluster from before a recovery. It is never trusted,
+    because the recovered cluster would not have the writes that it acknowledges.
     """
 
     def __init__(
@@ -78,14 +77,13 @@ class NodeDirectory:
         self._upstream, self._local, self._own_term, self._secure = upstream, local, term, secure
         self._me = me.rstrip("/") if me else None
         self.lateness = Lateness(time.monotonic)
-        """the time that small requests have taken lately: a node is slow only if it takes clearly longer"""
+        """Tracks the recent latency of small requests: a node is slow only if it takes clearly longer."""
         self._nodes: dict[str, _Node] = {}  # by URL
-        self._leader: str | None = None  # its URL, one of ``_nodes``
-        self._term = -1  # of ``_leader``
-        self._newest_term = 0  # the highest that a node has reported
-        self._turn = 0  # number of reads so far
-        # Asks all nodes for the leader; all callers of ``find`` wait for the same round. The next one begins no earlier
-        # than at ``_next_round_s``, a time of the event loop.
+        self._leader: str | None = None  # a key of ``_nodes``
+        self._term = -1
+        self._newest_term = 0  # the highest term that any node has reported
+        self._turn = 0
+        # The running leader search, shared by all callers of ``find_leader``, and the earliest loop time for the next.
         self._round: asyncio.Task[str | None] | None = None
         self._next_round_s = float("-inf")
         for url in nodes:
@@ -98,15 +96,15 @@ class NodeDirectory:
         url = url.rstrip("/")
         if url != self._me and url not in self._nodes and len(self._nodes) < limits.NODES_KNOWN_MAX:
             self._nodes[url] = _Node()
-            with suppress(ValueError):  # a wrong URL fails when it is used
-                RESOLVER.prefetch(URL(url).host or "")  # a failover must not wait for the name server
+            with suppress(ValueError):  # an invalid URL fails when it is used
+                RESOLVER.prefetch(URL(url).host or "")  # a failover must not wait for DNS
         return url
 
     def _usable(self, url: str) -> bool:
         return url.startswith(("http://", "https://")) and not (self._secure and in_the_clear(url))
 
     def leader(self) -> str | None:
-        """Return the URL of the last known leader; None if there is none, or if it is this node."""
+        """Return the URL of the last known leader, or None if there is none or it is this node."""
         if self._local is not None and (known := self._local()) is not None:
             url = known.url.rstrip("/")
             if url != self._me and self._usable(url) and not self._resting(url):
@@ -114,25 +112,23 @@ class NodeDirectory:
         return self._leader
 
     def hint(self, url: str) -> None:
-        """Note that a node has named ``url`` as the leader."""
         if not self._usable(url) or (url := url.rstrip("/")) == self._me:
             return
         self._leader = self._add(url)
 
     def forget(self, url: str) -> None:
-        """Note that ``url`` does not lead, or does not answer as a leader should."""
+        """Stop treating ``url`` as the leader."""
         if self._leader == url:
             self._leader = None
 
     def failed(self, url: str) -> None:
-        """Note that ``url`` could not be reached. For a while, reads go to it only if no other node is left."""
+        """Record that ``url`` was unreachable. During its backoff, it gets reads only if no other node is left."""
         self.forget(url)
         if url in self._nodes:
             self._nodes[url].rest.begin()
 
     def worked(self, url: str, since_s: float | None = None) -> None:
-        """Note that ``url`` has answered, so that it may be chosen again. ``since_s``: when it got the request, if that
-        was a small one."""
+        """End the backoff of a node that responded. ``since_s``: when the request was sent, for small requests only."""
         if since_s is not None:
             self.lateness.note(time.monotonic() - since_s)
         if url in self._nodes:
@@ -142,17 +138,16 @@ class NodeDirectory:
         return url in self._nodes and self._nodes[url].rest.lasts
 
     def pick(self, tried: set[str], *, leads: bool = False) -> str | None:
-        """Return the node for a read that is not in ``tried`` and has the fewest reads to answer; nodes that failed
-        lately come last. Return None if all were tried.
+        """Return the least loaded node not in ``tried``, or None if all were tried. Nodes in backoff come last.
 
-        ``leads``: prefer the leader until it has ``READS_AHEAD_MAX`` more to answer than the others. A follower would
-        have to ask it anyway for a read that must be current.
+        ``prefer_leader``: pick the leader until it has ``READS_AHEAD_MAX`` more reads in flight than the other nodes. A
+        follower would have to contact the leader anyway for a linearizable read.
         """
         leader = self.leader() if leads else None
         if leader is not None and leader not in tried and not self._resting(leader):
             node = self._nodes.get(leader)
             if node is not None and node.asked < limits.READS_AHEAD_MAX:
-                return leader  # whatever the others have to answer
+                return leader  # regardless of the load on the other nodes
         candidates = [url for url in self._nodes if url not in tried]
         if not candidates:
             return None
@@ -165,7 +160,7 @@ class NodeDirectory:
 
     @contextmanager
     def asking(self, url: str) -> Iterator[None]:
-        """Count a read as waiting for the answer of ``url``."""
+        """Count a read as in flight at ``url`` for the duration of the block."""
         self.count(url, 1)
         try:
             yield
@@ -173,16 +168,15 @@ class NodeDirectory:
             self.count(url, -1)
 
     def count(self, url: str, reads: int) -> None:
-        """Change the number of reads that wait for the answer of ``url``."""
         self._nodes[url].asked += reads
 
     async def find(self, suspect: str | None = None) -> str | None:
-        """Ask all nodes once for the leader, and return its URL; None if no leader answers. Callers at the same time
-        share one round, and rounds are at least ROUNDS_S_MIN apart. ``suspect`` has just failed as a leader, and is
-        believed only if no other node claims to lead."""
+        """Query all nodes once and return the leader's URL, or None. Concurrent callers share one search, and searches
+        are at least ROUNDS_S_MIN apart. ``suspect`` has just failed as leader, and is chosen only if no other node
+        claims to lead."""
         if self._round is None or self._round.done():
             self._round = asyncio.create_task(self._ask_all(suspect))
-        # Other callers wait for the same round, so it goes on if this one is cancelled.
+        # Other callers share the search, so it must survive the cancellation of this caller.
         return await asyncio.shield(self._round)
 
     async def close(self) -> None:
@@ -202,7 +196,7 @@ class NodeDirectory:
         pending = set(tasks)
         hearsay: dict[str, int] = {}  # URL that other nodes name as the leader → its term
         claims: dict[str, int] = {}  # URL of a node that says it leads → its term
-        silent: set[str] = set()  # nodes that did not answer
+        silent: set[str] = set()  # nodes that did not respond
         try:
             while pending:
                 done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
@@ -220,7 +214,7 @@ class NodeDirectory:
                 if best is not None and claims[best] >= self._term:
                     return self._elect(best, claims[best])
                 if len(silent) < len(tasks) - len(pending) and {tasks[task] for task in pending} == {suspect}:
-                    break  # the other nodes have answered; do not wait for the one that failed
+                    break  # the other nodes have responded; do not wait for the suspect
         finally:
             for task in pending:
                 task.cancel()
@@ -232,8 +226,7 @@ class NodeDirectory:
         return None
 
     def _best(self, claims: dict[str, int], without: set[str | None]) -> str | None:
-        """Return the URL with the highest term among those that nodes have named as the leader, except ``without`` and
-        leaders from before a recovery. None if there is no other."""
+        """Return the URL with the highest term, or None. Excludes ``without`` and leaders from before a recovery."""
         oldest = max(self._newest_term, self._own_term()) - limits.RECOVERY_TERMS // 2
         usable = {url: term for url, term in claims.items() if url not in without and term > oldest}
         return max(usable, key=lambda url: usable[url]) if usable else None
@@ -243,8 +236,8 @@ class NodeDirectory:
         return self._leader
 
     async def _ask(self, url: str) -> LeaderAnswer | None:
-        """Ask a node for the leader. If it takes too long, the question continues in the background: it opens the
-        connection to a distant node, and shows how long to wait for that node next time."""
+        """Query one node for the leader. A slow query continues in the background: it establishes the connection to a
+        distant node, and measures how long to wait for that node next time."""
         node, asking = self._nodes[url], asyncio.create_task(self._request(url))
         try:
             await asyncio.wait([asking], timeout=self.lateness.allow(limits.PROBE_S_MAX) + node.response_s)

@@ -1,4 +1,4 @@
-"""Sends the requests of a frontend to nodes: small ones in frames, others with aiohttp."""
+"""Sends a frontend's requests to nodes: small ones as frames on a multiplexed connection, the rest with aiohttp."""
 
 from __future__ import annotations
 
@@ -35,15 +35,14 @@ _NOT_FORWARDED = header_names.HOP_BY_HOP | {"host", "content-length", "expect", 
 
 
 class Places:
-    """Places that requests hold in turn, in the order of arrival. ``free``: number of places that no request holds or
-    waits for."""
+    """A semaphore that grants permits in arrival order. ``available``: the number of free permits."""
 
     def __init__(self, count: int) -> None:
         self.free = count
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def take(self) -> None:
-        """Wait for a place, and take it. If one is free, ``free`` can be lowered instead."""
+        """Wait for a permit. If one is available, a caller may decrement ``available`` instead."""
         if self.free:
             self.free -= 1
             return
@@ -53,7 +52,7 @@ class Places:
             await waiting
         except asyncio.CancelledError:
             if not waiting.cancelled():
-                self.give_back()  # it was given a place in the same moment
+                self.give_back()  # the permit was granted just as the task was cancelled
             raise
 
     def give_back(self) -> None:
@@ -65,21 +64,19 @@ class Places:
 
 
 class Upstream:
-    """The connections of a frontend to nodes. Close it with :meth:`close`. ``tls``: credentials for https nodes; None:
-    the certificates that this machine trusts. New connections use them as they are at that time. ``at_once``: how many
-    exchanges wait for an answer at a time."""
+    """A frontend's connections to nodes. ``tls``: the current credentials for new HTTPS connections; None uses the
+    system trust store. ``in_flight_max``: the limit on concurrent exchanges that await a response."""
 
     def __init__(self, tls: Contexts | None = None, at_once: int = limits.UPSTREAM_REQUESTS_MAX) -> None:
         self._at_once, self._places, self._backlog = at_once, Places(at_once), Backlog()
         self._session: aiohttp.ClientSession | None = None
         self._links, self.liveness = Links(), Liveness(self._probe)
         self._tls = tls
-        self._public: ssl.SSLContext | None = None  # with the certificates that this machine trusts
-        self._distrusted: dict[str, str] = {}  # node → why its certificate was refused last, as the log has it
+        self._public: ssl.SSLContext | None = None
+        self._distrusted: dict[str, str] = {}  # node → the last logged reason for rejecting its certificate
 
     def _context(self, node: str) -> ssl.SSLContext | bool:
-        """Return the TLS context for a node. Connections are pooled by context, so after a change of certificates no
-        old connection is used again."""
+        """Return a node's TLS context. Connections are pooled by context, so none is reused after a reload."""
         if self._tls is not None:
             return self._tls.client
         if not node.startswith("https://"):
@@ -91,11 +88,11 @@ class Upstream:
     def _open(self) -> aiohttp.ClientSession:
         if self._session is None:
             self._session = new_session(
-                Connector(limit=0, keepalive_timeout=limits.UPSTREAM_IDLE_S_MAX),  # as many as clients need
+                Connector(limit=0, keepalive_timeout=limits.UPSTREAM_IDLE_S_MAX),  # no limit on the connection count
                 limits.UPSTREAM_CONNECT_S_MAX,
                 skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),
                 max_headers=2 * limits.HEADERS_MAX,
-                read_bufsize=limits.ANSWER_HELD_BYTES_MAX // 2,  # aiohttp holds twice as many
+                read_bufsize=limits.ANSWER_HELD_BYTES_MAX // 2,  # aiohttp buffers twice this size
                 trace_configs=[_tracing()],
             )
         return self._session
@@ -108,8 +105,8 @@ class Upstream:
 
     @asynccontextmanager
     async def turn(self, timeout_s: float) -> AsyncIterator[None]:
-        """Wait for a place for an ``exchange``, in the order of arrival, and hold it until the answer begins. Raises
-        Overloaded if none was free in time, or none would be. That time must not count as the silence of a node."""
+        """Hold a permit for an ``exchange`` until the response starts. Raises Overloaded if none is, or would be, free
+        in time. The wait for a permit must not count as silence of the node."""
         if self._places.free:
             await self._places.take()
         else:
@@ -138,30 +135,28 @@ class Upstream:
         )
 
     def link(self, node: str) -> Link | None:
-        """Return the link to a node for ``begin``; None if there is none that takes whole answers, or no place."""
+        """Return the node's multiplexed connection if it supports whole responses and a permit is free, else None."""
         link = self._links.get(node, self._context(node))
         return link if link is not None and link.takes_whole and self._places.free else None
 
     def begin(
         self, link: Link, method: str, target: str, headers: msgspec.Raw, body: bytes, tell: Tell, key: str
     ) -> int:
-        """Send a plain request on a link that was just got, as ``Link.begin`` does. The request has a place as in a
-        ``turn``, until ``end`` is called."""
+        """Send a request on a connection just returned by ``fast_path_connection``, and take a permit for it."""
         number = link.begin(method, target, headers, body, tell, key=key)
         assert number is not None, "plain requests are small and in ASCII"
         self._places.free -= 1
         return number
 
     def end(self) -> None:
-        """Give back the place of a plain request."""
         self._places.give_back()
 
     async def exchange(
         self, node: str, method: str, target: str, headers: CIMultiDict[str], body: bytes = b"",
         on_reached: Callable[[], None] | None = None, begun: asyncio.Future[FramedAnswer] | None = None,
     ) -> Answer:  # fmt: skip
-        """Send a small request as ``send`` does, but in a frame if that is possible: for use in a ``turn``. ``begun``:
-        the answer to it, if ``begin`` has sent it."""
+        """Like ``send``, but use a frame if possible. The caller should hold a ``permit``. ``pending``: the future
+        response, if ``start_fast_request`` has already sent the request."""
         by_http = partial(self.send, node, method, target, headers, body, on_reached=on_reached)
         return await self._links.send(
             node, self._context(node), method, target, headers, body, by_http, on_reached, begun
@@ -172,8 +167,8 @@ class Upstream:
         body: bytes | AsyncIterable[bytes] | None, *, expect: bool = False,
         on_reached: Callable[[], None] | None = None,
     ) -> aiohttp.ClientResponse:  # fmt: skip
-        """Send a request and return the answer as soon as its headers are there. ``on_reached`` is called before the
-        first byte is sent. Raises ATTEMPT_ERRORS."""
+        """Send a request and return as soon as the response headers arrive. ``on_connected`` is called before the first
+        byte is sent. Raises ATTEMPT_ERRORS."""
         with self._noting_distrust(node):
             return await self._open().request(
                 method, URL(node + target, encoded=True), headers=headers, data=body, expect100=expect,
@@ -182,7 +177,7 @@ class Upstream:
 
     @contextmanager
     def _noting_distrust(self, node: str) -> Iterator[None]:
-        """Log once that a node cannot be trusted. Nodes that do not answer are not logged."""
+        """Log once that a node's certificate was rejected. Unreachable nodes are not logged."""
         try:
             yield
         except aiohttp.ClientConnectionError as error:
@@ -195,12 +190,12 @@ class Upstream:
         self._distrusted.pop(node, None)
 
     async def _probe(self, node: str) -> Answer:
-        """Send a liveness probe, on the multiplexed connection if there is one, so that it is tested, too."""
+        """Send a liveness probe, over the multiplexed connection if there is one, so that the probe tests it too."""
         return await self.exchange(node, "GET", PROBE_TARGET, CIMultiDict())
 
     async def ask(self, node: str, target: str, *, timeout_s: float) -> bytes:
-        """GET a small answer without waiting for a ``turn``, as a silent node may hold all of them. Raises
-        ATTEMPT_ERRORS, also for a status other than 200."""
+        """GET a small body without a ``permit``, because a silent node may hold all of them. Raises ATTEMPT_ERRORS,
+        including for any status other than 200."""
         async with asyncio.timeout(timeout_s):
             response = await self.send(node, "GET", target, CIMultiDict(), None)
             try:
@@ -212,7 +207,7 @@ class Upstream:
 
 
 def _tracing() -> aiohttp.TraceConfig:
-    """Have aiohttp call the ``trace_request_ctx`` of a request as soon as that has a connection."""
+    """Make aiohttp call a request's ``trace_request_ctx`` as soon as the request has a connection."""
 
     async def reached(_session: aiohttp.ClientSession, context: SimpleNamespace, _params: object) -> None:
         if context.trace_request_ctx is not None:
@@ -225,13 +220,13 @@ def _tracing() -> aiohttp.TraceConfig:
 
 
 def forward_headers(request: Request, *, timeout_s: float, guarded: bool) -> CIMultiDict[str]:
-    """Return the headers of a request for the next node: without those of the client's connection, and with raftfs's
-    own ones for this hop. ``guarded``: only a node that authenticates callers may do the request."""
+    """Return a request's headers for the next node, with hop-by-hop headers replaced by raftfs's own for this hop.
+    ``requires_auth``: only a node that authenticates callers may execute the request."""
     headers = request.headers
     dropped = _NOT_FORWARDED
     if (connection := headers.get("Connection")) is not None:
-        # RFC 9110, 7.6.1, forbids to name headers here that are meant for the final server. If such a one were dropped,
-        # a precondition could be lost, or the key under which a write may be repeated.
+        # RFC 9110, 7.6.1, forbids listing end-to-end headers in Connection. Dropping one could lose a precondition or
+        # the idempotency key.
         dropped = dropped | ({name.strip().lower() for name in connection.split(",")} - header_names.END_TO_END)
     out = CIMultiDict((name, _utf8(value)) for name, value in headers.items() if name.lower() not in dropped)
     out.update(hop_headers(request.client, request.hops(), timeout_s=timeout_s, guarded=guarded))
@@ -239,8 +234,7 @@ def forward_headers(request: Request, *, timeout_s: float, guarded: bool) -> CIM
 
 
 def hop_headers(client: Client, hops: int, *, timeout_s: float, guarded: bool) -> dict[str, str]:
-    """Return raftfs's own headers for the next node, of a request that came through ``hops`` forwarders. The other
-    arguments are those of ``forward_headers``."""
+    """Return raftfs's headers for the next hop of a request that has passed through ``hops`` forwarders."""
     out = {header_names.FORWARDED: str(hops + 1), header_names.CLIENT: client.address}
     if client.folder:
         out[header_names.FOLDER] = client.folder
@@ -250,30 +244,28 @@ def hop_headers(client: Client, hops: int, *, timeout_s: float, guarded: bool) -
         out[header_names.AUTH] = header_names.REQUIRED
     if client.unknown_host:
         out[header_names.HOST] = client.unknown_host
-    # A little less than the time left, so that the node's own answer still arrives in time.
+    # Slightly less than the remaining time, so that the node's own response still arrives before the deadline.
     out[header_names.TIMEOUT] = f"{max(0.01, timeout_s - min(0.25, timeout_s / 10)):.3f}"
     return out
 
 
 def _utf8(value: str) -> str:
-    """Return the value of a header with U+FFFD for each byte that is not UTF-8. aiohttp would leave it out, so
-    the node could take a wrong value for a right one."""
+    """Replace invalid bytes with U+FFFD. aiohttp would drop them, which could make an invalid header look valid."""
     return value if value.isascii() else value.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
 
 
 def answer_headers(response: Answer) -> CIMultiDict[str]:
-    """Return the headers of an answer without those of its connection."""
     dropped = header_names.HOP_BY_HOP
     return CIMultiDict((name, value) for name, value in response.headers.items() if name.lower() not in dropped)
 
 
 async def read_answer(response: Answer) -> bytes:
-    """Return the body of an answer. Raises ATTEMPT_ERRORS, and Unavailable if the body is not small."""
+    """Return the body of a node's response. Raises ATTEMPT_ERRORS, and Unavailable if the body is too large."""
     return await read_body(response, limits.UPSTREAM_ANSWER_BYTES_MAX, Unavailable)
 
 
 async def read_response(request: Request, answer: Answer) -> Response:
-    """Return an answer with all of its body, which must be small. Raises ATTEMPT_ERRORS."""
+    """Read a node's small response completely, and return it for the client. Raises ATTEMPT_ERRORS."""
     try:
         body = await read_answer(answer)
     finally:

@@ -1,8 +1,7 @@
-"""Sends one write to the leader, in as many attempts as it takes.
+"""Forwards one write to the leader, retrying as needed.
 
-It is sent again only if its body is still here from the first byte, or from the last byte that the cluster holds
-durably. ``raftfs.outgoing.retry_rule`` has the other conditions; the idempotency key that they ask for is added if the
-client sent none.
+A retry needs the body to be buffered from its first byte, or from the last durable byte. The other conditions are in
+``raftfs.outgoing.retry_rule``. An idempotency key is added if the client sent none.
 """
 
 from __future__ import annotations
@@ -32,14 +31,14 @@ from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.resumable_put import ResumablePut
 from raftfs.server.frontend.upstream import Upstream, forward_headers, read_response
 
-_LONGER: Final = 1.25  # growth of the pauses of a write that finds no leader; small, so that a new leader is found soon
-_PROBED_S: Final = 2.0  # time for a probe of a leader that does not take a long body; it is probed four times as often
+_LONGER: Final = 1.25  # small, so that a new leader is found quickly
+_PROBED_S: Final = 2.0  # probe timeout while a large write is stalled; four probes are sent per period
 
 
 class LocalWriter(NamedTuple):
-    """How the node that contains this forwarder does a write itself, as the leader. ``leads``: True if it leads now;
-    ``url``: the address of its API. ``run`` does the write, under the request's ``spare_key`` if there is one and the
-    client sent no key. It raises NotLeader or Unavailable only if the write was not done."""
+    """Callbacks with which the enclosing node executes a write while it is the leader. ``url`` returns the address of
+    its API. ``run`` uses the request's ``spare_key`` if the client sent no key, and raises NotLeader or Unavailable
+    only if the write was not applied."""
 
     leads: Callable[[], bool]
     url: Callable[[], str]
@@ -47,8 +46,7 @@ class LocalWriter(NamedTuple):
 
 
 class Begun(NamedTuple):
-    """The first attempt at a request, which the lane has made, and which the general way goes on with. ``sent_s``: when
-    it was sent, by the clock of the event loop."""
+    """A first attempt that the fast path sent and the slow path resumes. ``sent_s`` is in event loop time."""
 
     node: str
     answer: asyncio.Future[FramedAnswer]
@@ -56,7 +54,7 @@ class Begun(NamedTuple):
 
 
 class _NoAnswer(Exception):
-    """A leader has not answered, and is not waited for any longer. ``late``: the time of the write is over."""
+    """The wait for a leader's response was abandoned. ``expired``: the write's deadline has passed."""
 
     def __init__(self, reason: str, *, late: bool = False) -> None:
         super().__init__(reason)
@@ -64,8 +62,8 @@ class _NoAnswer(Exception):
 
 
 class Write:
-    """One write. ``data``: its body, if that is short enough to be kept. ``local``: for use while this node leads.
-    ``begun``: the first attempt, if it has been made."""
+    """The retry state of one write. ``data``: the body, if it is small enough to buffer. ``local``: used while this
+    node is the leader. ``pending``: the fast path's attempt, if any."""
 
     def __init__(
         self, directory: NodeDirectory, upstream: Upstream, request: Request, data: bytes | None,
@@ -75,15 +73,15 @@ class Write:
         self._begun = begun
         self._request, self._data, self._local = request, data, local
         self._client_key = request.headers.get(header_names.IDEMPOTENCY_KEY) is not None
-        self._stream: ResumablePut | None = None  # set with the first attempt at another node
-        self._unknown = False  # an earlier attempt may have been applied
-        self._reached = False  # the last attempt had a connection
-        self._reason = "no leader is known"  # why the last attempt failed, for an error
+        self._stream: ResumablePut | None = None  # created at the first attempt on another node
+        self._unknown = False  # by an earlier attempt
+        self._reached = False  # in the last attempt
+        self._reason = "no leader is known"  # of the last attempt
         self._explanation = ""  # a leader's last reason for being unavailable
-        self._suspect: str | None = None  # the leader that was asked last
-        self._asked: set[str] = set()  # leaders asked since the last pause
-        self._moved_s = 0.0  # when the present attempt last sent bytes
-        self._transferred_s = 0.0  # when the leader last reported that it sends chunks to other members
+        self._suspect: str | None = None  # the leader that was tried last
+        self._asked: set[str] = set()  # leaders tried since the last backoff
+        self._moved_s = 0.0  # when the current attempt last sent bytes
+        self._transferred_s = 0.0  # when the leader last reported that it is replicating chunks
 
     def __repr__(self) -> str:
         return f"<Write {self._request.method} {self._request.target}, asked {sorted(self._asked)}>"
@@ -102,7 +100,7 @@ class Write:
         while True:
             leader = None
             if self._local is not None and self._local.leads():
-                # An upload that began at another leader is continued over HTTP, also if this node leads now.
+                # An upload that started at another leader continues over HTTP, even if this node is now the leader.
                 if self._stream is None:
                     response = await self._try_here(self._local)
                 else:
@@ -116,7 +114,7 @@ class Write:
                 return response
             if leader is not None and leader not in self._asked:
                 self._asked.add(leader)
-                continue  # at once: the answer may have named the new leader
+                continue  # no backoff: the response may have named the new leader
             if request.remaining_s() <= pause_s:
                 raise self._given_up()
             await asyncio.sleep(pause_s)
@@ -125,13 +123,12 @@ class Write:
 
     @property
     def _repeatable(self) -> bool:
-        """Return True if the body can be sent once more, from its beginning or from the last durable byte."""
+        """True if the body can be resent from its start or from the last durable byte."""
         return self._stream is not None or self._request.body.replayable
 
     def _is_repeated(self, attempt: Attempt, reason: str, *, late: bool = False) -> bool:
-        """Return True if the write is sent again after this attempt, and False if the client gets its answer. Raises
-        the error with which the write ends if there is no answer that tells its outcome. ``late``: there is no time for
-        another attempt."""
+        """Return True to retry, or False to relay this attempt's response. Raises the final error if no response
+        establishes the outcome. ``expired``: there is no time for another attempt."""
         request, doubt = self._request, self._unknown
         if self._stream is not None and self._stream.has_moved():
             request.deadline = asyncio.get_running_loop().time() + request.timeout_s
@@ -142,7 +139,7 @@ class Write:
             repeatable=self._repeatable and not late and request.remaining_s() > 0 and request.body.broken is None,
         )
         if not attempt.passes and not (doubt and following is Next.UNKNOWN):
-            return False  # also if the outcome is unknown, as the answer says so
+            return False  # even for an unknown outcome, because the response reports it
         self._reason, self._unknown = reason, doubt or attempt.doubtful
         if following is Next.RETRY:
             return True
@@ -157,15 +154,15 @@ class Write:
             reason += f"; an earlier attempt failed with: {self._explanation}"
         if self._unknown:
             return errors.UnknownOutcome(f"the write may or may not have been applied: {reason}")
-        # Without a body to send again, this ended before the deadline, and there may be a new leader soon.
+        # A write whose body cannot be resent fails before its deadline, and a new leader may be elected soon.
         wait_s = 1.0 if self._repeatable else limits.FAILOVER_S
         if reason != self._explanation:
             reason = f"no leader accepted the write: {reason}"
         return errors.Unavailable(reason, outcome="not_applied", retry_after_s=wait_s)
 
     def _is_hopeless(self, wait_s: float) -> bool:
-        """Return True if a leader that asks for this pause has used up the time of the write. Another attempt could
-        only run out of time, and turn a clear rejection into an unknown outcome."""
+        """Return True if too little time remains for the delay that the leader requested. Another attempt could only
+        time out, turning a clear rejection into an unknown outcome."""
         request = self._request
         return self._stream is None and request.remaining_s() < min(wait_s, request.timeout_s / 2)
 
@@ -177,8 +174,7 @@ class Write:
             return None
 
     def _refused(self, error: errors.RaftfsError) -> None:
-        """Return if the write is sent again after this server has refused it; otherwise raise the error with which it
-        ends."""
+        """Return if the write should be retried after this server's own error; otherwise raise the final error."""
         attempt = self._answered(error.status, error.code, error.outcome or "not_applied")
         late = False
         if error.code == errors.Unavailable.code:
@@ -187,13 +183,13 @@ class Write:
             raise error
 
     def _answered(self, status: int, code: str | None, outcome: str | None) -> Attempt:
-        # With ack=all, the client has to learn that a member is missing, so the write is not sent again for that.
+        # With ack=all, the client must learn that a member is missing, so that error is not retried.
         ack_all = outcome == "applied" or self._request.has_query("ack=all")
         repeated = REPEATED_WITH_ACK_ALL if ack_all else REPEATED_BY_FRONTENDS
         return answered(status, code, outcome, repeated=repeated, has_key=self._request.route != "upload")
 
     async def _try_node(self, leader: str) -> Response | None:
-        """Return the answer for the client, or None if another attempt follows."""
+        """Return the response for the client, or None to retry."""
         self._suspect = leader
         if self._data is None and self._stream is None and ResumablePut.fits(self._request):
             self._stream = ResumablePut(self._upstream, self._request, guarded=self._guarded)
@@ -225,7 +221,7 @@ class Write:
         return None
 
     def _heartbeat(self, leader: str) -> contextlib.AbstractContextManager[None]:
-        """Return a context in which the time of the write does not run while the leader is replicating chunks."""
+        """Return a context that extends the write's deadline while the leader is replicating chunks."""
         request = self._request
         if self._data is not None and len(self._data) <= limits.INLINE_BYTES_MAX and request.route != "compose":
             return contextlib.nullcontext()
@@ -236,11 +232,11 @@ class Write:
 
         return Heartbeat(
             self._upstream.liveness, leader, _PROBED_S, Health.TRANSFERRING, request.deadline, lambda _: None,
-            on_transfer=on_transfer, moved_s=lambda: self._moved_s + limits.SLOW_S,  # it is noted that often
+            on_transfer=on_transfer, moved_s=lambda: self._moved_s + limits.SLOW_S,  # updated only that often
         )  # fmt: skip
 
     def _lost(self) -> Attempt:
-        # A leader notices that a body is incomplete, and commits no part of it.
+        # A leader detects an incomplete body and commits none of it.
         sent = self._data is not None or self._request.body.complete
         return lost(connected=self._data is None or self._reached, sent=sent)
 
@@ -271,8 +267,8 @@ class Write:
         return response
 
     async def _watch(self, leader: str, sending: Coroutine[Any, Any, Answer]) -> Answer:
-        """Wait for the answer to the request that is being sent. Whenever no more of the body was sent for a while, and
-        no answer has come, ask the other nodes for the leader. Raises ATTEMPT_ERRORS and _NoAnswer."""
+        """Wait for the leader's response. Whenever the request stalls, query the other nodes for a leader change.
+        Raises ATTEMPT_ERRORS and _NoResponse."""
         task = asyncio.ensure_future(sending)
         loop, body, patient = asyncio.get_running_loop(), self._request.body, self._directory.lateness.allow
         given_bytes, moved_s, whole_s, pause_s = body.given_bytes, loop.time(), None, patient(limits.SLOW_S)
@@ -289,7 +285,7 @@ class Write:
                     self._moved_s = now_s
                     continue
                 if self._data is None and body.complete and whole_s is None:
-                    whole_s = now_s  # the deadline of a streamed write begins when its body is whole
+                    whole_s = now_s  # the deadline of a streamed write starts when its body is complete
                 if self._is_over(now_s, moved_s, whole_s):
                     raise _NoAnswer(f"{leader} did not respond in time", late=whole_s is not None)
                 pause_s = patient(limits.FAILOVER_S)
@@ -309,8 +305,7 @@ class Write:
         return now_s >= max(moved_s, self._transferred_s) + limits.BODY_IDLE_S_MAX
 
     async def _has_moved(self, leader: str, answer: asyncio.Future[Answer]) -> bool:
-        """Return True if another node leads by now, and False if the answer comes first: a frozen node can delay the
-        search for the leader."""
+        """Return True if another node is now the leader. Stop if the response arrives: frozen nodes slow the search."""
         if self._local is not None and self._local.leads():
             return True
         asking = asyncio.ensure_future(self._directory.find(leader))
@@ -323,7 +318,7 @@ class Write:
             await asyncio.gather(asking, return_exceptions=True)
 
     def _left_s(self) -> float:
-        """Return the time to the deadline for a wait, which is never so short that a loop of such waits would spin."""
+        """Return the time until the deadline, with a minimum that keeps a wait loop from spinning."""
         return max(0.01, self._request.remaining_s())
 
     async def _send(self, leader: str) -> Answer:
@@ -331,7 +326,7 @@ class Write:
         left_s = request.timeout_s if self._data is None else request.remaining_s()
         headers = forward_headers(request, timeout_s=left_s, guarded=self._guarded)
         if not self._client_key and (self._data is not None or stream is not None):
-            # All attempts from here on need the same key, as this one may be applied.
+            # This attempt may be applied, so all later attempts need the same key.
             request.spare_key = request.spare_key or make_key()
             headers[header_names.IDEMPOTENCY_KEY] = request.spare_key
         if self._data is not None:
@@ -345,5 +340,5 @@ class Write:
             return await stream.send(leader, headers)
         if request.body.size is not None:
             headers["Content-Length"] = str(request.body.size)
-        # With Expect, a node that does not lead refuses before the body flows, which is then still complete here.
+        # With Expect, a node that is not the leader rejects the request before the body is consumed.
         return await self._upstream.send(leader, request.method, request.target, headers, request.body, expect=True)

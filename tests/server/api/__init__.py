@@ -1,1 +1,1 @@
-"""The API of a node over real sockets, a real service and the in-memory log."""
+"""Tests of a node's HTTP API, with real sockets, a real service and the in-memory log."""

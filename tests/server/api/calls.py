@@ -1,4 +1,4 @@
-"""Requests to a node without a socket, for tests that only ask and look at the answer."""
+"""Sends requests to a node without a socket, for tests that only inspect the response."""
 
 from __future__ import annotations
 
@@ -13,8 +13,6 @@ from tests.support.raw_http import Answer
 
 
 class _Wire:
-    """Keeps the answer."""
-
     streams = True
 
     answer: Answer
@@ -29,13 +27,13 @@ class _Wire:
 
 
 class Api:
-    """A node's application, behind all that HTTP requests go through once they are read."""
+    """Calls a node's application through the dispatcher that handles every parsed HTTP request."""
 
     def __init__(self, app: App) -> None:
         self._app, self._answering = app, RequestDispatcher(app)
 
     async def ask(self, method: str, target: str, body: Any = b"", **headers: str) -> Answer:
-        """A body that is no bytes is sent as JSON. Of a header's name, ``_`` stands for ``-``."""
+        """Send a request. A body that is not bytes is encoded as JSON. In header names, ``_`` becomes ``-``."""
         sent = CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()})
         if not isinstance(body, bytes | None):
             body = json.dumps(body).encode()
@@ -46,7 +44,7 @@ class Api:
         return wire.answer
 
     async def __call__(self, method: str, target: str, body: Any = b"", **headers: str) -> tuple[int, Any]:
-        """The status and what came, decoded if it is JSON. ``target`` begins behind ``/v1/``."""
+        """Return the status and the body, decoded if it is JSON. ``target`` is relative to ``/v1/``."""
         answer = await self.ask(method, f"/v1/{target}", body, **headers)
         is_json = "json" in answer.headers.get("Content-Type", "")
         return answer.status, json.loads(answer.body) if is_json else answer.body

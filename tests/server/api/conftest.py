@@ -12,7 +12,7 @@ from tests.server.api.calls import Api
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
-    """One node, which leads."""
+    """A single-node cluster."""
     async with InProcessCluster(tmp_path, nodes=1) as cluster:
         yield cluster
 

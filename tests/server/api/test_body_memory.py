@@ -1,4 +1,4 @@
-"""What requests keep of their bodies, all together."""
+"""The limit on the total memory of buffered request bodies."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ import aiohttp
 from raftfs.http import Body, HttpMetrics, HttpServer, Request, Response
 from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, INLINE_BYTES_MAX
 
-_SIZE = 1_000_000  # each of these is kept if it is alone
+_SIZE = 1_000_000  # small enough to be buffered on its own
 _COUNT = BUFFERED_BODIES_BYTES_MAX // _SIZE + 20
 
 
 class _App:
-    """Takes a body as a forwarder does: kept if it may be, otherwise as it comes."""
+    """Reads a body like a forwarder: buffered if the limit allows, otherwise streamed."""
 
     def __init__(self) -> None:
         self.metrics, self.deadline_s, self.audited = HttpMetrics(), 60.0, False
@@ -32,7 +32,7 @@ class _App:
 
 
 async def _stall(url: str) -> asyncio.StreamWriter:
-    """A client that sends all of its body but the last byte."""
+    """Send a whole body except for its last byte."""
     parts = urlsplit(url)
     _, writer = await asyncio.open_connection(parts.hostname, parts.port)
     writer.write(f"PUT /v1/files/a HTTP/1.1\r\nHost: a\r\nContent-Length: {_SIZE}\r\n\r\n".encode() + bytes(_SIZE - 1))
@@ -44,7 +44,7 @@ async def test_many_slow_clients_cannot_fill_the_memory(http: aiohttp.ClientSess
     app = _App()
     async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server:
         writers = [await _stall(server.url) for _ in range(_COUNT)]
-        while sum(request.body.read_bytes for request in app.calls) < _COUNT * (_SIZE - 1):  # noqa: ASYNC110 - nobody tells
+        while sum(request.body.read_bytes for request in app.calls) < _COUNT * (_SIZE - 1):  # noqa: ASYNC110
             await asyncio.sleep(0.005)
         assert Body.kept_by_all.bytes <= BUFFERED_BODIES_BYTES_MAX + _COUNT * 4 * INLINE_BYTES_MAX
         assert Body.kept_by_all.bytes < _COUNT * (_SIZE - 1)

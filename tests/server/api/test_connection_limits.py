@@ -1,4 +1,4 @@
-"""More connections than a server can have, and connections that are there to keep others out."""
+"""The connection limit of a server, and idle connections that try to lock out other clients."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ATTACKERS = 50
 
 
 class _App:
-    """Answers when it is told to."""
+    """Responds only while ``may_respond`` is set."""
 
     audited = False
 
@@ -38,7 +38,7 @@ Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 @asynccontextmanager
 async def connected(url: str, count: int, sends: bytes) -> AsyncIterator[list[Connection]]:
-    """So many connections, on each of which this was sent."""
+    """Open ``count`` connections and send ``sends`` on each."""
     parts = urlsplit(url)
     async with AsyncExitStack() as stack:
         found = []
@@ -51,7 +51,7 @@ async def connected(url: str, count: int, sends: bytes) -> AsyncIterator[list[Co
 
 
 async def test_who_comes_too_late_is_told_so_and_who_is_served_goes_on() -> None:
-    """What is left of the open files belongs to the rest of the process."""
+    """The rest of the process needs the remaining file descriptors."""
     app = _App()
     async with HttpServer(app, "127.0.0.1:0", grace_s=0.1, connections_max=ROOM) as server:
         app.answers.clear()
@@ -73,7 +73,7 @@ async def test_who_comes_too_late_is_told_so_and_who_is_served_goes_on() -> None
 
 
 async def test_half_requests_keep_nobody_out() -> None:
-    """Slowloris: all connections that a server has are taken, and on each the head of a request never ends."""
+    """Slowloris: every connection of the server is held by a request whose head never ends."""
     async with HttpServer(_App(), "127.0.0.1:0", grace_s=0.1, connections_max=ROOM) as server:
         for head in (b"", b"GET /livez HTTP/1.1\r\nHost: x\r\nX-a: "):
             async with connected(server.url, ATTACKERS, head):
@@ -83,7 +83,7 @@ async def test_half_requests_keep_nobody_out() -> None:
 
 
 async def test_a_request_whose_head_never_ends_is_given_up() -> None:
-    """Also if there is room, if more of it comes all the time, and if there was a request before."""
+    """This holds even below the connection limit, while bytes keep arriving, and after an earlier request."""
     async with HttpServer(_App(), "127.0.0.1:0", grace_s=0.1, keep_alive_s=0.3) as server:
         for before in (b"", request("GET", "/livez")):
             async with connected(server.url, 1, before + b"GET /livez HTTP/1.1\r\nX-a: ") as [(reader, writer)]:
@@ -98,7 +98,7 @@ async def test_a_request_whose_head_never_ends_is_given_up() -> None:
 
 
 class _Reader(_App):
-    """Wants a body, if it is asked for ``/livez?verbose``."""
+    """Reads the request body for ``/livez?verbose``."""
 
     async def respond(self, request: Request) -> Response:
         if request.has_query("verbose"):
@@ -111,7 +111,7 @@ class _Reader(_App):
 async def test_who_leaves_in_the_middle_of_a_body_is_no_bug(
     caplog: pytest.LogCaptureFixture, target: str, follows: bytes
 ) -> None:
-    """Whether or not somebody wants the rest of it."""
+    """This holds whether or not the handler reads the body."""
     head = request("GET", target, Transfer_Encoding="chunked")
     async with HttpServer(_Reader(), "127.0.0.1:0", grace_s=60) as server:
         assert await raw(server.url, head + b"4\r\nhalf\r\n" + follows, close=True) is not None

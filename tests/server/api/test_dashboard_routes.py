@@ -1,4 +1,4 @@
-"""The dashboard's files as they are served, and the counters from which it draws its charts."""
+"""The dashboard's static files, and the traffic counters behind its charts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Everything that is refused, with its code; and that nothing is ever answered in plain text."""
+"""Every rejection has its error code, and no error response is plain text."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ REFUSED = [
     ("POST", "/v1/copy", b" " * 300_000, {}, 413, "too_large"),
     ("PATCH", "/v1/files/a", b'{"metadata": {"": "x"}}', {}, 400, "invalid_request"),
     ("PATCH", "/v1/files/a", b'{"content_type": "a\\u0000b"}', {}, 400, "invalid_request"),
-    # what is not there
+    # missing paths and wrong entry types
     ("GET", "/v1/files/none", None, {}, 404, "not_found"),
     ("HEAD", "/v1/files/none", None, {}, 404, "not_found"),
     ("DELETE", "/v1/files/none", None, {}, 404, "not_found"),
@@ -269,7 +269,6 @@ async def test_the_connection_of_a_half_closed_client_ends_with_its_answer(url: 
 
 
 async def test_a_refused_body_is_not_asked_for(url: str) -> None:
-    """A client that waits for 100 Continue is told no before it sends anything."""
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     writer.write(request("PUT", "/v1/files/a?nonsense=1", None, Content_Length="5", Expect="100-continue"))

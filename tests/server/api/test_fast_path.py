@@ -1,4 +1,4 @@
-"""Plain requests get the same answers in the lane and on the general way."""
+"""The fast path and the slow path give the same responses."""
 
 from __future__ import annotations
 
@@ -22,11 +22,10 @@ from tests.support.raw_http import request
 pytestmark = open_lane = pytest.mark.skipif(os.environ.get(VARIABLE) == "off", reason="the lanes are closed")
 
 _CHANGING = re.compile(rb"(Date: |Last-Modified: )[^\r]*|(_ms\":|-Ms: )\d*")
-"""The parts of a response that depend on the time of its request."""
 
 
 class Watched:
-    """Counts the requests that a lane takes."""
+    """Wraps a fast path and counts the requests that it accepts."""
 
     def __init__(self, lane: Lane) -> None:
         self._lane, self.taken = lane, 0
@@ -38,7 +37,7 @@ class Watched:
 
 
 class Ways:
-    """One node behind two servers: ``lane`` and ``general``."""
+    """One node behind two servers: ``fast_url`` has the fast path, and ``slow_url`` does not."""
 
     def __init__(self, cluster: InProcessCluster, watched: Watched, lane: str, general: str) -> None:
         self.cluster, self.watched, self.lane, self.general = cluster, watched, lane, general
@@ -56,7 +55,7 @@ async def ways(folder: Path) -> AsyncIterator[Ways]:
 
 
 async def exchange(url: str, data: bytes, answers: int = 1) -> bytes:
-    """Return all bytes of so many answers."""
+    """Send ``data`` and return the raw bytes of ``count`` responses."""
     host, port = url.removeprefix("http://").split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     writer.write(data)
@@ -96,7 +95,7 @@ async def test_files_read_alike(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("headers", [{}, {"Idempotency_Key": "k"}])
 async def test_a_lost_answer_is_dealt_with_alike(tmp_path: Path, headers: dict[str, str]) -> None:
-    """Under a key the write is done again, and was done once; without one its outcome stays unknown."""
+    """With an idempotency key, the write is retried and applied once; without one, its outcome stays unknown."""
     async with ways(tmp_path) as both:
         found = []
         for url in (both.lane, both.general):
@@ -164,7 +163,7 @@ _REQUESTS = st.tuples(st.sampled_from(["GET", "PUT"]), _NAMES, st.lists(_HEADERS
 @settings(max_examples=25)
 @given(st.lists(_REQUESTS, min_size=1, max_size=8))
 def test_any_requests_are_answered_alike(asked: list[tuple[str, str, list[str], bytes]]) -> None:
-    """Two clusters get the same requests, one after the other."""
+    """Two clusters receive the same sequence of requests, one on each path."""
 
     async def run() -> None:
         with TemporaryDirectory() as one, TemporaryDirectory() as other:

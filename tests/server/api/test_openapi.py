@@ -1,5 +1,4 @@
-"""What is said above the handlers is what they do. Whether their answers are as documented, tests/system/conformance
-asks."""
+"""Route declarations match the handlers. ``tests/system/conformance`` checks that responses match the document."""
 
 from __future__ import annotations
 
@@ -18,7 +17,6 @@ OPERATIONS = list(operations())
 
 
 def target(one: Operation) -> str:
-    """A request target that this operation answers."""
     return re.sub(r"{\w+}", 32 * "a", one.path)
 
 
@@ -27,7 +25,7 @@ def name(one: Operation) -> str:
 
 
 class Routes:
-    """An application that says which route it was asked for."""
+    """Responds with the method and route that the request resolved to."""
 
     metrics, deadline_s, audited = HttpMetrics(), 5.0, False
 
@@ -45,7 +43,7 @@ async def test_paths_lead_to_their_routes() -> None:
 async def test_a_parameter_that_nobody_knows_is_refused_with_those_that_are_known(api: Api) -> None:
     for one in OPERATIONS:
         if one.need is Need.LINK:
-            continue  # programs add some to the links that people send
+            continue  # other programs append parameters to the share links that people send
         answer = await api.ask(one.method, f"{target(one)}?nobody-knows-this=1")
         known = ", ".join(sorted(parameter.name for parameter in one.query)) or "none"
         assert answer.status == 400, name(one)
@@ -59,7 +57,7 @@ async def test_it_is_served(api: Api) -> None:
 
 
 def references(part: Any) -> set[str]:
-    """All ``$ref`` in a document."""
+    """Return every ``$ref`` in part of a document."""
     if isinstance(part, list):
         return {found for each in part for found in references(each)}
     if not isinstance(part, dict):

@@ -1,1 +1,1 @@
-"""Forwarding over real sockets: in-process nodes, and scripted ones that misbehave."""
+"""Tests of forwarding over real sockets, with in-process nodes and scripted nodes that misbehave."""

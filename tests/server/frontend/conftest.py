@@ -17,14 +17,14 @@ Open = Callable[..., AbstractAsyncContextManager[Frontend]]
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
-    """Three nodes; n1 leads."""
+    """A three-node cluster whose leader is n1."""
     async with InProcessCluster(tmp_path, nodes=3) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def open_frontend() -> Open:
-    """A frontend of the given nodes: ``async with open_frontend(urls, deadline_s=2) as frontend``."""
+    """A factory for frontends: ``async with open_frontend(urls, deadline_s=2) as frontend``."""
 
     def make(nodes: list[str], deadline_s: float = 5.0) -> Frontend:
         listen = free_address()
@@ -35,7 +35,7 @@ def open_frontend() -> Open:
 
 @pytest.fixture
 async def url(cluster: InProcessCluster, open_frontend: Open) -> AsyncIterator[str]:
-    """A frontend of the three nodes."""
+    """The URL of a frontend for the three nodes."""
     async with open_frontend(cluster.urls) as frontend:
         yield frontend.url
 

@@ -1,4 +1,4 @@
-"""A node that does what a test tells it, byte by byte."""
+"""A fake node whose responses a test controls byte by byte."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Script = Callable[["Exchange"], Awaitable[None]]
 
 
 class Exchange:
-    """One request at a scripted node: its head has been read, the rest is the script's."""
+    """One request to a scripted node. Its head has been read; the script handles the rest."""
 
     def __init__(self, head: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         lines = head.decode().split("\r\n")
@@ -21,7 +21,7 @@ class Exchange:
         self.reader, self.writer = reader, writer
 
     async def body(self) -> bytes:
-        """All of a body with a Content-Length, asking for it if the sender waits."""
+        """Read a body that has a Content-Length, sending 100 Continue first if the sender expects it."""
         if self.headers.get("expect"):
             await self.go_on()
         return await self.reader.readexactly(int(self.headers.get("content-length", "0")))
@@ -42,8 +42,8 @@ class Exchange:
 
 
 class ScriptedNode:
-    """Listens on loopback; says that ``leads`` (by default itself) leads, and that it has ``durable`` bytes of any
-    upload (None: there is no such upload, or none any more); and runs ``script`` for everything else."""
+    """A loopback server that reports ``leader_url`` (by default itself) as the leader and ``durable_bytes`` as the
+    offset of any upload (None: no such upload), and runs ``script`` for all other requests."""
 
     def __init__(self, script: Script, *, port: int = 0) -> None:
         self._script, self._port = script, port
@@ -86,7 +86,7 @@ class ScriptedNode:
                     leader = None if self.leads is None else {"id": self.leads, "url": self.leads}
                     said: dict[str, object] = {"leader": leader, "term": self.term, "node": self.url, "members": []}
                     await exchange.answer(200, json.dumps(said).encode())
-                elif exchange.target == "/v1/frames":  # as an older node
+                elif exchange.target == "/v1/frames":  # like an older release
                     await exchange.answer(404)
                 elif exchange.target == "/readyz" and any(one.method != "GET" for one in self.seen[-1:]):
                     await exchange.answer(200, b"ok\n")  # a probe during a write, which only a slow machine sends
@@ -113,5 +113,5 @@ class ScriptedNode:
 
 
 async def silence(exchange: Exchange) -> None:
-    """Accept everything, answer nothing: what a stopped process looks like."""
+    """Accept the request and never respond, like a stopped process."""
     await asyncio.Event().wait()

@@ -1,4 +1,4 @@
-"""Nodes that break off, stall or lie: what the client is told, and that nothing is held in memory."""
+"""Nodes that disconnect, stall or misbehave: the errors that the client gets, and the frontend's bounded memory."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def test_a_large_body_without_an_answer_has_an_unknown_outcome(
 
 
 class LosesTheFirstAnswer(ScriptedNode):
-    """It takes part of an upload, and is asked to take it again."""
+    """Receives part of an upload and disconnects, then rejects the retry as a conflict."""
 
     async def _upload(self, exchange: Exchange) -> None:
         self.seen.append(exchange)
@@ -81,7 +81,7 @@ async def test_a_part_that_may_have_been_taken_is_not_called_refused(
 async def test_a_large_body_is_offered_elsewhere_when_it_was_not_wanted(
     open_frontend: Open, http: aiohttp.ClientSession
 ) -> None:
-    """The old leader names the new one before the body flows, so the body is still whole for it."""
+    """The old leader names the new one before the body is sent, so the whole body is still available."""
     got = []
 
     async def new(exchange: Exchange) -> None:
@@ -139,7 +139,7 @@ async def test_a_definite_no_ends_the_doubt(open_frontend: Open, http: aiohttp.C
 async def test_a_refusal_after_a_lost_answer_leaves_the_doubt(
     open_frontend: Open, http: aiohttp.ClientSession, status: int, code: str
 ) -> None:
-    """A token can be revoked between two tries, and a refused client learns nothing of the first one."""
+    """A token can be revoked between two attempts, and the rejection says nothing about the first attempt."""
 
     async def script(exchange: Exchange) -> None:
         if len(node.seen) == 1:
@@ -163,7 +163,7 @@ async def test_a_node_that_never_answers_a_write(open_frontend: Open, http: aioh
         async with http.put(f"{frontend.url}/v1/files/a", data=b"x") as answer:
             assert await _problem(answer) == (504, "unknown_outcome", "unknown")
         async with http.put(f"{frontend.url}/v1/files/a", data=io.BytesIO(bytes(BIG))) as answer:
-            assert await _problem(answer) == (503, "unavailable", "not_applied")  # its body was never asked for
+            assert await _problem(answer) == (503, "unavailable", "not_applied")  # the node never requested the body
 
 
 async def test_a_leader_that_freezes_in_mid_request_is_left_for_the_new_one(
@@ -192,7 +192,7 @@ async def test_a_leader_that_freezes_in_mid_request_is_left_for_the_new_one(
 
 
 class _NobodyKnows(NodeDirectory):
-    """Knows the first leader. A search for a new one never ends."""
+    """Knows the initial leader, but never finishes a search for a new one."""
 
     def __init__(self, upstream: Upstream, leader: str) -> None:
         super().__init__(upstream, [leader])
@@ -208,7 +208,7 @@ class _NobodyKnows(NodeDirectory):
 async def test_an_answer_that_comes_while_the_others_are_asked_who_leads_is_passed_on_at_once(
     http: aiohttp.ClientSession,
 ) -> None:
-    """Beside a frozen node, each question took half a second, and with it every write that a new leader was slow at."""
+    """A frozen node makes each search take half a second, which must not delay the writes of a slow new leader."""
 
     async def slow(exchange: Exchange) -> None:
         await exchange.body()
@@ -293,7 +293,7 @@ async def test_a_client_that_breaks_off_is_not_taken_for_whole(open_frontend: Op
 
 
 async def test_uploads_wait_for_a_slow_node(open_frontend: Open) -> None:
-    """Backpressure: a node that does not read stops the client, and little is held here."""
+    """A node that does not read stalls the client, and the frontend buffers little."""
     reading = asyncio.Event()
 
     async def script(exchange: Exchange) -> None:
@@ -322,7 +322,7 @@ async def test_uploads_wait_for_a_slow_node(open_frontend: Open) -> None:
         while sent != before or not sent:
             before = sent
             await asyncio.sleep(0.3)
-        assert sent < 30_000_000 + PART_BYTES_MAX  # what four socket buffers hold, and what is kept
+        assert sent < 30_000_000 + PART_BYTES_MAX  # four socket buffers, plus the buffered part
         reading.set()
         async with await writing as answer:
             assert answer.status == 201

@@ -1,4 +1,4 @@
-"""A frontend before three nodes: what is passed on, and what the client does not notice."""
+"""A frontend for three nodes: requests are forwarded, and failovers are transparent to the client."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def test_everything_goes_through(url: str, http: aiohttp.ClientSession) ->
 async def test_the_leader_is_asked_about_the_cluster(
     cluster: InProcessCluster, http: aiohttp.ClientSession, open_frontend: Open
 ) -> None:
-    """Another node may be one that the others refuse, and know nothing."""
+    """Another node may have been rejected by the cluster, and so know nothing about it."""
     for leader in ("n1", "n2", "n3"):
         cluster.log.lead(leader)
         async with open_frontend(cluster.urls) as frontend, http.get(f"{frontend.url}/v1/cluster/leader") as answer:
@@ -144,7 +144,7 @@ async def test_a_lost_answer_is_asked_for_again_and_done_once(
         assert answer.status == 204
     cluster.log.forget_answers = 1
     async with http.put(f"{cluster.urls[0]}/v1/files/b", data=b"x") as answer:
-        problem = await answer.json()  # at the leader itself there is nobody to add a key
+        problem = await answer.json()  # at the leader itself, no forwarder adds a key
         assert (answer.status, problem["code"], problem["outcome"]) == (504, "unknown_outcome", "unknown")
     cluster.log.forget_answers = 1
     headers = {"Idempotency-Key": "mine"}
@@ -189,7 +189,7 @@ async def test_one_survivor_answers_stale_reads_and_refuses_the_rest(
 async def test_a_frozen_leader_is_left_for_the_new_one(
     cluster: InProcessCluster, url: str, http: aiohttp.ClientSession
 ) -> None:
-    """The connection to it stays open and says nothing."""
+    """The connection to the frozen leader stays open but silent."""
     assert await put(http, url, "a") == 201
     await cluster.nodes["n1"].stop()
     async with ScriptedNode(silence, port=int(cluster.urls[0].rpartition(":")[2])) as frozen:
@@ -240,7 +240,7 @@ async def test_health_metrics_and_page(cluster: InProcessCluster, url: str, http
         async with http.get(f"{base}/") as answer:
             page = await answer.text()
             assert "<title>raftfs</title>" in page
-            assert "http://" not in page  # it works without outside resources
+            assert "http://" not in page  # the page needs no external resources
             assert "https://" not in page
         async with http.get(f"{base}/metrics") as answer:
             assert "raftfs_http_request_seconds_bucket" in await answer.text()
@@ -269,7 +269,7 @@ async def test_health_metrics_and_page(cluster: InProcessCluster, url: str, http
 
 
 async def test_as_much_metadata_as_is_allowed_can_be_read_again(url: str, http: aiohttp.ClientSession) -> None:
-    """As %XX it takes three times its length, in one header."""
+    """Percent-encoding triples its length, all in one header."""
     metadata = {"k": "é" * 4000}
     async with http.put(f"{url}/v1/files/m", data=b"x") as answer:
         assert answer.status == 201

@@ -1,4 +1,4 @@
-"""A frontend waits for so many answers at a time. A client without a turn in time learns that nothing was sent."""
+"""A frontend limits its requests in flight. A request that gets no permit in time is reported as not applied."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.server.frontend.scripted_node import Exchange, Script, ScriptedNode
 
 @asynccontextmanager
 async def one_at_a_time(script: Script) -> AsyncIterator[str]:
-    """The URL of a frontend that waits for one answer at a time."""
+    """Yield a file URL on a frontend that allows one request in flight."""
     upstream = Upstream(at_once=1)
     async with ScriptedNode(script) as node:
         app = FrontendApp(Forwarder(NodeDirectory(upstream, [node.url]), upstream), deadline_s=60)
@@ -53,7 +53,7 @@ async def test_who_had_no_turn_changed_nothing(http: aiohttp.ClientSession, meth
 
 
 async def test_who_had_no_connection_changed_nothing(http: aiohttp.ClientSession) -> None:
-    """The time is over before the leader's machine, which has gone, could be given up."""
+    """The request's deadline expires before the connection attempt to the unreachable leader times out."""
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
         upstream = Upstream()
         directory = NodeDirectory(upstream, [])

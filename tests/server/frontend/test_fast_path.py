@@ -1,4 +1,4 @@
-"""The lane of a frontend: what it takes, and how the general way goes on with what it has begun."""
+"""The frontend's fast path: which requests it accepts, and how the slow path resumes its attempts."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def watched_frontend(nodes: list[str]) -> AsyncIterator[tuple[str, Watched
 
 
 async def until_taken(http: aiohttp.ClientSession, url: str, watched: Watched) -> None:
-    """Write until there is a link to the leader, so that the lane takes requests."""
+    """Write until a multiplexed connection to the leader is established and the fast path accepts a request."""
     before = watched.taken
     async with asyncio.timeout(20):
         while watched.taken == before:
@@ -44,7 +44,7 @@ async def until_taken(http: aiohttp.ClientSession, url: str, watched: Watched) -
 
 
 class Slow:
-    """Says that it leads, and answers a write when ``held`` is set."""
+    """Claims to be the leader, and responds to a write only while ``may_respond`` is set."""
 
     audited, deadline_s = False, 60.0
 
@@ -54,7 +54,6 @@ class Slow:
         self.held.set()
 
     def hold(self) -> None:
-        """Let the next writes wait."""
         self.held.clear()
         self.asked.clear()
         self.writes = 0
@@ -86,7 +85,7 @@ async def test_the_leadership_moves_between_plain_requests(
             if number % 4 == 3:
                 cluster.log.lead(f"n{number // 4 % 3 + 1}")
             if number % 4 == 1:
-                cluster.log.forget_answers = 1  # the next write is done, and reported as unknown
+                cluster.log.forget_answers = 1  # the next write is applied, but reported as unknown
 
 
 async def test_a_slow_leader_is_waited_for_and_asked_once(http: aiohttp.ClientSession) -> None:
@@ -103,7 +102,7 @@ async def test_a_slow_leader_is_waited_for_and_asked_once(http: aiohttp.ClientSe
 
 
 async def test_the_outcome_of_a_write_stays_unknown_if_the_leader_dies(http: aiohttp.ClientSession) -> None:
-    """Until the deadline of the client, which comes long before the frontend's own."""
+    """Retries end at the client's deadline, which is much earlier than the frontend's default."""
     node = Slow()
     async with HttpServer(node, "127.0.0.1:0", grace_s=0.1) as server:
         node.url = server.url
@@ -127,7 +126,7 @@ async def test_files_read_alike_through_a_frontend(cluster: InProcessCluster, ht
                 assert answer.status == 201
         for name in ("empty", "small", "long", "missing"):
             before, found = watched.taken, []
-            for headers in ({}, {"Cookie": "a=b"}):  # the lane takes no request with a cookie
+            for headers in ({}, {"Cookie": "a=b"}):  # a cookie forces the slow path
                 async with http.get(f"{url}/v1/files/{name}", headers=headers) as answer:
                     shown = {key: value for key, value in answer.headers.items() if key != "Date"}
                     found.append((answer.status, shown, await answer.read()))

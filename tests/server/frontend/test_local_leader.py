@@ -1,4 +1,4 @@
-"""A node that becomes the leader in the middle of a write that it was forwarding."""
+"""A node becomes the leader while it is forwarding a write."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 
 
 class _Here:
-    """Leads once the other node has broken off, and then cannot do it."""
+    """Becomes the leader once the other node has disconnected, and then rejects the write."""
 
     def __init__(self, error: RaftfsError) -> None:
         self.leading = False

@@ -1,4 +1,4 @@
-"""Small requests share a connection to a node that takes frames."""
+"""Small requests share one multiplexed connection to a node that supports frames."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LONG = 100_000
 
 
 class Node:
-    """Answers with what it was asked, and in pieces if it is asked for ``?long``. ``held``: only when that is set."""
+    """Echoes the method and body, or streams a long body for ``?long``. Responds only while ``may_respond`` is set."""
 
     audited, deadline_s = False, 60.0
 
@@ -50,8 +50,7 @@ async def ask(upstream: Upstream, url: str, target: str, body: bytes = b"") -> b
 
 
 async def linked(upstream: Upstream, url: str) -> None:
-    """Until there is a link."""
-    while upstream._links.get(url, True) is None:  # nobody else can see the difference
+    while upstream._links.get(url, True) is None:  # not observable through the public interface
         await ask(upstream, url, "a")
         await asyncio.sleep(0.01)
 
@@ -97,7 +96,7 @@ async def test_what_is_no_frame_ends_the_connection(protocol: str) -> None:
     switch = f"GET {TARGET} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
     async with HttpServer(Node(), "127.0.0.1:0", grace_s=0.1) as server:
         parts = server.url.partition("//")[2].split(":")
-        for wrong in (b"\xff\xff\xff\xff", b"\0\0\0\1\xc1"):  # too long; no msgpack
+        for wrong in (b"\xff\xff\xff\xff", b"\0\0\0\1\xc1"):  # too long; not MessagePack
             reader, writer = await asyncio.open_connection(*parts)
             writer.write(switch)
             assert await reader.readexactly(len(switched(protocol))) == switched(protocol)

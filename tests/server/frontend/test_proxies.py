@@ -1,5 +1,4 @@
-"""What a server makes of a reverse proxy in front of it. tests/system/operations/test_reverse_proxy.py has real
-ones."""
+"""Behaviour behind a reverse proxy. ``tests/system/operations/test_reverse_proxy.py`` uses real proxies."""
 
 from __future__ import annotations
 
@@ -22,7 +21,7 @@ PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
 
 
 async def say_whom(exchange: Exchange) -> None:
-    """Answer with the address that the node was told, and with a place on it."""
+    """Respond with the client address that the node received, and with a Content-Location header."""
     await exchange.body()
     await exchange.answer(200, exchange.headers["raftfs-client"].encode(), Content_Location="/v1/files/a")
 
@@ -46,7 +45,7 @@ def behind(node: ScriptedNode, *trusted: str, public_url: str | None = PUBLIC) -
         ((), {"X-Forwarded-For": "192.0.2.7"}, "127.0.0.1"),
         (("10.0.0.0/8",), {"X-Forwarded-For": "192.0.2.7"}, "127.0.0.1"),
         (("127.0.0.0/8",), {"X-Forwarded-For": "192.0.2.7"}, "192.0.2.7"),
-        (("127.0.0.1",), {"X-Forwarded-For": "203.0.113.9, 192.0.2.7"}, "192.0.2.7"),  # the first is the client's word
+        (("127.0.0.1",), {"X-Forwarded-For": "203.0.113.9, 192.0.2.7"}, "192.0.2.7"),  # the client set the first
         (("127.0.0.1", "10.0.0.0/8"), {"X-Forwarded-For": "192.0.2.7, 10.1.2.3"}, "192.0.2.7"),
         (("127.0.0.1", "10.0.0.0/8"), {"X-Forwarded-For": "10.9.9.9, 10.1.2.3"}, "10.9.9.9"),
         (("127.0.0.1",), {"X-Forwarded-For": "[2001:db8::1]:4711"}, "2001:db8::1"),
@@ -93,8 +92,8 @@ async def test_pages_of_the_public_url_may_write(
     ("trusted", "target", "status", "place"),
     [
         ((), "/store/v1/files/a", 200, "/store/v1/files/a"),
-        ((), "/v1/files/a", 200, "/v1/files/a"),  # somebody who does not come through the proxy
-        (("127.0.0.1",), "/v1/files/a", 200, "/store/v1/files/a"),  # the proxy has taken the folder off
+        ((), "/v1/files/a", 200, "/v1/files/a"),  # a client that bypasses the proxy
+        (("127.0.0.1",), "/v1/files/a", 200, "/store/v1/files/a"),  # the proxy has stripped the prefix
         ((), "/storehouse/v1/files/a", 404, None),
         ((), "/store/store/v1/files/a", 404, None),
         ((), "/store", 308, "/store/"),

@@ -1,5 +1,4 @@
-"""A recovered cluster, and the old one beside it: a client that once saw the newer leader never believes one of the old
-terms."""
+"""A recovered cluster runs next to the old one. Once the newer term is known, the old leader is never trusted."""
 
 from __future__ import annotations
 
@@ -18,7 +17,7 @@ OLD = 5
 
 @pytest.fixture
 async def two() -> AsyncIterator[tuple[ScriptedNode, ScriptedNode, Upstream]]:
-    """Two nodes that both claim to lead, in terms OLD and OLD + 1."""
+    """Two nodes that both claim to be the leader, in terms OLD_TERM and OLD_TERM + 1."""
     async with AsyncExitStack() as stack:
         old, new = [await stack.enter_async_context(ScriptedNode(silence)) for _ in range(2)]
         old.term, new.term = OLD, OLD + 1
@@ -34,7 +33,7 @@ async def test_a_leader_of_before_the_recovery_is_not_believed_any_more(
     new.term = OLD + RECOVERY_TERMS
     directory = NodeDirectory(upstream, [old.url, new.url])
     while await directory.find() != new.url:
-        pass  # until both have answered, the one that did is believed
+        pass  # until both have responded, the first responder is trusted
     new.leads = None
     assert await directory.find() is None
     new.leads = new.url

@@ -1,4 +1,4 @@
-"""Requests of which two parsers could disagree where they end: a frontend sends none on that hides another one."""
+"""Request smuggling: a frontend never forwards an ambiguously framed request that hides a second one."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ AMBIGUOUS = {
 @pytest.mark.parametrize("name", AMBIGUOUS)
 @pytest.mark.parametrize("method", ["PUT", "GET"])
 async def test_no_request_hides_another_one(open_frontend: Open, name: str, method: str) -> None:
-    """The node is a careless one: whatever smells of chunks has chunks, else the length counts, and what follows is the
-    next request. What a frontend takes for a second request, it may send on as such: then it has seen it."""
+    """The node parses leniently: any mention of "chunked" wins over Content-Length, and the rest is the next request.
+    The frontend may forward a second request that it has parsed itself, because then it has checked it."""
 
     async def script(exchange: Exchange) -> None:
         if "chunked" in str(exchange.headers).lower():
@@ -60,7 +60,7 @@ async def test_no_request_hides_another_one(open_frontend: Open, name: str, meth
 
 
 async def test_an_answer_without_a_body_announces_none(url: str) -> None:
-    """A POST that stands for a HEAD: the client that sent it reads a body if a length is announced."""
+    """The client sent a POST, so it would read a body if the response announced a length."""
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     writer.write(

@@ -1,4 +1,4 @@
-"""Long bodies whose leader goes while they are being sent."""
+"""Large PUTs during which the leader changes."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def test_the_next_leader_gets_what_it_lacks(open_frontend: Open, http: aio
 async def test_a_leader_of_an_older_release_gets_parts_as_it_knows_them(
     open_frontend: Open, http: aiohttp.ClientSession
 ) -> None:
-    """As bytes that become no file by themselves. Such a request has no conditions; the last one has."""
+    """Staged parts create no file and carry no preconditions; only the last request does."""
     targets, taken, size = [], 0, PART_BYTES_MAX + 5
 
     async def older(exchange: Exchange) -> None:
@@ -76,7 +76,7 @@ async def test_a_leader_of_an_older_release_gets_parts_as_it_knows_them(
 
 
 async def test_a_lost_answer_is_asked_for_again(open_frontend: Open, http: aiohttp.ClientSession) -> None:
-    """The upload has become a file, so there is none any more; the key knows."""
+    """The upload has become a file and no longer exists, but the idempotency key identifies the result."""
 
     async def script(exchange: Exchange) -> None:
         if len(node.seen) == 1:
@@ -106,7 +106,7 @@ async def test_who_names_an_upload_goes_on_with_it_himself(open_frontend: Open, 
 
 
 async def data_while_leaders_go(cluster: InProcessCluster) -> AsyncIterator[bytes]:
-    """Yield ``DATA``, and change the leader three times meanwhile."""
+    """Yield ``DATA``, changing the leader three times along the way."""
     leaders = iter(["n2", "n3", "n2"])
     for at in range(0, len(DATA), 1_000_000):
         yield DATA[at : at + 1_000_000]
@@ -121,7 +121,7 @@ async def data_while_leaders_go(cluster: InProcessCluster) -> AsyncIterator[byte
 async def test_leaders_go_in_the_middle_of_a_body(
     cluster: InProcessCluster, url: str, http: aiohttp.ClientSession, door: str, chunked: bool
 ) -> None:
-    """Also when the node that forwards becomes the leader itself."""
+    """This includes the case in which the forwarding node becomes the leader itself."""
     target = f"{url if door == 'frontend' else cluster.nodes[door].url}/v1/files/a"
     headers = {} if chunked else {"Content-Length": str(len(DATA))}
     async with http.put(target, data=data_while_leaders_go(cluster), headers=headers) as answer:
@@ -137,7 +137,7 @@ async def test_leaders_go_in_the_middle_of_a_body(
 async def test_leaders_go_in_the_middle_of_an_upload(
     cluster: InProcessCluster, url: str, http: aiohttp.ClientSession, chunked: bool
 ) -> None:
-    """The servers of S3 and WebDAV read a body once, so they cannot go on with an upload themselves."""
+    """The S3 and WebDAV gateways read a body only once, so they cannot resume an upload themselves."""
     name, headers = "u" * 32, {} if chunked else {"Content-Length": str(len(DATA))}
     target, data = f"{url}/v1/uploads?upload={name}&path=/a", data_while_leaders_go(cluster)
     async with http.put(target, data=data, headers=headers) as answer:

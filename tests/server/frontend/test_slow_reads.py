@@ -1,4 +1,4 @@
-"""A read is sent once to a node that is slow but alive, and is cancelled there when its client has gone."""
+"""A read is sent only once to a slow but live node, and is cancelled there when its client disconnects."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.server.frontend.conftest import Open
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 from tests.support.three_services import until
 
-TARGETS = ["/v1/dirs/", "/v1/history/?removed"]  # on a multiplexed connection, and by HTTP
+TARGETS = ["/v1/dirs/", "/v1/history/?removed"]  # over a multiplexed connection, and over HTTP
 
 
 @pytest.fixture(autouse=True)
@@ -32,7 +32,7 @@ def no_garbage_collection():
 
 
 def counted(cluster: InProcessCluster, route: str) -> float:
-    """Return how many requests for a route have ended on all nodes."""
+    """Return the number of completed requests for a route, across all nodes."""
     families = [family for node in cluster.nodes.values() for family in node.app.metrics.registry.collect()]
     samples = [one for family in families for one in family.samples if one.name == "raftfs_http_request_seconds_count"]
     return sum(one.value for one in samples if one.labels["route"] == route)
@@ -44,7 +44,7 @@ def in_flight(cluster: InProcessCluster) -> int:
 
 @asynccontextmanager
 async def busy(cluster: InProcessCluster) -> AsyncIterator[Callable[[], None]]:
-    """Occupy the thread for lists on every node, until the function is called."""
+    """Block the listing thread of every node until the yielded function is called."""
     done = threading.Event()
     calls = asyncio.gather(*(node.service.lists.call(lambda _: done.wait()) for node in cluster.nodes.values()))
     try:
@@ -117,7 +117,7 @@ async def test_a_read_that_hangs_on_a_healthy_node_goes_to_the_next(
 
 
 @pytest.mark.parametrize("target", TARGETS)
-@pytest.mark.parametrize("header", ["Accept: */*", "Connection: close"])  # for either of the two HTTP parsers
+@pytest.mark.parametrize("header", ["Accept: */*", "Connection: close"])  # one for each of the two HTTP parsers
 @pytest.mark.parametrize("through_frontend", [False, True])
 async def test_a_read_ends_with_its_connection(
     cluster: InProcessCluster, linked: str, target: str, header: str, through_frontend: bool

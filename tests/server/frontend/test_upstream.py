@@ -1,4 +1,4 @@
-"""Answers of nodes that are broken, too much or too long."""
+"""Malformed, unsolicited and oversized responses from nodes."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ async def test_a_long_answer_waits_for_its_reader() -> None:
 
 @pytest.mark.parametrize("size", [1, 2_000_000])
 async def test_a_wrong_header_never_becomes_a_right_one(open_frontend: Open, size: int) -> None:
-    """aiohttp leaves out bytes that are not UTF-8."""
+    """aiohttp would drop the bytes, which could make an invalid header valid."""
     seen = list[str]()
 
     async def script(exchange: Exchange) -> None:

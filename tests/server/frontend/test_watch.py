@@ -1,5 +1,4 @@
-"""Watching through a frontend: what is sent, what a reconnection asks for, and how a slow or broken watch affects
-others."""
+"""Watches through a frontend: the event stream, reconnection, and the isolation of slow or broken watchers."""
 
 from __future__ import annotations
 
@@ -23,7 +22,7 @@ from raftfs.server.state.rules import RULES
 
 
 async def blocks(answer: aiohttp.ClientResponse, number: int) -> list[dict[str, str]]:
-    """The next blocks of a stream, as a browser takes them apart."""
+    """Read the next ``number`` blocks of an event stream, and parse them as a browser does."""
     found = []
     for _ in range(number):
         text = (await answer.content.readuntil(b"\n\n")).decode()
@@ -49,7 +48,7 @@ async def test_a_stream_as_a_browser_sees_it(url: str, http: aiohttp.ClientSessi
         assert data.pop("timeline") == (await fs.bookmark()).timeline
         change: dict[str, Any] = {"change": "renamed", "path": "/a/c", "from": "/a/b/ü\n", "replaced": False}
         assert data == {"revision": 3, "changes": [{**change, "type": "file", "size": 2, "revision": 1}]}
-        # The header of a reconnection says more than the query of the first connection.
+        # On a reconnection, Last-Event-ID overrides the original query.
         async with http.get(f"{url}/v1/watch?since=0", headers={"Last-Event-ID": "2"}) as answer:
             begin, event = await blocks(answer, 2)
             assert (begin["id"], event["id"]) == ("2", "3")
@@ -79,7 +78,7 @@ async def test_what_cannot_be_watched(cluster: InProcessCluster, url: str, http:
 
 
 async def test_a_watcher_goes_on_when_its_node_goes(cluster: InProcessCluster, url: str) -> None:
-    """Each node is stopped once, so the one that serves it is, too."""
+    """Every node is stopped once, which includes the node that serves the watch."""
     seen: list[WatchEvent] = []
 
     async def watch() -> None:
@@ -105,7 +104,7 @@ async def test_a_watcher_goes_on_when_its_node_goes(cluster: InProcessCluster, u
 
 
 async def test_a_watcher_that_takes_nothing_harms_nobody(cluster: InProcessCluster) -> None:
-    """What it does not take is not read either; and it misses nothing, should it wake up."""
+    """The node does not read ahead for a stalled watcher."""
     node, number, long = cluster.nodes["n1"], 1_500, "/".join(["x" * 200] * 18)
     address = urlsplit(node.url)
     with socket.socket() as sleeper:
@@ -128,7 +127,7 @@ async def test_a_watcher_that_takes_nothing_harms_nobody(cluster: InProcessClust
 
 
 async def test_a_quiet_watch_stays_open_and_moves_on(url: str, http: aiohttp.ClientSession) -> None:
-    """Its id follows what happens elsewhere: it would be told later that this was pruned."""
+    """The ID follows changes to other paths; otherwise a reconnection could find its revision pruned."""
     async with AsyncClient(url) as fs, http.get(f"{url}/v1/watch?prefix=/a") as answer:
         await blocks(answer, 1)
         await fs.write("/elsewhere", b"")

@@ -1,4 +1,4 @@
-"""Large answers that the kernel moves from a node's connection to the client's."""
+"""Large responses that the kernel relays from a node's socket to the client's."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def test_large_files_come_whole(cluster: InProcessCluster, url: str, http:
         async with http.get(f"{url}/v1/files/f", headers={"Range": f"bytes={start}-{stop - 1}"}) as answer:
             assert await answer.read() == BIG[start:stop]
 
-    for _ in range(3):  # on connections that have brought one before
+    for _ in range(3):  # reuses connections that have already relayed a response
         await asyncio.gather(get(0, len(BIG)), get(1, 2_000_000), get(5_000_000, 19_999_999), get(3, 10))
 
 

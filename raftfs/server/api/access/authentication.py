@@ -1,9 +1,8 @@
-"""Authentication: finding out the caller of a request before it is handled, on all routes.
+"""Authenticates the caller of each request before the request is handled.
 
-A token identifies its owner however the request came here. A client certificate is only seen by the server to which the
-client connects. So a forwarder names the client's certificate in a header, which counts if the forwarder's own
-certificate is that of a member or of a frontend in the configuration. The forwarder's certificate never stands for the
-client.
+A token works through any number of forwarders, but only the first server sees a client certificate. A forwarder
+therefore passes the certificate's name in a header, which is trusted if the forwarder's own certificate belongs to a
+member or a configured frontend. The forwarder's certificate never authenticates the client.
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ if TYPE_CHECKING:
     from raftfs.settings import AuthConfig
 
 _SCHEME: Final = "bearer "
-_ROLES: Final = ("reader", "writer")  # that a request for a file needs: to read, to write
+_ROLES: Final = ("reader", "writer")  # for a file, indexed by ``request.write``
 _DOWNLOADED: Final = ("files", "archive")
-_OPEN: Final = ("files", "dirs", "archive")  # routes that show everybody what is shared with everybody
+_OPEN: Final = ("files", "dirs", "archive")  # routes that serve publicly shared paths without a token
 
 
 class Authenticator:
-    """Finds out the caller of a request, and checks that it has the rights that the route needs."""
+    """Identifies the caller of a request and checks the permissions that the route requires."""
 
     def __init__(self, auth: AuthConfig, access: Access) -> None:
         self._root = {bytes.fromhex(digest) for digest in auth.root_tokens}
@@ -40,8 +39,7 @@ class Authenticator:
         self._addresses = AddressRateLimiter(auth.requests_per_s)
 
     async def answer(self, request: Request, answer: Callable[[Request], Awaitable[Response]]) -> Response:
-        """Return what ``answer`` returns, called on behalf of the request's caller. Raises Unauthorized, Forbidden,
-        TooManyRequests, Unavailable, and the errors of ``answer``."""
+        """Run a handler as the request's caller. Raises Unauthorized, Forbidden, TooManyRequests, Unavailable."""
         need = request.need
         if need is Need.LINK:
             self._read_forwarder(request)
@@ -49,7 +47,7 @@ class Authenticator:
             return await answer(request)
         caller = await self._admit(request)
         request.client.name, request.client.touched = caller.name, caller.touched
-        # Forwarders ask often how far an upload is; that does not count as requests of the client.
+        # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
         with self._access.acting(caller, counted=not request.asks("peek")):
             if need is Need.ADMIN:
                 caller.require("admin", ROOT)
@@ -65,20 +63,20 @@ class Authenticator:
         return response
 
     def recognize(self, request: Request) -> Caller | None:
-        """Return the caller of a request for a file if its token is known here, and gives it the rights that it needs.
-        None: only ``answer`` can say more."""
+        """Return the caller if this node knows its token and the token permits this file request. Otherwise return
+        None: ``run_authenticated`` must decide."""
         header = request.headers.get("Authorization")
         caller = None if header is None else self._known(_digest(header))
         return caller if caller is not None and caller.may(_ROLES[request.write], request.path) else None
 
     def admit(self, request: Request, caller: Caller) -> None:
-        """Count a request of a caller that ``recognize`` has returned. Raises TooManyRequests."""
+        """Rate-limit and record a request of a caller from ``known_authorized_caller``. Raises TooManyRequests."""
         self._read_forwarder(request)
         request.client.name, request.client.touched = caller.name, caller.touched
         caller.note(request.path)
 
     async def _admit(self, request: Request) -> Caller:
-        """Return the caller of a request, with the right that it needs if everybody has that. Raises Unauthorized."""
+        """Return the caller, with read permission added if the path is publicly shared. Raises Unauthorized."""
         is_open = request.route in _OPEN and not request.write
         refusal = Unauthorized(
             "authentication required: send an access token (Authorization: Bearer ...) or a client certificate"
@@ -88,7 +86,7 @@ class Authenticator:
         except Unauthorized as error:
             if not is_open or "Authorization" in request.headers:
                 raise
-            caller, refusal = None, error  # a certificate need not be known here to read what everybody may read
+            caller, refusal = None, error  # an unknown certificate may still read public paths
         if is_open:
             caller = await self._access.admit_to_open(request.path, caller, request.remaining_s())
         if caller is None:
@@ -96,20 +94,20 @@ class Authenticator:
         return caller
 
     def _read_forwarder(self, request: Request) -> tuple[Set[str], bool]:
-        """Set the address of the client, and count its request. Return the members whose certificate the forwarder
-        showed, and whether what it says about the client is believed. Raises TooManyRequests."""
+        """Set the client's address and apply its rate limit. Return the members that the peer's certificate names, and
+        whether the forwarder's headers about the client are trusted. Raises TooManyRequests."""
         client, shown = request.client, dns_names(request.peer.certificate)
         members = shown & self._access.members if shown else shown
         believed = bool(request.hops() and (members or shown & self._frontends))
         if believed:
             client.address = request.headers.get(header_names.CLIENT, client.address)
-        # a member has counted the requests that it forwards
+        # A member has already counted the requests that it forwards.
         if not members and not (believed and request.asks("peek")):
             self._addresses.count(client.address)
         return members, believed
 
     async def _identify(self, request: Request) -> Caller | None:
-        """Return the caller as its token or certificate tells, None if it shows neither."""
+        """Return the caller that the token or certificate identifies, or None if the request has neither."""
         members, believed = self._read_forwarder(request)
         header = request.headers.get("Authorization")
         if header is None:
@@ -124,11 +122,11 @@ class Authenticator:
         return await self._access.identify(name=request.client.certificate, timeout_s=request.remaining_s())
 
     def _by_certificate(self, request: Request, members: Set[str], *, believed: bool) -> str | None:
-        """Set ``request.client.certificate`` to the client's own, and return the member whose certificate it is, if
-        any. Members may do everything, as they can do so on the peer port anyway."""
+        """Set ``request.client.certificate`` to the client's certificate name, and return that name if it is a
+        member's. Members have all permissions, because the peer port gives them full access anyway."""
         if request.hops() == 0:
             if members:
-                # the next node knows members by this name, whatever the certificate's common name is
+                # The next node knows members by this name, whatever the certificate's common name is.
                 request.client.certificate = min(members)
             return request.client.certificate if members else None
         name = request.headers.get(header_names.CERTIFICATE)
@@ -152,7 +150,7 @@ class Authenticator:
         return self._known(digest) or await self._access.identify(digest=digest, timeout_s=request.remaining_s())
 
     def _known(self, digest: bytes | None) -> Caller | None:
-        """Return the caller that has the token with this digest, None if this node does not know it."""
+        """Return the caller whose token has this digest, or None if this node does not know the token."""
         if digest is None or digest in self._root:
             return None if digest is None else Caller("root token", EVERYTHING)
         return self._access.known(digest)
@@ -160,13 +158,12 @@ class Authenticator:
 
 @lru_cache(256)
 def _digest(header: str) -> bytes | None:
-    """Return the digest of the token in an Authorization header, None if there is none of raftfs."""
     return digest_of(header[len(_SCHEME) :].strip()) if header[: len(_SCHEME)].lower() == _SCHEME else None
 
 
 def _cookie(request: Request) -> str | None:
-    """Return the token of the cookie that the dashboard sets for a download. Only downloads accept it: browsers send
-    cookies with every request, so a page of another site could otherwise write with it."""
+    """Return the dashboard's download cookie as an Authorization value. Only downloads accept the cookie: browsers send
+    cookies with every request, so another site could otherwise forge writes (CSRF)."""
     if request.route not in _DOWNLOADED or request.write:
         return None
     for cookie in request.headers.get("Cookie", "").split(";"):

@@ -1,4 +1,4 @@
-"""Passwords of shared links. Only a hash of each is stored."""
+"""Hashing and checking of share link passwords. Only hashes are stored."""
 
 from __future__ import annotations
 
@@ -14,24 +14,24 @@ from typing import Final
 from raftfs import limits
 from raftfs.errors import TooManyRequests
 
-_COST: Final = {"n": 2**14, "r": 8, "p": 5}  # 16 MiB and a fifth of a second; stored hashes depend on these numbers
+_COST: Final = {"n": 2**14, "r": 8, "p": 5}  # 16 MiB and 0.2 s; stored hashes depend on these values
 
 
 def hash_password(password: str, digest: bytes) -> bytes:
-    """Return the hash (32 bytes) of a password for the link whose secret has this digest. The digest is the salt: no
-    two links have the same, and a repeated request gives the same hash. Takes a while: call it in a thread."""
+    """Return the 32-byte hash of a share link's password. The salt is the digest of the link's secret, so it is unique
+    to the link and a retried request yields the same hash. This is slow: call it in a thread."""
     return hashlib.scrypt(_encode(password), salt=digest, dklen=32, **_COST)
 
 
 def cookie_value(password_hash: bytes, digest: bytes) -> str:
-    """Return the value of the cookie that proves that a visitor knew the password. Every node can compute it."""
+    """Return the cookie value that proves that a visitor entered the password. Every node can compute it."""
     return hmac.digest(password_hash, b"raftfs share\0" + digest, "sha256").hex()
 
 
 @dataclass
 class _Attempts:
-    """What a node remembers of one link. ``free_s``: the time at which its wrong passwords are forgotten. ``right``: a
-    keyed digest of the password, once a visitor has entered it."""
+    """The password attempts for one share link on this node. ``penalty_until_s``: when its failed attempts stop
+    counting. ``correct_mac``: an HMAC of the password, once a visitor has entered it correctly."""
 
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
     free_s: float = -math.inf
@@ -39,20 +39,20 @@ class _Attempts:
 
 
 class PasswordChecker:
-    """Checks passwords, and limits the wrong ones for each link at this node: SHARE_TRIES_MAX, and then one every
-    SHARE_TRY_S.
+    """Checks passwords, and limits failures per link on this node to SHARE_TRIES_MAX, then one every SHARE_TRY_S.
 
-    The attempts for one link take turns, so each is judged with the outcome of all earlier ones: parallel requests with
-    the right password never count as guesses, and parallel guesses cannot get ahead of the limit."""
+    The attempts for a link are serialized, so concurrent requests with the correct password never count as guesses, and
+    concurrent guesses cannot exceed the limit.
+    """
 
     def __init__(self) -> None:
-        self._links: dict[bytes, _Attempts] = {}  # by password hash, the least recently used first
+        self._links: dict[bytes, _Attempts] = {}  # by password hash, least recently used first
         self._key = secrets.token_bytes(32)
-        self._hashing = asyncio.Semaphore()  # one at a time, as other requests need the threads and the memory, too
+        self._hashing = asyncio.Semaphore()  # one hash at a time: other requests need threads and memory too
 
     async def is_right(self, password: str, password_hash: bytes, digest: bytes) -> bool:
-        """Return True if this is the password of the link with this digest. Raises TooManyRequests after too many wrong
-        ones, also for the right one: otherwise the responses would still tell a guesser which is which."""
+        """Return True if the password is correct. After too many failures, raise TooManyRequests even for the correct
+        password, or the response would reveal a correct guess."""
         link = self._links.pop(password_hash, None) or _Attempts()
         self._links[password_hash] = link
         if len(self._links) > limits.SHARES_MAX:

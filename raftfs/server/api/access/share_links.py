@@ -1,7 +1,7 @@
-"""``/s/SECRET``: what is shared by a link, for people without a token.
+"""``/s/SECRET``: serves share links to visitors without a token.
 
-A browser gets pages, and any other program the bytes of a file. A client with the link reads as a caller with the role
-``reader`` at the shared path, so all checks of rights hold for it, on nodes without access control, too.
+Browsers get HTML pages; other clients get the file's content. A visitor acts as a caller with the ``reader`` role on
+the shared path, so all permission checks apply, even on nodes without access control.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ from raftfs.server.state import Grant, Share
 _COOKIE: Final = "raftfs_link"
 _FOLDER: Final = re.compile(r"(?:/[A-Za-z0-9._~-]+)*")
 _HIDDEN: Final = (errors.NotFound, errors.NotADirectory, errors.Forbidden, errors.Unauthorized, errors.InvalidPath)
-"""Errors of reads that tell a visitor no more than that nothing is there."""
+"""Read errors that a visitor sees only as "not found"."""
 _NOTHING: Final = "this link is invalid or has expired, or the file is no longer available"
 
 
 class Visit(NamedTuple):
-    """A request with a valid link. ``below``: the components of the path below the shared one."""
+    """A request with a valid share link. ``subpath``: the path components below the shared path."""
 
     request: Request
     share: Share
@@ -48,7 +48,7 @@ class Visit(NamedTuple):
 
     @property
     def path(self) -> str:
-        """The normal path that the visitor wants. Raises InvalidPath."""
+        """The normalized path that the visitor requested. Raises InvalidPath."""
         top = "" if self.share.path == paths.ROOT else self.share.path
         return paths.normalize("/".join([top, *self.below]) or paths.ROOT)
 
@@ -94,7 +94,7 @@ class LinkRoutes(Routes):
         return await self._answer(request, self._enter)
 
     async def _answer(self, request: Request, answer: Callable[[Visit], Awaitable[Response]]) -> Response:
-        """Answer a visitor. Errors become pages for browsers, and problems for other programs."""
+        """Run ``handler``. Errors become HTML pages for browsers, and problem details for other clients."""
         try:
             response = await answer(await self._open(request))
         except errors.RaftfsError as error:
@@ -102,7 +102,7 @@ class LinkRoutes(Routes):
             if isinstance(error, errors.Unauthorized):
                 response.headers["WWW-Authenticate"] = 'Basic realm="link"'
             if _wants_page(request):
-                response.headers.popall("WWW-Authenticate", None)  # the browser would ask in a window of its own
+                response.headers.popall("WWW-Authenticate", None)  # avoids the browser's own password dialog
                 response.body = share_pages.refusal(error)
                 response.headers.update(share_pages.HEADERS)
         response.headers["Vary"] = "Accept"
@@ -110,7 +110,7 @@ class LinkRoutes(Routes):
         return response
 
     async def _open(self, request: Request) -> Visit:
-        """Find the share of a link. Raises NotFound, Unavailable."""
+        """Look up the share that the link's secret identifies. Raises NotFound, Unavailable."""
         secret, *below = request.path.removesuffix("/").split("/")
         digest = share_digest(secret)
         share = None if digest is None else await self.service.access.find_link(digest, request.remaining_s())
@@ -120,7 +120,7 @@ class LinkRoutes(Routes):
         return Visit(request, share, below)
 
     async def _show(self, visit: Visit) -> Response:
-        """Return what the visitor wants to see. Raises NotFound, Unauthorized if the password is missing."""
+        """Check the link's password, if any, then serve the requested path. Raises NotFound, Unauthorized."""
         request, share = visit.request, visit.share
         if share.password is not None and not _has_cookie(request, share):
             await self._check_password(share, _basic_password(request))
@@ -133,7 +133,7 @@ class LinkRoutes(Routes):
             raise errors.NotFound(_NOTHING) from None
 
     async def _enter(self, visit: Visit) -> Response:
-        """Check the password of a form, and return the way back to the page with a cookie."""
+        """Check the submitted password, and redirect back to the page with a cookie that grants access."""
         request, share = visit.request, visit.share
         fields = parse_qs((await request.body.read_all(SHARE_FORM_BYTES_MAX)).decode("utf-8", "replace"))
         place = request.target.partition("?")[0]
@@ -148,7 +148,7 @@ class LinkRoutes(Routes):
         return response
 
     async def _check_password(self, share: Share, password: str | None) -> None:
-        """Raise Unauthorized unless it is the password of the link, TooManyRequests after too many wrong ones."""
+        """Raise Unauthorized if the password is missing or wrong, and TooManyRequests after too many failures."""
         assert share.password is not None
         assert share.digest is not None
         if not password:
@@ -187,30 +187,28 @@ def _page(body: bytes) -> Response:
 
 
 def _wants_page(request: Request) -> bool:
-    """Return True for a browser that follows a link, and not for one that loads a picture or saves a file."""
+    """Return True if a browser is navigating to the link, rather than loading an image or downloading a file."""
     asks_for_bytes = request.query.get("download") or request.query.get("view") or "Range" in request.headers
     return "text/html" in request.headers.get("Accept", "") and not asks_for_bytes
 
 
 def _bare(response: Response, request: Request) -> Response:
-    """Return a response without the headers that tell more than the contents, and without a body for HEAD."""
+    """Remove the ``Raftfs-*`` headers, which reveal more than the content, and the body of a HEAD response."""
     for name in [name for name in response.headers if name.startswith("Raftfs-")]:
         response.headers.popall(name, None)
-    response.headers["Referrer-Policy"] = "no-referrer"  # a stored page must not tell others the link
+    response.headers["Referrer-Policy"] = "no-referrer"  # a stored HTML file must not leak the link
     if request.is_head and not isinstance(response.body, bytes):
         response.body = b""  # its length is in the headers
     return response
 
 
 async def _beginning(opened: OpenFile) -> bytes:
-    """Return the first bytes of a text, for its page; none of other files."""
     if not share_pages.is_text(opened.stat):
         return b""
     return b"".join([piece async for piece in opened.read(0, min(opened.stat.size, SHARE_TEXT_BYTES_MAX))])
 
 
 def _has_cookie(request: Request, share: Share) -> bool:
-    """Return True if the visitor has the cookie for which the password was entered."""
     assert share.password is not None
     assert share.digest is not None
     wanted = f"{_COOKIE}={cookie_value(share.password, share.digest)}".encode()
@@ -219,7 +217,6 @@ def _has_cookie(request: Request, share: Share) -> bool:
 
 
 def _basic_password(request: Request) -> str | None:
-    """Return the password of basic authentication, whatever the user's name is; None without one."""
     scheme, _, text = request.headers.get("Authorization", "").partition(" ")
     if scheme.lower() != "basic":
         return None

@@ -1,7 +1,7 @@
-"""The pages that a browser shows for a link: a directory, a file, and the question for a password.
+"""The HTML pages of share links: directory listing, file preview, password prompt and errors.
 
-They work without JavaScript. Every text from the store or from the visitor is escaped, and the policy in ``HEADERS``
-runs no code, whatever is in a page. Colours are those of the dashboard.
+They need no JavaScript. All text from the store or the visitor is escaped, and the content security policy in
+``PAGE_HEADERS`` blocks all scripts. The colours match the dashboard.
 """
 
 from __future__ import annotations
@@ -76,10 +76,9 @@ HEADERS: Final = {
         "base-uri 'none'; frame-ancestors 'none'"
     ),
     "X-Content-Type-Options": "nosniff",
-    "Referrer-Policy": "same-origin",  # the address is a secret
+    "Referrer-Policy": "same-origin",  # the URL is a secret
     "Cache-Control": "no-store",
 }
-"""Headers of every page."""
 
 _ICON: Final = '<svg viewBox="0 0 16 16" aria-hidden="true"><path d="{}"/></svg>'
 _FILE: Final = _ICON.format("M4 1.75h5L12.5 5.2v9.05h-8.5z M9 1.75v3.5h3.5")
@@ -87,19 +86,18 @@ _DIRECTORY: Final = _ICON.format("M1.75 3.25h4.5l1.5 1.75h6.5v8.25h-12.5z")
 _TEXTS: Final = re.compile(r"text/.*|application/(json|xml|yaml|toml|javascript|x-sh|.*\+(json|xml))")
 _CHARSET: Final = re.compile(r""";\s*charset="?([\w.:-]+)""", re.IGNORECASE)
 _NOT_CHARSETS: Final = frozenset({"idna", "punycode", "raw-unicode-escape", "undefined", "unicode-escape"})
-"""Codecs of Python that are no character sets. Some fail on any input, and some take quadratic time."""
+"""Python codecs that are not character sets. Some fail on any input, and some take quadratic time."""
 
 
 class Place(NamedTuple):
-    """The place of a page. ``names``: those of the shared path and of all below it up to the page. ``last``: the last
-    component of the page's address, as the browser sent it; empty after a slash."""
+    """The position of a page in a share. ``names``: the breadcrumbs from the shared path down to the page.
+    ``last_segment``: the last segment of the URL as the browser sent it; empty after a trailing slash."""
 
     names: list[str]
     last: str
 
 
 def directory(place: Place, page: Page) -> bytes:
-    """Return the page of a directory with these entries."""
     base = f"{quote(place.last, safe='%')}/" if place.last else ""
     rows = "".join(_row(base, stat) for stat in page.entries)
     parts = [f"<ul>{rows}</ul>" if rows else "<p>This directory is empty.</p>"]
@@ -109,13 +107,13 @@ def directory(place: Place, page: Page) -> bytes:
 
 
 def file(place: Place, stat: Stat, beginning: bytes) -> bytes:
-    """Return the page of a file. ``beginning``: its first bytes, if ``is_text``."""
+    """Return the HTML page of a file. ``preview``: its first bytes, if it is text."""
     shown = f"<p>{_size(stat.size)}, {_date(stat)}</p>"
     return _document(place.names[-1], _header(place, "Download"), shown, _preview(stat, beginning))
 
 
 def refusal(error: errors.RaftfsError) -> bytes:
-    """Return the page for an error. If the password is missing or wrong, it asks for that."""
+    """Return the HTML page for an error; for Unauthorized, the password prompt."""
     if not isinstance(error, errors.Unauthorized):
         title = "Not found" if isinstance(error, errors.NotFound) else error.title
         detail = error.detail[:1].upper() + error.detail[1:]
@@ -130,7 +128,6 @@ def refusal(error: errors.RaftfsError) -> bytes:
 
 
 def is_text(stat: Stat) -> bool:
-    """Return True if a page shows the beginning of the file as text."""
     return _TEXTS.match(_type(stat)) is not None
 
 
@@ -148,7 +145,7 @@ def _document(title: str, *parts: str) -> bytes:
 
 
 def _header(place: Place, download: str) -> str:
-    """Return the names that lead to the page, as links, and the button that saves what it shows."""
+    """Return the breadcrumbs and the download button."""
     *above, name = place.names
     steps = len(above) - (1 if place.last else 0)
     links = "".join(
@@ -184,7 +181,7 @@ def _preview(stat: Stat, beginning: bytes) -> str:
 
 
 def _decode(data: bytes, content_type: str) -> str:
-    """Return a text in the encoding that its type names, otherwise in UTF-8."""
+    """Decode text in the charset of its content type, falling back to UTF-8."""
     named = _CHARSET.search(content_type)
     with suppress(LookupError, ValueError):
         if named and codecs.lookup(named[1]).name not in _NOT_CHARSETS:

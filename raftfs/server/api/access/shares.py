@@ -1,4 +1,4 @@
-"""``/v1/shares``: what people without a token may read."""
+"""``/v1/shares``: manages share links and public paths, which can be read without a token."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from raftfs.server.state import Code, Share, ShareCreate, ShareRevoke
 
 
 class ShareRoutes(Routes):
-    """The routes for shares. Clients make the secret of a link themselves, and send only its SHA-256, as for tokens."""
+    """Routes for shares. As with tokens, the client generates a link's secret and sends only its SHA-256 digest."""
 
     @operation(
         "GET /v1/shares",
@@ -57,7 +57,7 @@ class ShareRoutes(Routes):
             expires_s = limits.SHARE_S_DEFAULT
         name = open_share_name(path) if digest is None else share_name(digest)
         request.subject = name
-        require("writer", path)  # before the password is hashed, which is slow
+        require("writer", path)  # before the slow password hashing
         password = None
         if asked.password is not None and digest is not None:
             password = await asyncio.to_thread(hash_password, asked.password, digest)
@@ -86,7 +86,6 @@ class ShareRoutes(Routes):
 
 
 def _entry(share: Share) -> dict[str, Any]:
-    """Return the JSON fields of ``raftfs.models.ShareEntry``."""
     return {
         "name": share.name, "path": share.path, "type": "public" if share.digest is None else "link",
         "maker": share.maker or None, "created_ms": share.created_ms, "expires_ms": share.expires_at_ms,

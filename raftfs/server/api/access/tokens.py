@@ -1,4 +1,4 @@
-"""``/v1/tokens`` and ``/v1/whoami``: tokens and client certificates, and the name and rights of the caller."""
+"""``/v1/tokens`` and ``/v1/whoami``: manages tokens and client certificates, and reports the caller's permissions."""
 
 from __future__ import annotations
 
@@ -25,8 +25,7 @@ _SHARES: Final = Parameter(
 
 
 class TokenRoutes(Routes):
-    """The routes for tokens. Clients make tokens themselves, and send only their SHA-256. So a token cannot be read in
-    a log, or get lost with a response."""
+    """Routes for tokens. Clients send only a new token's SHA-256, so it is never logged or lost with a response."""
 
     @operation(
         "GET /v1/tokens",
@@ -104,13 +103,11 @@ class TokenRoutes(Routes):
         query=(_SHARES,),
     )
     async def revoke(self, request: Request, write: WriteOptions) -> Response:
-        """Revoke a token. After the response, the token is worth nothing, except for stale reads on nodes that have not
-        applied this yet."""
+        """Revoke a token. After the response, it works only for stale reads on lagging nodes."""
         await self.service.proposer.write(TokenRevoke(request.path, request.query.get("shares")), write)
         return Response(status=204)
 
     def _entry(self, token: Token) -> dict[str, Any]:
-        """Return the JSON fields of ``raftfs.models.TokenEntry``."""
         return {
             "name": token.name, "type": "certificate" if token.digest is None else "token",
             "grants": _grants(token.grants), "created_ms": token.created_ms, "expires_ms": token.expires_at_ms,

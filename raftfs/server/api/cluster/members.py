@@ -1,4 +1,4 @@
-"""Routes that change the members and the leader. They are writes, carried out by the leader."""
+"""Routes for membership changes and leadership transfer. They are writes, so the leader executes them."""
 
 from __future__ import annotations
 

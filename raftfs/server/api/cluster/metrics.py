@@ -1,4 +1,4 @@
-"""Metrics of a node for Prometheus, except for those of HTTP requests (``raftfs.http.metrics``)."""
+"""The Prometheus metrics of a node. HTTP request metrics are in ``raftfs.http.metrics``."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from raftfs.server.service.service import Service
 
 
 class NodeMetrics(Collector):
-    """Collects the metrics of a node. Before each scrape, the route sets ``status``, the cluster as this node sees it,
-    and ``shows_sites``, whether the caller may learn the names of other clusters and buckets."""
+    """Collects a node's metrics. Before each scrape, the route sets ``status`` (this node's view of the cluster) and
+    ``shows_standbys`` (whether the caller may see the names of other clusters and buckets)."""
 
     def __init__(self, service: Service) -> None:
         self._service, self._replicas, self._scrub = service, service.replicas, service.scrub
@@ -115,7 +115,7 @@ def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
 
 
 def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
-    """Yield metrics with a series for each member. A value that this node does not know has no series."""
+    """Yield one series per member, omitting values that this node does not know."""
     clocks = GaugeMetricFamily(
         "raftfs_member_clock_ahead_seconds",
         "Seconds by which the member's clock is ahead of the cluster time",
@@ -158,7 +158,7 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
 
 
 def _follow_metrics(service: Service, *, shows_sites: bool) -> Iterator[Metric]:
-    """Yield the last reports of replicators, with a series for each pair of sites."""
+    """Yield the latest lag reports of replicators, with one series per source and target."""
     text = "1 if this cluster is a read-only standby of another cluster"
     yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.is_read_only())
     reports, now_ms = service.reader.lags() if shows_sites else [], service.access.lease_time_ms()
@@ -189,7 +189,7 @@ def _follow_metrics(service: Service, *, shows_sites: bool) -> Iterator[Metric]:
 
 
 def _fsync_times() -> Metric:
-    """Return the durations of fsync, which are counted for the whole process."""
+    """Return the histogram of fsync latency, which covers the whole process."""
     counts, sum_s = fsync.times.read()
     bounds = [*map(floatToGoString, fsync.TIMES_S), "+Inf"]
     buckets = list(zip(bounds, map(float, itertools.accumulate(counts)), strict=True))

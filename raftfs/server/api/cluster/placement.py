@@ -1,4 +1,4 @@
-"""The routes for the placement of large contents: which members hold them, and how much the cluster can hold."""
+"""``/v1/cluster/placement``: reports and changes which members hold the chunks of large files."""
 
 from __future__ import annotations
 

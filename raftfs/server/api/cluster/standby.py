@@ -1,4 +1,4 @@
-"""``/v1/follow``: the marker of a store that follows another one, and the reports of replicators."""
+"""``/v1/follow``: the standby marker and the lag reports of asynchronous replication."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftfs.server.state.standby_markers import Copied, Dated, FailedPath, Lag, 
 
 
 class FollowRoutes(Routes):
-    """The routes about a second site. The marker itself is changed by transactions."""
+    """Routes for the replication status. The standby marker itself is changed through transactions."""
 
     @operation(
         "GET /v1/follow",
@@ -70,7 +70,7 @@ class FollowRoutes(Routes):
 
 
 def _visible(stored: StoredMarker | None) -> StoredMarker | None:
-    """Return the marker with only the paths that overlap those the caller may read; None if there are none."""
+    """Reduce the standby marker to the paths that overlap the caller's readable paths; return None if none do."""
     if stored is None:
         return None
     tops = readable()
@@ -80,7 +80,7 @@ def _visible(stored: StoredMarker | None) -> StoredMarker | None:
 
 
 def marker_change(asked: shapes.MarkerChange) -> MarkerChange:
-    """Return the marker of a transaction as its command has it. Raises InvalidPath."""
+    """Convert a transaction's standby marker change from its JSON model to its command form. Raises InvalidPath."""
     marker = Marker(**asked.marker.model_dump() | {"paths": [normalize(path) for path in asked.marker.paths]})
     copied = None if asked.copied is None else Copied(**asked.copied.model_dump())
     dates, failures = [Dated(*one) for one in asked.dates], None

@@ -1,4 +1,4 @@
-"""The routes for the cluster's state, health checks, metrics and the dashboard."""
+"""Routes for cluster status, scrubbing, health checks, metrics and the dashboard."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _HEALTH: Final = {
 
 
 class ClusterRoutes(Routes):
-    """Views of the cluster as this node sees it. They work without a quorum, too."""
+    """Routes that report this node's view of the cluster. They work without a quorum."""
 
     def __init__(self, service: Service, metrics: HttpMetrics, liveness: Liveness) -> None:
         super().__init__(service)

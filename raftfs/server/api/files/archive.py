@@ -1,7 +1,6 @@
-"""``/v1/archive``: files and directories as one ZIP file, which is made while it is sent.
+"""``/v1/archive``: streams files and directories as one ZIP file, generated on the fly from a single revision.
 
-Nothing is compressed, as most large files are compressed already, and it would take much of a node's time. The ZIP file
-shows the tree at one revision, whatever is written meanwhile.
+Nothing is compressed: most large files already are, and compression would cost a node too much CPU time.
 """
 
 from __future__ import annotations
@@ -28,8 +27,8 @@ from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Page, Reader, Stat
 
 _TYPE: Final = "application/zip"
-_SEPARATOR: Final = "//"  # not part of any path
-_SEND_BYTES_MIN: Final = 8 * 1024  # smaller pieces are joined; other requests run after each send
+_SEPARATOR: Final = "//"  # cannot occur in a path
+_SEND_BYTES_MIN: Final = 8 * 1024  # smaller pieces are coalesced; other requests run after each send
 
 
 class ArchiveRoute(Routes):
@@ -53,8 +52,8 @@ class ArchiveRoute(Routes):
 
 
 async def archive_response(files: Files, path: str, names: str | None, read: ReadOptions, *, is_head: bool) -> Response:
-    """Return a ZIP file of what is at the normal path; ``names``: only of these paths below it. Raises NotFound,
-    InvalidPath, TooLarge, and the errors of reads; its body raises Overloaded before the first piece."""
+    """Return a ZIP download of the normalized ``path``, or only of ``names`` below it. Raises NotFound, InvalidPath,
+    TooLarge and read errors. The response body may raise Overloaded before its first piece."""
     chosen = [path] if names is None else [_below(path, name) for name in names.split(_SEPARATOR)]
     number, info = await files.query(path, read, partial(_count, chosen, read.revision))
     if number > ARCHIVE_ENTRIES_MAX:
@@ -77,14 +76,13 @@ async def archive_response(files: Files, path: str, names: str | None, read: Rea
 
 
 def _below(path: str, name: str) -> str:
-    """Return the path of ``name`` below ``path``. Raises InvalidPath."""
     if not name:
         raise errors.InvalidPath("cannot create the ZIP download: one of the names is empty")
     return paths.normalize(f"{'' if path == paths.ROOT else path}/{name}")
 
 
 def _count(chosen: Sequence[str], revision: int | None, reader: Reader) -> int:
-    """Return the number of files at and below these paths. Raises NotFound if one of the paths does not exist."""
+    """Return the number of files at or below the selected paths. Raises NotFound if a path does not exist."""
     number = 0
     for path in chosen:
         stat = reader.stat(path, revision)
@@ -96,7 +94,6 @@ def _count(chosen: Sequence[str], revision: int | None, reader: Reader) -> int:
 
 
 def _outermost(chosen: Sequence[str]) -> list[str]:
-    """Return each of the paths once, without those that are below another one."""
     found: list[str] = []
     for path in sorted(chosen, key=paths.components):
         if not (found and paths.is_inside(path, found[-1])):
@@ -107,7 +104,7 @@ def _outermost(chosen: Sequence[str]) -> list[str]:
 async def _download(
     files: Files, pieces: AsyncGenerator[bytes, None], revision: int, caller: Caller | None
 ) -> AsyncGenerator[bytes, None]:
-    """Yield the pieces of a ZIP file while holding a slot and the revision. Raises Overloaded."""
+    """Yield the pieces of a ZIP file while holding a download slot and pinning the revision. Raises Overloaded."""
     clock, ready = asyncio.get_running_loop().time, b""
     with files.archive_slots.take(caller) as slot, files.holds.download(revision, "archive"):
         async with aclosing(pieces):
@@ -117,14 +114,13 @@ async def _download(
                     slot.waiting_since_s = clock()
                     yield ready
                     slot.waiting_since_s, ready = None, b""
-                    await asyncio.sleep(0)  # neither small files nor a fast client ever make this task wait
+                    await asyncio.sleep(0)  # small files and a fast client would otherwise starve other tasks
     if ready:
         yield ready
 
 
 async def _zip(files: Files, chosen: Sequence[str], base: str, read: ReadOptions) -> AsyncGenerator[bytes, None]:
-    """Yield the ZIP file in pieces of at most about WRITE_SLICE_BYTES. The caller has checked the permissions for
-    ``chosen``."""
+    """Yield the ZIP file in pieces of up to about WRITE_SLICE_BYTES. The caller must have checked permissions."""
     writer, number = ZipWriter(), 0
     async for stat in _entries(files, chosen, read):
         number += 1
@@ -149,7 +145,6 @@ async def _zip(files: Files, chosen: Sequence[str], base: str, read: ReadOptions
 
 
 async def _entries(files: Files, chosen: Sequence[str], read: ReadOptions) -> AsyncIterator[Stat]:
-    """Yield the chosen files and directories, and everything below them."""
     for path in chosen:
         stat, _ = await files.stat(path, read)
         if path != paths.ROOT:

@@ -1,5 +1,4 @@
-"""``/v1/history``, ``/v1/forget``, ``/v1/snapshots`` and ``/v1/cluster/settings``: old versions, and how long they are
-kept."""
+"""Routes for file history, permanent deletion (``/v1/forget``), snapshots and retention settings."""
 
 from __future__ import annotations
 
@@ -181,20 +180,18 @@ class HistoryRoutes(Routes):
 
 
 def _unreserved(name: str) -> str:
-    """Return the name of a client's snapshot. Raises InvalidRequest if only the leader may use it."""
+    """Return ``name``. Raises InvalidRequest if it is reserved for the snapshots that pin downloads."""
     if name.startswith(HELD):
         raise InvalidRequest(f"a snapshot name must not contain a slash: {name!r}", outcome="not_applied")
     return name
 
 
 def _version(one: PastVersion) -> dict[str, Any]:
-    """Return the JSON fields of ``raftfs.models.Version``."""
     span = {"since": one.since, "until": one.until, "ended_ms": one.ended_ms, "removed": one.removed, "at": one.at}
     return {**entry(one.stat), **span}
 
 
 def _snapshot(one: Snapshot) -> dict[str, Any]:
-    """Return the JSON fields of ``raftfs.models.SnapshotEntry``."""
     return {
         "name": one.name, "revision": one.revision, "created_ms": one.created_ms, "expires_ms": one.expires_at_ms
     }  # fmt: skip

@@ -1,4 +1,4 @@
-"""``/v1/leases``: locks with a time limit, which one client at a time holds."""
+"""``/v1/leases``: exclusive locks with a time to live."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ from raftfs.server.state import Lease, LeaseAcquire, LeaseRelease, LeaseRenew
 
 
 class LeaseRoutes(Routes):
-    """Leases have names like paths, but there need be no file. Each client that may write to the path may take the
-    lease."""
+    """Routes for leases. A lease is named by a path, which need not exist; acquiring it requires write permission."""
 
     @operation(
         "GET /v1/leases",
@@ -65,7 +64,6 @@ class LeaseRoutes(Routes):
 
 
 def _entry(lease: Lease | None) -> dict[str, Any]:
-    """Return the JSON fields of ``raftfs.models.LeaseEntry``."""
     assert lease is not None, "the state machine answers what takes a lease with it"
     return {
         "name": lease.name, "token": lease.token, "holder": lease.holder,

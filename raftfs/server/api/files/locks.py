@@ -1,4 +1,4 @@
-"""``/v1/locks`` and ``/v1/delegations``: locks on ranges of a file, and the right to decide them."""
+"""``/v1/locks`` and ``/v1/delegations``: byte-range locks, and delegations that let a client grant them locally."""
 
 from __future__ import annotations
 
@@ -19,8 +19,7 @@ from raftfs.server.state.locking.leases import ANOTHER_CLIENT
 
 
 class LockRoutes(Routes):
-    """Locks as mounts need them for POSIX locks. They are advisory: they only bind clients that ask for locks. A lock
-    belongs to a lease and ends with it."""
+    """Routes for the advisory locks behind a mount's POSIX locks. Each lock is released with its lease."""
 
     @operation(
         "GET /v1/locks", "List the locks on a file.",
@@ -109,7 +108,7 @@ class LockRoutes(Routes):
 
 
 def _entry(lock: Lock) -> dict[str, Any]:
-    """Return the JSON fields of ``raftfs.models.LockEntry``."""
+    """Return a ``LockEntry`` as JSON, hiding the holder if the caller may not read its lease."""
     shown = {"type": "write" if lock.is_write else "read", "start": lock.start, "stop": lock.stop}
     if not may("reader", lock.lease):
         return shown | {"lease": "", "token": 0, "owner": 0, "holder": ANOTHER_CLIENT}

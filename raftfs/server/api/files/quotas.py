@@ -1,4 +1,4 @@
-"""``/v1/quotas``: how many files and bytes are below a directory, and how many may be."""
+"""``/v1/quotas``: the usage and limits of directories, in files and bytes."""
 
 from __future__ import annotations
 
@@ -21,8 +21,7 @@ _SHOWN = Answer("The directory's quota and current usage.", models.Quota)
 
 
 class QuotaRoutes(Routes):
-    """The routes for quotas. To set one, a client must be an administrator of the directory above: administrators of
-    the directory itself are bound by it."""
+    """Routes for quotas. Setting one requires admin on the parent, so a directory's own admins cannot lift it."""
 
     @operation(
         "GET /v1/quotas", "List the quotas of the directories that you are permitted to read.",
@@ -57,7 +56,6 @@ class QuotaRoutes(Routes):
 
 
 def _quota_response(path: str, reader: Reader) -> Response:
-    """Return the quota of a directory as a response. Raises NotFound, NotADirectory."""
     quota = reader.quota(path)
     if quota is None:
         raise NotFound(f"{path} does not exist") if reader.stat(path) is None else NotADirectory(f"{path} is a file")
@@ -65,5 +63,4 @@ def _quota_response(path: str, reader: Reader) -> Response:
 
 
 def _quota_fields(quota: Quota) -> dict[str, Any]:
-    """Return the JSON fields of ``raftfs.models.Quota``."""
     return {name: getattr(quota, name) for name in models.Quota.model_fields}

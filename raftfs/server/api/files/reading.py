@@ -1,4 +1,4 @@
-"""GET and HEAD of files and directories."""
+"""Read routes: file content and attributes, directory listings, incomplete uploads and exports."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ class ReadRoutes(Routes):
         stat, info = await self.service.files.stat(request.path, read_options(request))
         headers = _headers(stat, info)
         if stat.is_directory:
-            return Response(headers=headers)  # a client that does not know what is there needs one request only
+            return Response(headers=headers)  # lets a client stat a path of unknown type in one request
         if not check_read(request.headers, stat):
             return _not_modified(headers)
         headers["Content-Length"] = str(stat.size)
@@ -147,7 +147,7 @@ class ReadRoutes(Routes):
             None if tops else path, read, _listing(path, query, read.revision, tops),
             cursor=None if reads_by_share() else query.get("cursor"),
         )  # fmt: skip
-        if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # in a thread, so that other requests can go on
+        if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # encode large pages in a thread to keep the loop responsive
             return await asyncio.to_thread(_show_page, page, info)
         return _show_page(page, info)
 
@@ -211,8 +211,7 @@ class ReadRoutes(Routes):
 
 
 def file_response(opened: OpenFile, request: Request) -> Response:
-    """Return the bytes of a file, or the part of them for which the request's conditions and range ask. Raises
-    PreconditionFailed."""
+    """Return a file's content, honouring the request's conditions and Range header. Raises PreconditionFailed."""
     stat = opened.stat
     headers = _headers(stat, opened.info)
     if not check_read(request.headers, stat):
@@ -231,8 +230,7 @@ def file_response(opened: OpenFile, request: Request) -> Response:
 
 
 def _listing(path: str, query: Query, revision: int | None, tops: Sequence[str]) -> Callable[[Reader], Page]:
-    """Return a function that reads the page for which a request asks. ``tops``: as in ``Reader.list``. Raises
-    InvalidRequest."""
+    """Return a function that reads the requested page. ``tops``: as in ``Reader.list``. Raises InvalidRequest."""
     limit, recursive = query.get("limit"), query.get("recursive")
     cursor, glob = query.get("cursor"), query.get("glob")
     prefix, after = query.get("prefix"), query.get("after")
@@ -264,21 +262,20 @@ def _listing(path: str, query: Query, revision: int | None, tops: Sequence[str])
 
 
 def _current_page(query: ListQuery, cursor: str, limit: int, reader: Reader) -> Page:
-    """Return the page after a cursor's position, at the current revision. A client can put any revision into a cursor,
-    and a share must not show files that have been removed."""
+    """Return the page after the cursor, ignoring the cursor's revision. A client can forge that revision, and a share
+    must not expose deleted files."""
     current = encode_cursor(query, reader.revision(), decode_cursor(query, cursor)[1])
     return reader.list(query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob)
 
 
 def _upload(one: UploadState) -> dict[str, Any]:
-    """Return the JSON fields of ``raftfs.models.UploadEntry``."""
     size, metadata = (None, {}) if one.plan is None else (one.plan.size, one.plan.metadata)
     return {"name": one.name or "", "path": one.path, "offset": one.offset, "size": size, "metadata": metadata,
             "expires_ms": one.expires_at_ms}  # fmt: skip
 
 
 def tree_response(value: object, info: ReadInfo) -> Response:
-    """Return a JSON response whose headers say which revision of the tree it shows, and how current that is."""
+    """Return a JSON response with the revision and staleness headers of a read."""
     response = json_response(value)
     add_info(response.headers, info)
     return response
@@ -297,8 +294,6 @@ def _show_export(page: state.ExportPage, info: ReadInfo) -> Response:
 
 
 def _exported(one: state.Exported) -> dict[str, Any]:
-    """Return the JSON fields of an exported entry: with chunks, whose digests are hexadecimal, and ``data`` in
-    base64."""
     shown = entry(one.stat)
     if not one.stat.is_directory:
         shown |= {"offset": one.offset, "more": one.more, "data": one.data}  # bytes are encoded as base64
@@ -314,14 +309,13 @@ def _headers(stat: Stat, info: ReadInfo) -> dict[str, str]:
     headers["Content-Type"] = stat.content_type or "application/octet-stream"
     headers["Accept-Ranges"] = "bytes"
     headers["Cache-Control"] = "no-cache"
-    # Stored files must not run as part of this origin, which they share with the API and the dashboard.
+    # Stored files share an origin with the API and the dashboard, so they must not run scripts in it.
     headers["X-Content-Type-Options"] = "nosniff"
     headers["Content-Security-Policy"] = "sandbox"
     return headers
 
 
 def add_info(headers: MutableMapping[str, str], info: ReadInfo) -> None:
-    """Add headers that say how current the response is."""
     headers[header_names.REVISION] = str(info.revision)
     if info.stale:
         headers[header_names.STALE] = "true"
@@ -337,7 +331,7 @@ def _not_modified(headers: dict[str, str]) -> Response:
 def _content(
     opened: OpenFile, start: int, stop: int, status: int, headers: dict[str, str], *, as_parts: bool
 ) -> Response:
-    """Return a response with bytes [start, stop) of a file. ``as_parts``: as in ``_pieces``."""
+    """Return a response with bytes [start, stop) of a file."""
     small = b"" if start == stop else opened.small(start, stop)
     if small is not None:
         return Response(small, status=status, headers=headers)
@@ -346,8 +340,8 @@ def _content(
 
 
 async def _pieces(opened: OpenFile, start: int, stop: int, as_parts: bool) -> AsyncGenerator[bytes | LocalPart, None]:
-    """Yield the pieces of [start, stop), and check that they have exactly that many bytes. ``as_parts``: some are sent
-    by threads, without TLS."""
+    """Yield bytes [start, stop), and raise Unavailable if the length is wrong. ``zero_copy``: some pieces may be file
+    parts that a thread sends directly to the socket (not with TLS)."""
     left = stop - start
     async with aclosing(opened.read_parts(start, stop) if as_parts else opened.read(start, stop)) as source:
         async for piece in source:

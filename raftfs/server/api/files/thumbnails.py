@@ -1,7 +1,6 @@
-"""``/v1/thumbnails``: small pictures of stored pictures.
+"""``/v1/thumbnails``: thumbnails of stored images.
 
-Thumbnails have their own route, not a parameter of ``/v1/files``, because their content type, ETag and errors differ
-and they do not support ranges.
+This is not a parameter of ``/v1/files`` because the content type, ETag and errors differ, and ranges are unsupported.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Changes of files and directories that are described in JSON, alone or in a transaction."""
+"""Routes for writes that a JSON body describes: rename, copy, undelete, compose and transactions."""
 
 from __future__ import annotations
 
@@ -103,8 +103,8 @@ class TransactionRoutes(Routes):
 def _parse_transaction(
     asked: shapes.TransactionRequest,
 ) -> tuple[state.Transaction, dict[int, str], dict[int, list[Part]]]:
-    """Return the command; the uploads whose bytes its operations take, by number of the operation; and the parts of
-    which files are composed, by the same number. Raises InvalidRequest and similar errors, which name the operation."""
+    """Return the command, and the upload names and compose parts of its operations, by operation index. Raises
+    InvalidRequest and similar errors, prefixed with the index of the failing item."""
     conditions, operations, uploads, composed = [], [], {}, {}
     where = ""
     try:
@@ -191,4 +191,4 @@ def _part(asked: shapes.FilePart) -> Part:
         return Slice(normalize(asked.path), asked.offset, asked.length, asked.revision)
     if asked.upload is not None:
         return Held(_upload(asked.upload))
-    return asked.data if asked.text is None else asked.text.encode()  # type: ignore[return-value]  # one of them is there
+    return asked.data if asked.text is None else asked.text.encode()  # type: ignore[return-value]  # one is set

@@ -1,7 +1,7 @@
-"""Resumable uploads with tus 1.0 (https://tus.io/protocols/resumable-upload): the core protocol, and the extensions
-creation, checksum, expiration and termination. ``raftfs.server.service.files.uploads`` carries them out.
+"""Resumable uploads with tus 1.0 (https://tus.io/protocols/resumable-upload): the core protocol and the creation,
+checksum, expiration and termination extensions. ``raftfs.server.service.files.uploads`` executes them.
 
-The path of the file is in the query's ``path``, or in Upload-Metadata as ``path`` or else ``filename``. There,
+The destination is the ``path`` query parameter, or else ``path`` or ``filename`` in Upload-Metadata. In that header,
 ``filetype`` is the content type, and all other pairs become the file's metadata.
 """
 
@@ -38,10 +38,10 @@ from raftfs.server.service import Progress, WriteOptions
 from raftfs.server.service.files.body import Body
 from raftfs.server.state.commands import UploadPlan
 
-_ALGORITHMS: Final = {"sha1": 20, "sha256": 32}  # digest lengths in bytes; the protocol demands sha1
+_ALGORITHMS: Final = {"sha1": 20, "sha256": 32}  # by checksum algorithm; tus requires sha1
 _BODY_TYPE: Final = "application/offset+octet-stream"
 _CHECKSUM_MISMATCH: Final = 460
-_TEXTS: Final = ("path", "filename", "filetype")  # keys of Upload-Metadata that have a meaning here
+_TEXTS: Final = ("path", "filename", "filetype")
 _PAIR: Final = re.compile(r"([\x21-\x2b\x2d-\x7e]+)(?: ([A-Za-z0-9+/]*={0,2}))?")
 
 _BYTES: Final = whole(0, limits.FILE_BYTES_MAX)
@@ -80,7 +80,7 @@ _FINISHING: Final = (
     errors.NotFound, errors.AlreadyExists, errors.IsADirectory, errors.NotADirectory, errors.PreconditionFailed,
     errors.QuotaExceeded, errors.Conflict,
 )  # fmt: skip
-"""Errors with which the last byte can be refused, when it should make the file."""
+"""Errors that can occur when the last byte arrives and the file is created."""
 
 
 class UploadRoutes(Routes):
@@ -149,8 +149,8 @@ class UploadRoutes(Routes):
         )  # fmt: skip
 
         begun = await self.service.uploads.create(path, plan, name or make_upload_name(), write)
-        # Clients of tus resolve the URL. A relative one works below any folder in which a proxy shows the store. A
-        # client that writes its own requests appends the URL to the store's address.
+        # tus clients resolve the URL, and a relative one works under any URL prefix of a reverse proxy. Other clients
+        # append the URL to the store's address.
         above = ".." if "Tus-Resumable" in request.headers else ""
         return Response(status=201, headers={"Location": f"{above}/v1/uploads/{begun.name}", **_headers(begun)})
 
@@ -260,7 +260,7 @@ class UploadRoutes(Routes):
 
 
 def _parse_sizes(name: str, offset: int, text: str) -> list[int]:
-    """Return the lengths of the contents that one body has. Raises InvalidRequest."""
+    """Parse the ``sizes`` parameter, which splits one body into several uploads. Raises InvalidRequest."""
     sizes = text.split(",")
     if len(sizes) > limits.UPLOADS_TOGETHER_MAX:
         raise InvalidRequest(
@@ -278,7 +278,7 @@ def _parse_sizes(name: str, offset: int, text: str) -> list[int]:
 
 
 def _headers(seen: Progress) -> dict[str, str]:
-    """Return headers that say how much is durable, and how long it is kept or which file it has become."""
+    """Return the headers with an upload's durable offset, and either its expiry or the file that it created."""
     headers = {"Upload-Offset": str(seen.offset)}
     if seen.file is not None:
         headers |= {
@@ -298,8 +298,7 @@ def _number(request: Request, name: str) -> int:
 
 
 def _parse_pairs(text: str) -> dict[str, str]:
-    """Parse Upload-Metadata: ``key BASE64,key BASE64``. A value may be missing; one that is not text stays in base64.
-    Raises InvalidRequest."""
+    """Parse ``key BASE64,key BASE64``. Values are optional; binary values stay in base64. Raises InvalidRequest."""
     pairs: dict[str, str] = {}
     for item in filter(str.strip, text.split(",")):
         match = _PAIR.fullmatch(item.strip())
@@ -318,8 +317,7 @@ def _parse_pairs(text: str) -> dict[str, str]:
 
 
 def _parse_checksum(request: Request) -> tuple[str, bytes]:
-    """Parse Upload-Checksum; returns the algorithm (a name in ``hashlib``) and the digest, both empty without the
-    header. Raises InvalidRequest."""
+    """Return the ``hashlib`` algorithm and digest in Upload-Checksum; both empty if absent. Raises InvalidRequest."""
     text = request.headers.get("Upload-Checksum")
     if text is None:
         return "", b""

@@ -1,4 +1,4 @@
-"""``/v1/watch``: changes as server-sent events, whose ids are revisions. ``/v1/bookmark``: positions in the history."""
+"""``/v1/watch`` streams changes as server-sent events with revisions as IDs. ``/v1/bookmark`` marks a revision."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Change, Event, Reader
 from raftfs.server.state.queries.events import MovedOut
 
-_RETRY_MS: Final = 500  # after which a browser connects again
+_RETRY_MS: Final = 500  # for browsers
 _HEADERS: Final = {
     "Content-Type": "text/event-stream",
     "Cache-Control": "no-store",
-    "X-Accel-Buffering": "no",  # nginx would otherwise collect events before it passes them on
+    "X-Accel-Buffering": "no",  # stops nginx from buffering events
 }
 _encode: Final = msgspec.json.Encoder().encode
 _TIMELINE: Final = Parameter(
@@ -86,7 +86,7 @@ class WatchRoute(Routes):
         refuses=(Pruned, Diverged, Overloaded),
     )
     async def watch(self, request: Request) -> Response:
-        # When a browser connects again, it repeats the old query, and says in a header which event it got last.
+        # A reconnecting browser repeats the original query, and sends the ID of its last event in a header.
         is_told = bool(request.headers.get(header_names.LAST_EVENT_ID))
         since = request.number(header_names.LAST_EVENT_ID, REVISIONS_MAX) if is_told else request.query.get("since")
         prefix, progress = request.query.get("prefix") or paths.ROOT, request.query.get("progress")
@@ -106,7 +106,7 @@ def _timeline_of(request: Request) -> str | None:
 
 
 async def _stream(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
-    """Yield the stream of events. Closing it closes ``stack``, which ends the watch."""
+    """Yield the server-sent events. Closing the generator closes ``stack``, which ends the watch."""
     async with stack, aclosing(watch.events()) as found:
         timeline = reader.timeline(watch.revision)
         begin = _encode({"revision": watch.revision})
@@ -117,18 +117,18 @@ async def _stream(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncG
                 _event(event, timeline if timeline == before else reader.timeline(event.revision)) for event in events
             ]
             if not events or events[-1].revision != watch.revision:
-                # A browser does not report an id without data as an event, but remembers it.
+                # A browser remembers an ID without data, but does not dispatch an event for it.
                 blocks.append(b":\n%s\n" % _position(watch.revision, timeline))
             yield b"".join(blocks)
 
 
 def _position(revision: int, timeline: str | None) -> bytes:
-    """Return the fields of a block that say how far the watch has come. Browsers ignore ``timeline``."""
+    """Return the SSE fields that report the progress of the watch. Browsers ignore ``timeline``."""
     return b"id: %d\n" % revision + (b"" if timeline is None else b"timeline: %s\n" % timeline.encode())
 
 
 def _event(event: Event, timeline: str | None) -> bytes:
-    """Return the block of an event. Its data has the fields of ``raftfs.models.WatchEvent``."""
+    """Encode one server-sent event whose data is a ``raftfs.models.WatchEvent``."""
     changes = [_change(change) for change in event.changes]
     data = _encode({"revision": event.revision, "time_ms": event.time_ms, "changes": changes, "timeline": timeline})
     return b"id: %d\ndata: %s\n\n" % (event.revision, data)

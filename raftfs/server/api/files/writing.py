@@ -1,7 +1,6 @@
 """PUT, PATCH and DELETE of files and directories.
 
-A handler whose request brings data for a file first checks everything that can be checked without them, and returns the
-write, which is carried out at the leader.
+A handler that receives file data validates what it can without the body, then returns a ``PreparedWrite``.
 """
 
 from __future__ import annotations
@@ -190,7 +189,7 @@ class WriteRoutes(Routes):
         check_json(request)
 
         async def run() -> Response:
-            # takes some tenths of a second the first time
+            # The first import takes several tenths of a second.
             loaded = await asyncio.to_thread(import_module, "raftfs.models")
             patch: models.MetadataPatch = await read_json(request, loaded.MetadataPatch)
             command = metadata_command(request.path, patch, if_match)
@@ -223,8 +222,7 @@ class WriteRoutes(Routes):
 
 
 def file_command(headers: Headers, parents: bool) -> CommitFile:
-    """Return the command for the PUT of a file with these headers, without its path and bytes. Raises InvalidRequest,
-    PreconditionFailed, TooLarge."""
+    """Build a PUT's command, without path and data. Raises InvalidRequest, PreconditionFailed, TooLarge."""
     must_exist, if_match = write_if_match(headers)
     if must_exist and if_match is None:
         raise InvalidRequest("If-Match: * is not supported on PUT; use If-Match with the ETag")
@@ -235,7 +233,7 @@ def file_command(headers: Headers, parents: bool) -> CommitFile:
 
 
 def metadata_command(path: str, asked: models.MetadataPatch, if_match: int | None) -> SetMetadata:
-    """Return the command that changes metadata. Raises InvalidPath, InvalidRequest, TooLarge."""
+    """Validate a metadata patch and return its command. Raises InvalidPath, InvalidRequest, TooLarge."""
     check_metadata(asked.metadata)
     if asked.content_type is not None:
         check_content_type(asked.content_type)
@@ -243,8 +241,7 @@ def metadata_command(path: str, asked: models.MetadataPatch, if_match: int | Non
 
 
 def entry_response(result: Result, *, status: int | None = None) -> Response:
-    """Return the response to a write that made or changed the entry at a path. ``status``: by default 201 for a new
-    entry, 200 for a changed one."""
+    """Return the response to a write of one entry. ``status`` defaults to 201 if it was created, otherwise 200."""
     assert result.stat is not None, "the state machine answers these commands with a stat"
     headers = {"ETag": header_names.etag(result.stat.revision), **revision_headers(result)}
     status = status or (201 if result.code is Code.CREATED else 200)
@@ -252,14 +249,12 @@ def entry_response(result: Result, *, status: int | None = None) -> Response:
 
 
 def revision_headers(result: Result) -> dict[str, str]:
-    """Return the headers that every write of the tree answers."""
     return {header_names.REVISION: str(result.revision)} | ({header_names.REPLAYED: "true"} if result.replayed else {})
 
 
 @contextmanager
 def _if_match_errors(must_exist: bool) -> Iterator[None]:
-    """Wrap a write with ``If-Match``: if an entry must exist and there is none, raise PreconditionFailed instead of
-    NotFound."""
+    """Turn NotFound into PreconditionFailed if If-Match requires the entry to exist."""
     try:
         yield
     except errors.NotFound as error:
@@ -270,30 +265,28 @@ def _if_match_errors(must_exist: bool) -> Iterator[None]:
 
 
 def _if_match_alone(request: Request) -> tuple[bool, int | None]:
-    """Parse If-Match as ``write_if_match``, for a write that needs an existing entry, and so cannot have
-    If-None-Match."""
+    """Like ``parse_write_if_match``, but reject If-None-Match, because the write needs an existing entry."""
     if "If-None-Match" in request.headers:
         raise InvalidRequest(f"If-None-Match is not supported on {request.method}")
     return write_if_match(request.headers)
 
 
 def _check_content(request: Request) -> None:
-    """Raise InvalidRequest for a body that would not be stored as the client means it."""
+    """Raise InvalidRequest for headers that imply an encoded or partial body, which would be stored incorrectly."""
     if request.headers.get("Content-Encoding", "identity").lower() != "identity":
         raise InvalidRequest("Content-Encoding is not supported: data is stored and returned unchanged")
     if "Content-Range" in request.headers:
         raise InvalidRequest(
             "Content-Range is not supported: use PUT to replace the whole file, or PATCH to append to it"
         )
-    if request.headers.get("Upload-Complete", "").endswith("0"):  # "?0" is false in a header
+    if request.headers.get("Upload-Complete", "").endswith("0"):  # "?0" is false in a structured header
         raise InvalidRequest(
             "partial uploads with Upload-Complete are not supported: send the whole body, or use /v1/uploads"
         )
 
 
 def _parse_part(request: Request, upload: str | None, offset: int) -> tuple[bool, int | None]:
-    """Return whether more of the file follows after the body, and the file's size if it is known. Raises
-    InvalidRequest."""
+    """Return whether more data follows this body, and the file's total size if known. Raises InvalidRequest."""
     if (text := request.query.get("size")) is None:
         return False, None
     if upload is None:

@@ -1,8 +1,8 @@
-"""Encodes a ZIP file piece by piece, in a form that streaming readers accept.
+"""Encodes a ZIP file incrementally, in a form that streaming readers accept.
 
-A reader that unpacks while the file arrives must find the end of each entry without the central directory. So an entry
-is either stored, with its size and CRC in front, or, if the CRC is known only afterwards, written as a deflate stream,
-which marks its own end. That stream consists of uncompressed blocks, so it costs almost no CPU time.
+A streaming reader must find the end of each entry without the central directory. An entry is therefore either stored,
+with its size and CRC up front, or, if the CRC is not yet known, written as a self-terminating deflate stream. That
+stream consists of uncompressed blocks, so it costs almost no CPU time.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from typing import Final, NamedTuple
 _STORED, _DEFLATED = 0, 8
 _UTF8, _HAS_DESCRIPTOR = 0x800, 0x8  # flags
 _VERSION, _VERSION_ZIP64, _UNIX = 20, 45, 3 << 8
-_IN_ZIP64: Final = 0xFFFF_FFFF  # in a field of 32 bits: the value is in a ZIP64 field
+_IN_ZIP64: Final = 0xFFFF_FFFF  # in a 32-bit field: the real value is in a ZIP64 field
 _ENTRIES_IN_ZIP64: Final = 0xFFFF
 _BLOCK_BYTES: Final = 0xFFFF  # the longest uncompressed deflate block
 _BLOCK_HEADER: Final = struct.Struct("<BHH")
 _DIRECTORY_PIECE_BYTES: Final = 64 * 1024
-_OLDEST_S, _NEWEST_S = 315_532_800, 4_354_819_198  # the format has dates from 1980 to 2107
+_OLDEST_S, _NEWEST_S = 315_532_800, 4_354_819_198  # 1980 to 2107
 _FILE_MODE, _DIRECTORY_MODE = 0o100644 << 16, 0o040755 << 16 | 0x10  # Unix mode, and the directory flag of Windows
 
 
 class Entry(NamedTuple):
-    """A file or directory. The name of a directory ends with a slash."""
+    """A file or directory in a ZIP file. A directory's name ends with a slash."""
 
     name: str
     size: int
@@ -34,32 +34,32 @@ class Entry(NamedTuple):
 
 
 class ZipWriter:
-    """Each method returns the next bytes of the ZIP file. For each entry, call either ``whole``, or ``begin``, ``data``
-    as often as needed, and ``end``. Call ``finish`` last."""
+    """Each method returns the next bytes of the ZIP file. For each entry, call either ``add_entry``, or
+    ``start_entry``, ``add_data`` repeatedly, and ``end_entry``. Call ``finish`` last."""
 
     def __init__(self) -> None:
         self._offset = self._entries = 0
-        # The central directory is kept compressed, as long paths share most of their bytes.
+        # The central directory is held compressed, because long paths share most of their bytes.
         self._directory: list[bytes] = []
-        self._records = bytearray()  # its last piece
-        self._entry = Entry("", 0, 0)  # the one between ``begin`` and ``end``
+        self._records = bytearray()  # the newest directory records, not yet compressed
+        self._entry = Entry("", 0, 0)  # the entry that is being streamed
         self._entry_offset = self._written = self._crc = 0
 
     def whole(self, entry: Entry, data: bytes) -> bytes:
-        """Return an entry with all its bytes, of which there are less than 4 GiB."""
+        """Return a complete entry. ``data`` must be smaller than 4 GiB."""
         crc = zlib.crc32(data)
         self._record(entry, _STORED, crc, entry.size, self._offset)
         return self._count(_local_header(entry, _STORED, crc, entry.size, b"") + data)
 
     def begin(self, entry: Entry) -> bytes:
-        """Return the header of an entry that is not empty."""
+        """Return the local header of a non-empty entry."""
         self._entry, self._entry_offset, self._written, self._crc = entry, self._offset, 0, 0
         if _deflated_size(entry.size) < _IN_ZIP64:
             return self._count(_local_header(entry, _DEFLATED, 0, 0, b""))
         return self._count(_local_header(entry, _DEFLATED, 0, _IN_ZIP64, _zip64_field([0, 0])))
 
     def data(self, data: bytes | memoryview) -> bytes:
-        """Return the next bytes of the entry, as deflate blocks."""
+        """Return the next data of the current entry as deflate blocks."""
         self._crc = zlib.crc32(data, self._crc)
         rest, parts = memoryview(data), list[bytes | memoryview]()
         while rest:
@@ -74,7 +74,7 @@ class ZipWriter:
         return self._count(b"".join(parts))
 
     def end(self) -> bytes:
-        """Return the data descriptor of the entry."""
+        """Return the data descriptor of the current entry."""
         entry, deflated = self._entry, _deflated_size(self._entry.size)
         assert self._written == entry.size, "the reader of a file delivers all bytes or raises"
         self._record(entry, _DEFLATED, self._crc, deflated, self._entry_offset)
@@ -82,7 +82,7 @@ class ZipWriter:
         return self._count(struct.pack(layout, b"PK\7\x08", self._crc, deflated, entry.size))
 
     def finish(self) -> Iterator[bytes]:
-        """Yield the central directory in small pieces, and the end of the file."""
+        """Yield the central directory in small pieces, then the end records."""
         start = self._offset
         for piece in self._directory:
             yield self._count(zlib.decompress(piece))
@@ -100,7 +100,6 @@ class ZipWriter:
         return data
 
     def _record(self, entry: Entry, method: int, crc: int, stored_size: int, offset: int) -> None:
-        """Add an entry to the central directory."""
         size, large = entry.size, []
         if stored_size >= _IN_ZIP64:
             large, size, stored_size = [size, stored_size], _IN_ZIP64, _IN_ZIP64
@@ -141,7 +140,7 @@ def _dos_time(entry: Entry) -> int:
 
 
 def _time_field(entry: Entry) -> bytes:
-    """Return the extended timestamp, which is in UTC; the other times of a ZIP file have no time zone."""
+    """Return the extended timestamp field, which is in UTC; the other times in a ZIP file have no time zone."""
     return struct.pack("<HHBi", 0x5455, 5, 1, entry.modified_s) if 0 <= entry.modified_s < 2**31 else b""
 
 

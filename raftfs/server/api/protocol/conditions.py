@@ -1,7 +1,7 @@
 """Conditional requests (RFC 9110, section 13). The only validator is the strong ETag ``"r<revision>"``.
 
-Conditions of reads are evaluated here. Those of writes become arguments of the command, as only the state machine can
-check them at the moment of the change. A condition that it cannot check is refused, never ignored.
+Read conditions are evaluated here. Write conditions become arguments of the command, because only the state machine can
+check them atomically with the write. A condition that it cannot check is rejected, never ignored.
 """
 
 from __future__ import annotations
@@ -23,8 +23,7 @@ Headers = Mapping[str, str]
 
 
 def parse_tags(name: str, text: str) -> list[tuple[bool, str]] | None:
-    """Parse a list of entity tags; returns (is weak, tag with quotes) for each, or None for ``*``. Elements may be
-    empty. Raises InvalidRequest."""
+    """Return (is weak, quoted tag) for each ETag, or None for ``*``. Skips empty items. Raises InvalidRequest."""
     if text.strip() == "*":
         return None
     tags, position = [], 0
@@ -39,19 +38,18 @@ def parse_tags(name: str, text: str) -> list[tuple[bool, str]] | None:
 
 
 def matches(name: str, text: str, tag: str, *, weakly: bool) -> bool:
-    """Return True if ``tag`` is in the list. ``weakly``: weak tags match, too, as in If-None-Match."""
+    """Return True if the header value ``text`` matches ``tag``. ``weakly``: use weak comparison (If-None-Match)."""
     tags = parse_tags(name, text)
     return tags is None or any(other == tag and (weakly or not weak) for weak, other in tags)
 
 
 def last_modified(modified_ms: int) -> datetime:
-    """Return the date for the header Last-Modified, which has whole seconds."""
+    """Return the Last-Modified date, truncated to whole seconds."""
     return datetime.fromtimestamp(modified_ms // 1000, UTC)
 
 
 def check_read(headers: Headers, stat: Stat) -> bool:
-    """Return True if the content has to be sent, False for the status 304. Raises PreconditionFailed,
-    InvalidRequest."""
+    """Evaluate a read's conditions; False means 304 Not Modified. Raises PreconditionFailed, InvalidRequest."""
     tag = etag(stat.revision)
     if (text := headers.get("If-Match")) is not None:
         if not matches("If-Match", text, tag, weakly=False):
@@ -65,17 +63,15 @@ def check_read(headers: Headers, stat: Stat) -> bool:
 
 
 def range_applies(headers: Headers, stat: Stat) -> bool:
-    """Return True if If-Range allows a partial response. A date never does, as it cannot tell two changes within one
-    second apart."""
+    """Return True if If-Range permits a partial response. A date never does: it misses changes within one second."""
     text = headers.get("If-Range")
     return text is None or text.strip() == etag(stat.revision)
 
 
 def write_if_match(headers: Headers) -> tuple[bool, int | None]:
-    """Parse the If-Match of a write; returns (the entry must exist, the revision that it must have). Raises
-    PreconditionFailed if no version can match.
+    """Return (whether the entry must exist, its required revision). Raises PreconditionFailed if nothing can match.
 
-    Several ETags are refused: if the client repeated the request, the answer could not tell which of them had matched.
+    Multiple ETags are rejected: after a retry, the response could not say which one had matched.
     """
     refuse_dates(headers)
     text = headers.get("If-Match")
@@ -93,8 +89,7 @@ def write_if_match(headers: Headers) -> tuple[bool, int | None]:
 
 
 def write_if_absent(headers: Headers) -> bool:
-    """Return True if If-None-Match of a write is ``*``: there must be no entry at the path. Raises InvalidRequest for
-    anything else."""
+    """Return True if a write has ``If-None-Match: *``. Raises InvalidRequest for any other value of that header."""
     text = headers.get("If-None-Match")
     if text is None:
         return False
@@ -104,7 +99,7 @@ def write_if_absent(headers: Headers) -> bool:
 
 
 def refuse_conditions(headers: Headers) -> None:
-    """Raise InvalidRequest if a write that supports no conditions has some."""
+    """Raise InvalidRequest if there is a conditional header. For writes that support none."""
     for name in ("If-Match", "If-None-Match"):
         if name in headers:
             raise InvalidRequest(
@@ -115,9 +110,8 @@ def refuse_conditions(headers: Headers) -> None:
 
 
 def refuse_dates(headers: Headers) -> None:
-    """Raise InvalidRequest if a write relies on If-Unmodified-Since, as a date cannot be checked at the moment of the
-    change. Beside If-Match, that header has no meaning, and If-Modified-Since has none for any write (RFC 9110,
-    13.1)."""
+    """Raise InvalidRequest if a write relies on If-Unmodified-Since, which cannot be checked atomically. That header is
+    ignored if If-Match is present, and If-Modified-Since never applies to writes (RFC 9110, 13.1)."""
     if "If-Unmodified-Since" in headers and "If-Match" not in headers:
         raise InvalidRequest("If-Unmodified-Since is not supported on writes; use If-Match with the ETag")
 
@@ -128,5 +122,5 @@ def _date(text: str | None) -> datetime | None:
     try:
         date = parsedate_to_datetime(text)
     except (ValueError, TypeError, IndexError, OverflowError):
-        return None  # RFC 9110 demands that an invalid date is ignored
+        return None  # RFC 9110 requires that an invalid date be ignored
     return date if date.tzinfo is not None else date.replace(tzinfo=UTC)

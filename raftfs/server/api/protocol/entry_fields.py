@@ -1,4 +1,4 @@
-"""Conversion between the properties of a file and headers or JSON."""
+"""Converts the attributes of files and directories to and from HTTP headers and JSON."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _PREFIX: Final = header_names.META_PREFIX.lower()
 
 
 def entry(stat: Stat) -> dict[str, Any]:
-    """Return the JSON fields of a file or directory (``raftfs.models.Entry``)."""
+    """Return a ``raftfs.models.Entry`` as JSON."""
     return {
         "path": stat.path,
         "name": "" if stat.path == paths.ROOT else stat.path.rpartition("/")[2],
@@ -43,7 +43,6 @@ def entry(stat: Stat) -> dict[str, Any]:
 
 
 def stat_headers(stat: Stat) -> dict[str, str]:
-    """Return the headers that describe a file or directory."""
     headers = {
         "ETag": header_names.etag(stat.revision),
         "Last-Modified": http_date(stat.modified_ms // 1000),
@@ -57,15 +56,13 @@ def stat_headers(stat: Stat) -> dict[str, str]:
 
 
 def disposition(name: str, *, saved: bool = True) -> str:
-    """Return the value of Content-Disposition for a file with this name. ``saved``: a browser saves it instead of
-    showing it. Programs that do not know ``filename*``, such as curl, get a name in ASCII."""
+    """Return a Content-Disposition value, with an ASCII fallback for clients without ``filename*``, such as curl."""
     plain = _NOT_PLAIN.sub("_", name)
     return f"{'attachment' if saved else 'inline'}; filename=\"{plain}\"; filename*=UTF-8''{quote(name, safe='')}"
 
 
 def _quote_key(key: str) -> str:
-    """Encode a metadata key as part of a header name: characters that are not allowed there, and capitals (as header
-    names ignore case), become %XX."""
+    """Percent-encode the characters that header names forbid, and uppercase letters, as header names ignore case."""
     return "".join(c if c in _KEY_SAFE else "".join(f"%{byte:02x}" for byte in c.encode()) for c in key)
 
 
@@ -85,7 +82,7 @@ def parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
 
 
 def check_metadata(metadata: Mapping[str, str | None]) -> None:
-    """Raise TooLarge if the metadata exceed the limits, InvalidRequest if a key is empty or a text is not UTF-8."""
+    """Raise TooLarge if the metadata exceeds the limits, and InvalidRequest for an empty key or invalid UTF-8."""
     if len(metadata) > limits.METADATA_KEYS_MAX:
         raise TooLarge(f"too many metadata keys: {len(metadata)}; the limit is {limits.METADATA_KEYS_MAX}")
     size = 0
@@ -101,8 +98,7 @@ def check_metadata(metadata: Mapping[str, str | None]) -> None:
 
 
 def check_content_type(text: str | None) -> str:
-    """Return the content type to store; None stands for the default. Raises InvalidRequest for a type that could not be
-    sent back in a header."""
+    """Return the content type to store (the default for None). Raises InvalidRequest if no header could carry it."""
     if text is None:
         return "application/octet-stream"
     if len(text) > limits.CONTENT_TYPE_BYTES_MAX or not text.isascii() or not text.isprintable() or not text.strip():
@@ -113,7 +109,7 @@ def check_content_type(text: str | None) -> str:
 
 
 def parse_digest(headers: Mapping[str, str]) -> bytes | None:
-    """Return the SHA-256 (32 bytes) that the content must have, from Repr-Digest (RFC 9530). Raises InvalidRequest."""
+    """Return the expected SHA-256 digest of the content from Repr-Digest (RFC 9530), if any. Raises InvalidRequest."""
     text = headers.get(header_names.REPR_DIGEST)
     if text is None:
         return None
@@ -133,7 +129,6 @@ def parse_digest(headers: Mapping[str, str]) -> bytes | None:
 
 
 def from_base64(header: str, text: str) -> bytes:
-    """Decode base64. Raises InvalidRequest, which names the header."""
     try:
         return base64.b64decode(text, validate=True)
     except binascii.Error as error:
@@ -141,7 +136,6 @@ def from_base64(header: str, text: str) -> bytes:
 
 
 def parse_append(headers: Mapping[str, str]) -> bool:
-    """Return True if a PATCH appends to the file. Raises InvalidRequest."""
     text = headers.get(header_names.APPEND, "false").strip().lower()
     if text not in ("true", "false"):
         raise InvalidRequest(f"{header_names.APPEND}: {text!r} is neither true nor false")
@@ -149,7 +143,6 @@ def parse_append(headers: Mapping[str, str]) -> bool:
 
 
 def parse_key(headers: Mapping[str, str]) -> str | None:
-    """Return the idempotency key, None without one. Raises InvalidRequest."""
     key = headers.get(header_names.IDEMPOTENCY_KEY)
     size_max = limits.IDEMPOTENCY_KEY_BYTES_MAX
     if key is not None and not (1 <= len(key) <= size_max and key.isascii() and key.isprintable()):

@@ -1,4 +1,4 @@
-"""Writes whose body is JSON, or that have none. The body is checked, read and parsed here for all of them."""
+"""Declares write routes whose body is JSON or empty, and validates and parses their bodies."""
 
 from __future__ import annotations
 
@@ -18,17 +18,15 @@ if TYPE_CHECKING:
 
 Model = TypeVar("Model", bound="BaseModel")
 Write: TypeAlias = Callable[[], Awaitable[Response]]
-"""A write that is ready to be carried out at the leader. It is called again, with the same body, if the first leader
-turns out not to lead."""
+"""A validated write for the leader to execute. It is retried with the same body if leadership has changed."""
 
 
 def change(
     target: str, summary: str, *, body: type[BaseModel] | None = None, bytes_max: int = JSON_BODY_BYTES_MAX,
     query: tuple[Parameter, ...] = (), headers: tuple[Parameter, ...] = (KEY,), **declared: Any,
 ) -> Callable[[Callable[..., Awaitable[Response]]], Callable[[Any, Request], Write]]:  # fmt: skip
-    """Declare a write, as :func:`~raftfs.server.api.protocol.operations.operation` does, above a coroutine function
-    that carries it out at the leader. The function gets ``(self, request, write)`` and, if there is a ``body``, the
-    parsed body as ``asked``; ``write`` are the :class:`~raftfs.server.service.options.WriteOptions`."""
+    """Like ``operation``, but for a coroutine that executes a write on the leader. The coroutine receives ``(self,
+    request, write_options)``, followed by the parsed model if ``body`` is set."""
 
     def note(do: Callable[..., Awaitable[Response]]) -> Callable[[Any, Request], Write]:
         @wraps(do)
@@ -50,14 +48,12 @@ def change(
 
 
 def check_empty(request: Request) -> None:
-    """Raise InvalidRequest if there is a body."""
     if request.body.size != 0:
         raise InvalidRequest(f"this {request.method} request must not have a body")
 
 
 def check_json(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -> None:
-    """Raise InvalidRequest if the headers announce another type than JSON, TooLarge if they announce too long a
-    body."""
+    """Raise InvalidRequest if Content-Type is not JSON, and TooLarge if Content-Length exceeds ``bytes_max``."""
     types = json_types(request.method)
     given = request.headers.get("Content-Type", types[0]).partition(";")[0].strip().lower()
     if given not in types:
@@ -69,7 +65,7 @@ def check_json(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -> None:
 
 
 async def read_json(request: Request, model: type[Model], bytes_max: int = JSON_BODY_BYTES_MAX) -> Model:
-    """Read and parse the body. Raises InvalidRequest, which names the wrong field, and TooLarge."""
-    from raftfs.models.validation import parsed  # imports pydantic, which the model has already imported
+    """Read and parse the body. Raises TooLarge, and InvalidRequest naming the invalid field."""
+    from raftfs.models.validation import parsed  # imports pydantic, which the model has already loaded
 
     return parsed(model, await request.body.read_all(bytes_max))

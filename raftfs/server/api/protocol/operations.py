@@ -1,15 +1,12 @@
-"""Declarations of routes: what each one takes and answers stands above its handler (:func:`operation`). The application
-finds handlers by them, and refuses all other query parameters; the OpenAPI document and the reference in the
-documentation are made of them.
+"""Route declarations. The ``operation`` decorator states what a handler accepts and returns. Declarations drive
+dispatch, the rejection of unknown query parameters, the OpenAPI document and the HTTP reference.
 
-Method and path have to be in ``raftfs.http.routes.ROUTES``. A coroutine function answers at once, on any node. Any
-other function checks the request as far as it can, and returns the write (``raftfs.server.api.files.writing``), which
-is carried out at the leader. Writes with a JSON body, or without one, are declared with
-``raftfs.server.api.protocol.json_writes``.
+The method and path must be in ``raftfs.http.routes.ROUTES``. A coroutine handler responds directly, on any node. Any
+other handler validates the request and returns a ``PreparedWrite``, which the leader executes. Use ``json_writes`` for
+writes whose body is JSON or empty, and ``parameters`` for shared parameters.
 
-Parameters of several routes are in ``raftfs.server.api.protocol.parameters``. What follows from the route is added
-automatically: HEAD beside GET, ``Raftfs-Timeout``, the errors that every route (or every write, or every body) can
-cause, and the redirect of ``forward=never``.
+These are added automatically: HEAD for each GET, ``Raftfs-Timeout``, the errors common to all routes, writes or bodies,
+and the redirect for ``forward=never``.
 """
 
 from __future__ import annotations
@@ -35,13 +32,12 @@ if TYPE_CHECKING:
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 Content: TypeAlias = "type[BaseModel] | str"
-"""The content of a body: a model, which stands for JSON of that shape; the name of one in ``raftfs.models``, for routes
-that a node needs at its start, when it does without pydantic; or a media type (a text with a slash), for bytes of any
-shape."""
+"""A pydantic model, for JSON; the name of a model in ``raftfs.models``, for routes that load before pydantic does; or a
+media type (any string with a slash), for opaque bytes."""
 
 
 class Parameter(msgspec.Struct, frozen=True):
-    """A parameter of a query or a path, or a header. ``schema``: a JSON schema. ``required``: it is always present."""
+    """The declaration of a query parameter, path parameter or header. ``schema`` is a JSON schema."""
 
     name: str
     text: str
@@ -50,7 +46,7 @@ class Parameter(msgspec.Struct, frozen=True):
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """A response with a certain status."""
+    """The declaration of an operation's response for one status code."""
 
     text: str
     content: Content | None = None
@@ -58,7 +54,7 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 class Operation(msgspec.Struct, frozen=True):
-    """One method of one route, as :func:`operation` declares it."""
+    """One HTTP method of one route, as declared with ``operation``."""
 
     handler: Callable[..., Any]
     route: str
@@ -77,8 +73,7 @@ class Operation(msgspec.Struct, frozen=True):
         return ROUTES[self.route].methods[self.method]
 
     def refusals(self) -> dict[int, list[type[RaftfsError]]]:
-        """Return the errors that this operation can cause, by status: those that it declares, and those of all such
-        operations."""
+        """Return the errors that this operation declares, plus those common to all operations of its kind."""
         found: set[type[RaftfsError]] = {errors.InvalidRequest, errors.HeadersTooLarge, *self.refuses}
         if self.need is not Need.NOTHING:
             found |= {errors.Unauthorized, errors.Forbidden, errors.TooManyRequests}
@@ -104,11 +99,8 @@ def operation(
     headers: tuple[Parameter, ...] = (), body: Content | tuple[Content, ...] = (), answers: Mapping[int, Answer],
     refuses: tuple[type[RaftfsError], ...] = (),
 ) -> Callable[[_Function], _Function]:  # fmt: skip
-    """Declare that the function below answers ``target``.
-
-    ``target``: method and path, as in ``ROUTES``. ``summary``: one sentence; ``text``: more of them. ``body``: the
-    content that it accepts. ``refuses``: errors that only this operation causes.
-    """
+    """Declare the decorated function as the handler of ``target``, a method and path from ``ROUTES``. ``summary`` is
+    one sentence, and ``text`` adds detail. ``refuses``: the errors specific to this operation."""
     method, path = target.split(" ")
     route = _NAMES.get(path)
     if route is None or method not in ROUTES[route].methods:
@@ -125,13 +117,12 @@ def operation(
 
 
 def operations() -> Iterator[Operation]:
-    """Yield all declared operations, in the order of the routes."""
-    import_module("raftfs.server.api.later")  # imports the modules that a node does not need at its start
+    """Yield all declared operations in route order."""
+    import_module("raftfs.server.api.later")  # registers the lazily imported routes
     return _declared()
 
 
 def _declared() -> Iterator[Operation]:
-    """Yield the operations of the modules that are imported."""
     for name, route in ROUTES.items():
         for method in route.methods:
             if (found := _by_route.get((name, method))) is not None:
@@ -144,22 +135,22 @@ def _declared() -> Iterator[Operation]:
 
 
 class Handler(NamedTuple):
-    """A handler, as the application calls it."""
+    """A handler method bound to its ``RouteGroup``, with the facts that ``NodeApp`` needs to dispatch to it."""
 
-    run: Callable[..., Any]  # a function that takes a Request
-    writes: bool  # whether ``run`` returns a write, which is carried out at the leader
-    query: Mapping[str, Schema]  # the allowed query parameters and their schemas
-    conditional: bool  # whether it supports conditions such as If-Match
+    run: Callable[..., Any]  # takes a Request
+    writes: bool  # ``run`` returns a ``PreparedWrite`` instead of a response
+    query: Mapping[str, Schema]  # of the allowed query parameters, by name
+    conditional: bool  # such as If-Match
 
 
 class Routes:
-    """The base of classes whose methods answer routes, from the use cases of one node."""
+    """Base class for a group of route handlers that call the service of one node."""
 
     def __init__(self, service: Service) -> None:
         self.service = service
 
     def handlers(self) -> dict[tuple[str, str], Handler]:
-        """Return the methods of this class that are declared with :func:`operation`, by route and HTTP method."""
+        """Return the methods that this class declares with ``operation``, by route and HTTP method."""
         own = {id(each) for each in vars(type(self)).values()}
         return {(one.route, one.method): self._bind(one) for one in _declared() if id(one.handler) in own}
 
@@ -167,11 +158,11 @@ class Routes:
         return Handler(
             MethodType(one.handler, self), not iscoroutinefunction(one.handler),
             {parameter.name: parameter.schema for parameter in one.query},
-            # Many clients repeat the headers that began an upload, conditions included, in every request for it.
+            # Many clients repeat the headers that created an upload, including conditions, in every later request.
             one.route == "upload" or any(header.name.startswith("If-") for header in one.headers),
         )  # fmt: skip
 
 
 def json_types(method: str) -> tuple[str, ...]:
-    """Return the media types that a JSON body may have with this HTTP method; the first is the default."""
+    """Return the media types accepted for a JSON body with this HTTP method; the first is the default."""
     return ("application/merge-patch+json", "application/json") if method == "PATCH" else ("application/json",)

@@ -1,4 +1,4 @@
-"""Conversion of query parameters and headers to the options of reads and writes."""
+"""Parses query parameters and headers into read and write options. Invalid values raise InvalidRequest."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ from raftfs.server.state import Claim
 
 
 def read_options(request: Request) -> ReadOptions:
-    """Return the options of a read. Raises InvalidRequest."""
     query = request.query
     consistency = query.get("consistency")
     if "max_staleness" in query and consistency != "bounded":
@@ -23,8 +22,7 @@ def read_options(request: Request) -> ReadOptions:
 
 
 def upload_options(query: Query) -> tuple[str | None, int]:
-    """Return the name of the upload to which the body belongs (None without one), and the offset at which the body
-    begins. Raises InvalidRequest."""
+    """Return the name of the upload that the body belongs to, if any, and the offset at which the body starts."""
     name, offset = query.get("upload"), query.get("offset") or 0
     if name is None and offset:
         raise InvalidRequest("query parameter 'offset' requires upload=NAME")
@@ -38,9 +36,8 @@ def upload_options(query: Query) -> tuple[str | None, int]:
 
 
 def write_options(request: Request) -> WriteOptions:
-    """Return the options of a write that begins now; its timeout is what is left of the request's. Raises
-    InvalidRequest."""
-    # If the body is complete, the timeout bounds the whole write; otherwise it bounds each of its steps.
+    """Return the options of a write that starts now."""
+    # With a complete body, the remaining time bounds the whole write; otherwise the full timeout bounds each step.
     timeout_s = max(0.01, request.remaining_s()) if request.body.complete else request.timeout_s
     return WriteOptions(
         parse_key(request.headers) or request.spare_key, timeout_s, request.query.get("ack") or "quorum"
@@ -48,7 +45,7 @@ def write_options(request: Request) -> WriteOptions:
 
 
 def parse_claim(request: Request) -> Claim | None:
-    """Return the lease under which a write has to be done, from ``Raftfs-Lease: NAME=TOKEN``. Raises InvalidRequest."""
+    """Return the lease that fences a write, from ``Raftfs-Lease: NAME=TOKEN``, or None without that header."""
     text = request.headers.get(header_names.LEASE)
     if text is None:
         return None

@@ -1,5 +1,4 @@
-"""Parameters that several routes take, and headers of their responses, for
-``raftfs.server.api.protocol.operations``."""
+"""Declarations of the parameters and headers that several routes share."""
 
 from __future__ import annotations
 
@@ -15,16 +14,15 @@ from raftfs.server.api.protocol.operations import Parameter
 
 
 def whole(low: int = 0, high: int = REVISIONS_MAX, default: int | None = None) -> Schema:
-    """Return the schema of a whole number from ``low`` to ``high``."""
     return {"type": "integer", "minimum": low, "maximum": high} | ({} if default is None else {"default": default})
 
 
 def choice(*values: str) -> Schema:
-    """Return the schema of a parameter with these words as values; the first is the default."""
+    """Return the JSON schema of a string enum whose default is the first value."""
     return {"type": "string", "enum": list(values), "default": values[0]}
 
 
-# Parameters of a query.
+# Query parameters.
 CONSISTENCY: Final = Parameter(
     "consistency",
     "The consistency level of the read. `linearizable` sees every completed write, `bounded` can be up to "
@@ -68,7 +66,6 @@ LIMIT: Final = Parameter("limit", "The maximum number of entries per page.",
 
 UPLOAD_NAME: Final = {"type": "string", "pattern": f"^{header_names.UPLOAD_NAME.pattern}$"}
 
-# Parameters of a path, by the name that stands in it.
 IN_PATHS: Final = {
     parameter.name: parameter
     for parameter in (
@@ -88,7 +85,7 @@ IN_PATHS: Final = {
     )
 }
 
-# Headers of a request.
+# Request headers.
 TIMEOUT: Final = Parameter(
     header_names.TIMEOUT, "The request timeout in seconds.",
     {"type": "number", "exclusiveMinimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX},
@@ -114,7 +111,7 @@ DIGEST: Final = Parameter(
     {"type": "string", "pattern": "^sha-256=:[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=:$"},
 )  # fmt: skip
 
-# Headers of a response.
+# Response headers.
 ETAG: Final = Parameter(
     "ETag",
     'The version of the entry, for example `"r12"`.',
@@ -139,7 +136,6 @@ TYPE: Final = Parameter(
     required=True,
 )
 SHOWN: Final = (REVISION, STALE, AGE)
-"""Headers of every response that shows the tree."""
 _ENTRY: Final = tuple(
     Parameter(name, f"The `{field}` field of the `Entry`.", whole(), required=True)
     for field, name in ENTRY_HEADERS.items()

@@ -1,4 +1,4 @@
-"""Byte ranges of HTTP (RFC 9110, section 14)."""
+"""Parses HTTP byte ranges (RFC 9110, section 14)."""
 
 from __future__ import annotations
 
@@ -13,11 +13,10 @@ _SPEC: Final = re.compile(rf"[ \t]*(?:{_NUMBER}-{_NUMBER}?|-{_NUMBER})[ \t]*")
 
 
 def parse_range(text: str | None, size: int) -> tuple[int, int] | None:
-    """Return the range [start, stop) that a Range header asks for, of a file with ``size`` bytes; None for the whole
-    file.
+    """Return the range [start, stop) that a Range header selects in a file of ``size`` bytes; None for the whole file.
 
-    Other units than bytes are ignored, and several ranges are answered with the whole file, as the RFC allows. Raises
-    InvalidRequest for a malformed range, RangeNotSatisfiable for one outside the file.
+    As the RFC allows, multiple ranges and units other than bytes select the whole file. Raises InvalidRequest for a
+    malformed range, and RangeNotSatisfiable for a range outside the file.
     """
     if text is None:
         return None
@@ -36,7 +35,7 @@ def parse_range(text: str | None, size: int) -> tuple[int, int] | None:
         assert last is not None
         if last == 0:
             raise RangeNotSatisfiable("the range is empty: it requests the last 0 bytes of the file")
-        # An empty file is sent as a whole, as Content-Range cannot express a part without bytes.
+        # An empty file is sent whole, because Content-Range cannot express an empty range.
         return (max(0, size - last), size) if size else None
     if start >= size:
         raise RangeNotSatisfiable(f"the range starts at byte {start}, but the file is only {size} bytes long")
@@ -44,7 +43,7 @@ def parse_range(text: str | None, size: int) -> tuple[int, int] | None:
 
 
 def _parse_spec(spec: str, text: str) -> tuple[int | None, int | None]:
-    """Parse one range; returns (first, last). ``first`` is None for the last ``last`` bytes of a file."""
+    """Return (first, last) of one range. For a suffix range, ``first`` is None and ``last`` is its length."""
     match = _SPEC.fullmatch(spec)
     if match is None:
         raise InvalidRequest(

@@ -1,4 +1,4 @@
-"""A member is drained and removed over HTTP, while chunks are on some of the members only."""
+"""Draining and removing a member over HTTP while each chunk is on only some of the members."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from raftfs.server.state import Place
 
 
 async def _slots_short(client: AsyncClient, http: aiohttp.ClientSession, url: str) -> int:
-    """Of the status, which the metric has to confirm."""
+    """Return the count from the cluster status, after checking that the metric agrees."""
     found = (await client.cluster_status()).slots_short
     async with http.get(f"{url}/metrics") as answer:
         assert f"raftfs_slots_short {float(found)}" in await answer.text()

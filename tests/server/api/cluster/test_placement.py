@@ -1,4 +1,4 @@
-"""How much the cluster holds, and what another placement would change."""
+"""Cluster capacity, and planning and changing the placement."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def test_a_plan_says_what_would_fit_and_what_would_move(cluster: InProcess
     found = await client.cluster_placement(copies=3)
     assert found.plan is not None
     assert found.plan.capacity_bytes == pytest.approx(4 / 3 * (found.capacity_bytes or 0), rel=0.01)
-    assert (found.plan.copies, found.plan.moved_bytes) == (3, 0)  # all of them have all
+    assert (found.plan.copies, found.plan.moved_bytes) == (3, 0)  # every member already has every chunk
     assert [member.planned_slots for member in found.members] == [192] * 4
 
     slots = [["n1", "n2", "n3"]] * 256
@@ -84,7 +84,7 @@ async def test_a_placement_is_changed_and_changed_back(cluster: InProcessCluster
     assert (now.number, now.copies, [member.slots for member in now.members]) == (1, 3, [192] * 4)
     assert now.plan is not None
     assert now.plan.moved_bytes == 0
-    assert (await client.cluster_place()).number == 1  # nothing has changed, so it stays as it is
+    assert (await client.cluster_place()).number == 1  # an unchanged placement keeps its number
     assert (await client.cluster_placement()).number == 1
 
     with pytest.raises(PreconditionFailed, match="number is now 1, not 0"):

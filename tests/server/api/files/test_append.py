@@ -1,4 +1,4 @@
-"""PATCH with Raftfs-Append: bytes behind the last one, at one instant, once."""
+"""PATCH with Raftfs-Append appends atomically and exactly once."""
 
 from __future__ import annotations
 
@@ -68,7 +68,6 @@ async def test_a_repeated_append_is_done_once(api: Api) -> None:
 
 
 async def test_appends_from_many_sides_are_whole(api: Api) -> None:
-    """Small and large ones, each in one piece."""
     parts = [bytes([number]) * size for number, size in enumerate([10, 50_000, 1, INLINE_BYTES_MAX, 200_000, 7], 1)]
     ends = [answer.json["size"] for answer in await asyncio.gather(*(append(api, "f", part) for part in parts))]
     _, data = await api("GET", "files/f")

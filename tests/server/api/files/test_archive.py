@@ -1,4 +1,4 @@
-"""Several files as one ZIP, made while it is sent."""
+"""Downloading several files as one streamed ZIP file."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from tests.server.api.calls import Api
 
 
 def unpacked(data: bytes) -> dict[str, bytes]:
-    """Every file and directory, with its checksum compared."""
+    """Return the content of every entry, verifying its checksum."""
     with zipfile.ZipFile(io.BytesIO(data)) as found:
         return {name: found.read(name) for name in found.namelist()}
 
 
 async def fill(api: Api) -> dict[str, bytes]:
-    """A tree of odd names, with a file of several chunks."""
+    """Create a tree with unusual names and one multi-chunk file, and return its files."""
     files = {"ä b/%20?.txt": b"odd", "plain": b"", "deep/er/film": random.Random(0).randbytes(9_000_000)}
     await api("PUT", "dirs/trip/empty?parents")
     for name, data in files.items():

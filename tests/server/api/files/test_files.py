@@ -1,4 +1,4 @@
-"""Files and directories through the API: the shapes, the headers, the bytes."""
+"""Files and directories through the API: JSON bodies, headers and content."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Old versions, undelete, snapshots and how long all that is kept, over HTTP."""
+"""Old versions, undelete, snapshots and retention over HTTP."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Leases over HTTP, and writes that name one."""
+"""Leases over HTTP, and writes that are fenced by a lease."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ async def test_whatever_changes_something_can_name_a_lease(api: Api) -> None:
 
 
 async def test_an_upload_ends_under_the_lease_under_which_it_began(api: Api) -> None:
-    """Whoever finishes it, and though that one names none."""
+    """This holds even if the request that completes the upload names no lease."""
     await take(api)
     begun = await api.ask("POST", "/v1/uploads?path=/u", Upload_Length="3", Raftfs_Lease="job=1")
     assert begun.status == 201
@@ -79,7 +79,7 @@ async def test_what_names_no_lease_is_refused(api: Api) -> None:
 
 
 async def test_members_do_not_change_under_a_lease(api: Api) -> None:
-    """The state machine, which would know, is not asked."""
+    """These routes bypass the state machine, which is what checks leases."""
     await take(api)
     status, problem = await api("POST", "cluster/leader", {}, **{"Raftfs-Lease": "job=1"})
     assert (status, problem["code"]) == (400, "invalid_request")

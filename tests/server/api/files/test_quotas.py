@@ -1,4 +1,4 @@
-"""The list of quotas, over HTTP and as the library has it."""
+"""Listing quotas over HTTP and through the client library."""
 
 from __future__ import annotations
 

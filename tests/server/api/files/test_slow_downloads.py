@@ -1,4 +1,4 @@
-"""A slow ZIP download keeps its revision, and cannot lock out other downloads."""
+"""A slow ZIP download pins its revision, and cannot lock out other downloads."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from raftfs.server.service.files.download_limit import DownloadSlots
 from tests.server.api.calls import Api
 from tests.support.three_services import until
 
-LARGE = bytes(24 * 1024 * 1024)  # more than the buffers of a connection hold
+LARGE = bytes(24 * 1024 * 1024)  # larger than the socket buffers
 
 
 @pytest.fixture

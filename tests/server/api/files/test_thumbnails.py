@@ -1,4 +1,4 @@
-"""Thumbnails of all kinds of pictures, and of files that are none."""
+"""Thumbnails of images in all supported formats, and errors for other files."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ RED, BLUE = (220, 30, 20), (20, 40, 200)
 
 
 def drawn(kind: str, mode: str = "RGB", size: tuple[int, int] = (1200, 600), **options: Any) -> bytes:
-    """A picture that is red on the left and blue on the right."""
+    """Return an encoded image that is red on the left and blue on the right."""
     image = Image.new("RGB", size, RED)
     image.paste(BLUE, (size[0] // 2, 0, *size))
     target = io.BytesIO()
@@ -32,7 +32,7 @@ def drawn(kind: str, mode: str = "RGB", size: tuple[int, int] = (1200, 600), **o
 
 
 def deep() -> bytes:
-    """A grey PNG of 16 bits, dark on the left and light on the right."""
+    """Return an image that is dark on the left and light on the right."""
     row = struct.pack("<H", 10_000) * 450 + struct.pack("<H", 60_000) * 450
     image = Image.frombytes("I;16", (900, 300), row * 300)
     target = io.BytesIO()
@@ -41,7 +41,7 @@ def deep() -> bytes:
 
 
 async def ask(api: Api, path: str, **headers: str) -> Answer:
-    """A machine that is busy with other tests may need some seconds for one."""
+    """Use a long timeout: a thumbnail can take seconds on a machine that is busy with other tests."""
     return await api.ask("GET", f"/v1/thumbnails/{path}", Raftfs_Timeout="60", **headers)
 
 
@@ -121,7 +121,7 @@ async def test_it_changes_with_the_picture(api: Api) -> None:
 
 
 def bomb(width: int, height: int) -> bytes:
-    """A PNG of few bytes and many pixels."""
+    """Return a tiny PNG that declares a huge number of pixels."""
 
     def chunk(kind: bytes, data: bytes) -> bytes:
         return struct.pack(">I", len(data)) + kind + data + struct.pack(">I", zlib.crc32(kind + data))
@@ -155,7 +155,6 @@ async def test_paths_without_a_picture(api: Api) -> None:
 
 
 async def test_many_at_once(api: Api) -> None:
-    """Some wait, the others are told to come again; and who leaves makes room."""
     await api("PUT", "files/p", drawn("PNG"))
     asked = [asyncio.create_task(ask(api, "p")) for _ in range(THUMBNAILS_WAITING_MAX + 20)]
     found = [answer.status for answer in await asyncio.gather(*asked)]
@@ -189,7 +188,7 @@ def test_every_documented_format_as_an_unprivileged_user(kind: str) -> None:
 
 
 def test_the_process_can_open_nothing_while_it_decodes() -> None:
-    """Whatever a picture makes a decoder do."""
+    """The sandbox must hold whatever an image makes the decoder do."""
     folder = str(Path(thumbnail_worker.__file__).parent)
     code = (
         f"import sys; sys.path.insert(0, {folder!r}); import socket, os, thumbnail_worker as program\n"

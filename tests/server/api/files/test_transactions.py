@@ -1,4 +1,4 @@
-"""``POST /v1/transactions``: every kind of operation, and errors that say which one it was."""
+"""``POST /v1/transactions``: every kind of operation, and errors that identify the failing one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""tus 1.0, header by header, as https://tus.io/protocols/resumable-upload says it; and puts that are gone on with."""
+"""Conformance to tus 1.0 (https://tus.io/protocols/resumable-upload), and resumed PUTs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chunks that are sent from a buffer after each verification, or by the kernel if they are verified once."""
+"""Sending chunks from a buffer (verified on every read), or through the kernel (verified once)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterat
 
 
 def open_chunks(directory: Path) -> list[Path]:
-    """Files of chunks below a directory that this process has open."""
+    """Return the chunk files below a directory that this process has open."""
     files = []
     for name in os.listdir("/proc/self/fd"):
         with contextlib.suppress(FileNotFoundError):  # closed since it was listed
@@ -41,12 +41,12 @@ async def test_files_come_whole(cluster: InProcessCluster, http: aiohttp.ClientS
         async with http.get(url, headers={"Range": f"bytes={start}-{stop - 1}"}) as answer:
             assert await answer.read() == BIG[start:stop]
     async with aiohttp.ClientSession() as leaving, leaving.get(url) as answer:
-        await answer.content.readexactly(1000)  # and no more: most of it is still to be sent
-        if cluster.nodes["n1"].service.context.config.verify == "once":  # else, each is open only while it is read
+        await answer.content.readexactly(1000)  # most of the file is still unsent
+        if cluster.nodes["n1"].service.context.config.verify == "once":  # otherwise a chunk is open only briefly
             assert open_chunks(tmp_path)
     async with http.get(url) as answer:
         assert await answer.read() == BIG
-    for _ in range(1000):  # the server hears a little later that a client has left
+    for _ in range(1000):  # the server notices the disconnect a little later
         if not open_chunks(tmp_path):
             break
         await asyncio.sleep(0.01)

@@ -1,4 +1,4 @@
-"""Other programs unpack the ZIP files, also while they arrive."""
+"""Third-party programs can unpack the ZIP files, including from a stream."""
 
 from __future__ import annotations
 

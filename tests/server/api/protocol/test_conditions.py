@@ -144,7 +144,7 @@ def test_if_match_of_writes() -> None:
 
 
 async def test_a_condition_that_a_write_would_ignore_is_refused(api: Api) -> None:
-    """The tests of the routes that know them are above."""
+    """The routes that support conditions are tested above."""
     knows = {("files", "PUT"), ("files", "PATCH"), ("files", "DELETE"), ("dirs", "PUT"), ("dirs", "DELETE")}
     knows |= {("uploads", "POST"), ("upload", "PATCH"), ("upload", "DELETE")}
     others = [one for one in operations() if one.method in WRITES and (one.route, one.method) not in knows]

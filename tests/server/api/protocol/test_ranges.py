@@ -1,4 +1,4 @@
-"""Ranges against slicing."""
+"""Byte ranges, checked against Python slicing."""
 
 from __future__ import annotations
 
