@@ -1,9 +1,7 @@
-"""Waits, after a write with ``ack="all"``, until every member that votes has all of it: the entries of the log, and
-those chunks of the files that it made which are due there.
+"""Completion of writes with ``ack="all"``: every voter must have the log entries and the chunks assigned to it.
 
-A write sends its own new chunks to all of them. But it may also refer to older ones that a member lacks, as it was away
-when they came: a copy, a composed file, the parts of an upload that were sent without ``ack="all"``. Backfill brings
-them.
+A write pushes its own new chunks to all of their owners. It may also reference older chunks that a member missed while
+offline (a copy, a composed file, upload parts sent without ``ack="all"``). Backfill delivers those chunks.
 """
 
 from __future__ import annotations
@@ -18,18 +16,16 @@ from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import Context
 from raftfs.server.state import Reader, Result
 
-_WITH_BYTES: Final = frozenset({"created", "modified", "copied", "restored"})  # kinds of changes that make files
+_WITH_BYTES: Final = frozenset({"created", "modified", "copied", "restored"})  # change kinds that create files
 
 
 class Everywhere:
-    """Knows which members lack something."""
-
     def __init__(self, context: Context, replicas: Replicas) -> None:
         self._consensus, self._reader, self._replicas = context.consensus, context.reader, replicas
         self._me, self._workers = context.config.id, context.workers
 
     def require_members(self) -> None:
-        """Raise Unavailable (not applied) if a member that votes cannot be reached."""
+        """Raise Unavailable (not applied) if a voter is unreachable."""
         peers, voters = self._consensus.status().peers, self._consensus.configuration.voters
         if away := [name for name in sorted(voters & peers.keys()) if not peers[name].connected]:
             raise errors.Unavailable(
@@ -39,8 +35,8 @@ class Everywhere:
             )
 
     async def wait(self, result: Result, timeout_s: float) -> None:
-        """Return when every member that votes has what was committed by now, and the chunks of this write. Raises
-        Unavailable with outcome "applied": the write is done, and a repetition under its key waits again."""
+        """Wait until every voter has all entries committed so far, and the chunks of this write. Raise Unavailable with
+        outcome "applied" on failure; a retry with the same idempotency key waits again."""
         ends_s = asyncio.get_running_loop().time() + timeout_s
         index = self._consensus.commit_index
         while behind := self._lacking_entries(index):
@@ -49,11 +45,11 @@ class Everywhere:
         try:
             while step := list(islice(written, limits.BACKFILL_PAGE_CHUNKS)):
                 if len(step) == limits.BACKFILL_PAGE_CHUNKS:
-                    await asyncio.sleep(0)  # a copied tree can have many small files, for which nobody is asked
+                    await asyncio.sleep(0)  # a copied tree may hold many small files, which involve no other await
                 digests = [digest for digest in step if digest is not None]
                 while digests and (behind := await self._lacking_chunks(digests)):
                     await self._pause(behind, ends_s, limits.MEMBERS_POLL_S)
-        except errors.Pruned:  # a repetition that comes very late
+        except errors.Pruned:  # a very late retry
             raise errors.Unavailable(
                 "cannot confirm ack=all: "
                 "the write was applied, but too long ago to check that every member has its chunks",
@@ -77,8 +73,8 @@ class Everywhere:
         return sorted(lacking)
 
     async def _pause(self, behind: list[str], ends_s: float, poll_s: float) -> None:
-        """Wait before the next look. Raises Unavailable if this node does not lead any more, or if the time is over,
-        unless the members are behind because they are receiving chunks over slow links."""
+        """Sleep until the next poll. Raise Unavailable if this node has lost the leadership, or if the deadline has
+        passed and not all lagging members are still receiving chunks over slow links."""
         links = self._replicas.putter.fitness.links
         is_late = asyncio.get_running_loop().time() >= ends_s
         if not self._consensus.is_leader or (is_late and not all(map(links.is_busy, behind))):
@@ -92,7 +88,7 @@ class Everywhere:
 
 
 def _chunks_written(reader: Reader, result: Result) -> Iterator[bytes | None]:
-    """Yield the digests of all chunks in the files that a command has made, and None for each entry of a directory, so
+    """Yield the digests of all chunks in the files that a command created. Also yield None for each directory entry, so
     that the caller can work in bounded steps."""
     if not result.revision or (result.stat is None and not result.done):
         return

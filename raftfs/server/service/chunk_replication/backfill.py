@@ -1,5 +1,4 @@
-"""Backfill: find and count the chunks that this node should have and lacks, and fetch them from the peers, the newest
-first and at a bounded rate."""
+"""Backfill: finds the chunks that this node should have but lacks, and fetches them newest first at a bounded rate."""
 
 from __future__ import annotations
 
@@ -26,7 +25,7 @@ _log = logging.getLogger(__name__)
 
 
 class Missing(NamedTuple):
-    """The number of missing chunks and their total length."""
+    """The number of missing chunks and their total size."""
 
     chunks: int
     bytes: int
@@ -41,28 +40,25 @@ class Missing(NamedTuple):
 
 
 class _MissingChunk(NamedTuple):
-    """A referenced chunk that this node does not have. ``seq``: its number in the order in which the state first
-    referred to chunks."""
+    """A referenced chunk that this node lacks. ``seq`` numbers the chunks in the order of their first reference."""
 
     seq: int
     ref: ChunkRef
 
 
 class Backfill:
-    """Finds missing chunks and fetches them, in rounds.
+    """Finds missing chunks and fetches them, in rounds. Handles the peer requests ``chunk.reclaim`` and
+    ``chunk.search``.
 
-    The first round compares the names of all chunk files with the state. Later rounds follow the state's list of newly
-    referenced chunks, and include chunks whose copy on this node was found damaged. A chunk is fetched only if it is
-    missing in two rounds, as it may be on its way already. No position is stored: after a restart, the first round
-    finds what is still missing.
+    The first round compares all chunk file names with the state. Later rounds follow the state's list of newly
+    referenced chunks, and add local replicas that were found corrupt. A chunk is fetched only if it is missing in two
+    rounds, because it may already be in flight. No progress is persisted: a restart begins with a full scan.
 
-    If a table says which members hold which chunks, only those of this node's slots count. Another table begins the
-    search anew, as it may give this node chunks to which the state has referred for years.
+    With a placement table, only the chunks of this node's slots count. A new table restarts the scan, because it may
+    assign old chunks to this node.
 
-    A chunk is *lost* if every member has reported that it lacks it. That says nothing about a member that joins or
-    returns later, so this node is not complete until it has asked that member, too.
-
-    Answers the peers' requests ``chunk.reclaim`` and ``chunk.search``.
+    A chunk is *lost* if every member has reported that it lacks the chunk. A member that joins or reconnects later may
+    still have it, so this node is not complete until it has queried that member too.
     """
 
     def __init__(self, context: Context, replicas: Replicas) -> None:
@@ -71,25 +67,24 @@ class Backfill:
         self._workers, self._consensus = context.workers, context.consensus
         self._throttle = Throttle(context.config.backfill_mb_per_s * 1e6)
         self._period_s, self._timeout_s = context.config.backfill_period_s, context.config.request_deadline_s
-        self._placement = 0  # number of the table by which chunks are looked for
-        self._slots: Container[int] = range(FOLDERS)  # those of which this node should have the chunks, by that table
-        self._seq: int | None = None  # chunks up to this number were looked for; None before the first look has ended
-        # digest → chunk that was missing in an earlier round: to be fetched
+        self._placement = 0  # the placement table that the scan is based on
+        self._slots: Container[int] = range(FOLDERS)  # this node's slots in that table
+        self._seq: int | None = None  # highest chunk number scanned; None until the first scan ends
+        # Chunks that were missing in an earlier round, and are queued for fetching.
         self._still_missing: dict[bytes, _MissingChunk] = {}
-        self._newly_missing: dict[bytes, _MissingChunk] = {}  # digest → chunk that was found missing in the last round
-        # missing too, but too many to remember: looked for again when those in _still_missing are here
+        self._newly_missing: dict[bytes, _MissingChunk] = {}  # first found missing in the last round
+        # Missing chunks that did not fit in the queue. They are rescanned once ``_still_missing`` is empty.
         self._unlisted = Missing(0, 0)
-        self._damaged: set[bytes] = set()  # digests of chunks whose copy here was found damaged, since the last round
-        self._searched_index = 0  # of the log: chunks that the state referred to at this index were looked for
+        self._damaged: set[bytes] = set()  # local replicas found corrupt since the last round
+        self._searched_index = 0  # the chunks referenced at this log index have been scanned
         self._complete_index = 0
-        # digest → chunk that every other member said it does not have either
         self._lost: dict[bytes, _MissingChunk] = {}
-        self._asked: set[tuple[str, str]] = set()  # data directories that were searched for all lost chunks
-        self._away: set[str] = set()  # members that were disconnected since then
-        self._must_search = False  # a chunk may be missing that the rounds so far have not found
-        self._logged_lost: frozenset[bytes] = frozenset()  # the lost chunks that were last reported in the log
+        self._asked: set[tuple[str, str]] = set()  # (id, directory UUID) queried for all lost chunks
+        self._away: set[str] = set()  # disconnected at some time since that query
+        self._must_search = False  # a chunk may be missing that earlier rounds did not find
+        self._logged_lost: frozenset[bytes] = frozenset()
         self.lost_files: list[ChunkUse] = []
-        """Files, versions and uploads that are incomplete, because no member has some chunk of them any more."""
+        """Files, versions and uploads that reference a lost chunk."""
         replicas.on_damage = self.damaged
         self._transport = context.transport
         self._transport.handle("chunk.reclaim", self._on_reclaim)
@@ -100,23 +95,21 @@ class Backfill:
 
     @property
     def placement(self) -> int:
-        """The number of the table that says which chunks this node should have, as the last round found it. All that
-        this object tells goes by that table."""
+        """The number of the placement table that the last round used. All other properties refer to that table."""
         return self._placement
 
     @property
     def _is_current(self) -> bool:
-        """False if there is a newer table, by which the next round will look."""
         return self._reader.placement().number == self._placement
 
     @property
     def complete_index(self) -> int:
-        """Every chunk that was referenced at this index of the log, and that this node should have, is here, except
-        those that no present member has; 0 if unknown. If it is not 0, the log had the table ``placement`` by then."""
+        """A log index at which this node has every referenced chunk assigned to it, except lost ones; 0 if unknown. If
+        it is not 0, the log already contained the table ``table_number`` at that index."""
         return self._complete_index if self._is_current and not self._unasked() else 0
 
     def _unasked(self) -> set[tuple[str, str]]:
-        """Return the members that may have lost chunks, as they have joined or returned since the last search."""
+        """Return the peers that joined or reconnected since the last query for the lost chunks."""
         if not self._lost:
             return set()
         returned = set(filter(self._transport.connected, self._away))
@@ -124,8 +117,7 @@ class Backfill:
 
     @property
     def is_complete(self) -> bool:
-        """True if this node has every chunk that it should have, but for those that came last and may be on their
-        way."""
+        """Whether this node has every chunk assigned to it, except the newest ones, which may be in flight."""
         return self.complete_index > 0 and not self._lacks
 
     @property
@@ -134,8 +126,8 @@ class Backfill:
 
     @property
     def missing(self) -> Missing | None:
-        """The chunks that should be here, and are not or were not looked for yet; zero of them means that every one is
-        here. None until the first look by the present table has ended."""
+        """The chunks assigned to this node that are absent or not scanned yet. Zero guarantees that all are present.
+        None until the first scan under the current placement table has ended."""
         if self._seq is None or not self._is_current:
             return None
         known = Missing.of([*self._still_missing.values(), *self._newly_missing.values(), *self._lost.values()])
@@ -144,12 +136,10 @@ class Backfill:
 
     @property
     def lost(self) -> int:
-        """The number of chunks that no member has any more."""
         return len(self._lost)
 
     def damaged(self, digest: bytes) -> None:
-        """Note that the copy of a chunk on this node is damaged, so that the next round fetches it. A copy that need
-        not be here is not fetched again."""
+        """Queue a corrupt local replica for the next round, unless the chunk is not assigned to this node."""
         if digest[0] in self._slots:
             self._damaged.add(digest)
             self._complete_index = 0
@@ -157,18 +147,18 @@ class Backfill:
             self._replicas.resolve_damage(digest, None)
 
     def absent(self, digest: bytes, seq: int) -> None:
-        """Note that this node has no file for a chunk to which the state refers under the number ``seq``. If backfill
-        does not know of it yet, and it should be here, the file has disappeared, which is damage."""
+        """Report that the referenced chunk number ``seq`` has no file on this node. If the chunk is assigned to this
+        node and not known to be missing, its file has disappeared, which counts as corruption."""
         if digest[0] not in self._slots:
             return
         if self._seq is None or self._unlisted.chunks or seq > self._seq or not self._is_current:
-            return  # the next search will find it
+            return  # the next scan will find it
         if not any(digest in known for known in (self._still_missing, self._newly_missing, self._lost, self._damaged)):
             _log.error("chunk %s has disappeared from the disk", digest.hex())
             self._replicas.note_damage(digest)
 
     def search_again(self) -> None:
-        """Compare all chunk files with the state in the next round, and ask all members for the lost chunks."""
+        """Make the next round compare all chunk files with the state, and query all members for the lost chunks."""
         self._must_search, self._complete_index = True, 0
 
     async def _on_search(self, peer: str, payload: memoryview) -> bytes:
@@ -176,8 +166,7 @@ class Backfill:
         return b""
 
     async def round(self) -> None:
-        """Fetch what was missing in the last round and still is, for at most the period of a round; then look for
-        more."""
+        """Fetch the chunks that are still missing since the last round, for at most one period, then scan for more."""
         self._follow_placement()
         await self._queue_damaged()
         await self._search_lost()
@@ -189,13 +178,12 @@ class Backfill:
         self._note_complete()
 
     def _note_complete(self) -> None:
-        """Update ``complete_index`` if no chunk is missing or damaged."""
         if not (self._newly_missing or self._lacks):
             self._complete_index = self._searched_index
 
     def _follow_placement(self) -> None:
-        """Begin the search anew if there is another table, or on request. This comes before the search reads how far
-        the log is applied: so the log has this table at every index up to which chunks were looked for by it."""
+        """Restart the scan if the placement table has changed or a full scan was requested. This must run before the
+        scan reads the applied index, so that the log contains the table at every index scanned under it."""
         table = self._reader.placement()
         if self._must_search:
             self._must_search, self._asked = False, set()
@@ -211,7 +199,7 @@ class Backfill:
     # --- finding missing chunks ----------------------------------------------------------------------------------
 
     async def _find_missing(self) -> None:
-        """Look for chunks that are missing here: among all chunks the first time, later among newly referenced ones."""
+        """Scan all chunks the first time and after a queue overflow, otherwise only the newly referenced ones."""
         if self._seq is None or (self._unlisted.chunks and not self._still_missing):
             found = await self._thread.call(partial(_compare_all, self._replicas.store, self._lost.keys(), self._slots))
             self._searched_index, self._seq, newest, self._unlisted = found
@@ -226,7 +214,7 @@ class Backfill:
                     [*newest, *(_MissingChunk(*change) for change in changes if change[1] in absent)]
                 )
                 self._seq, self._unlisted = changes[-1][0], self._unlisted.plus(others)
-                # without an await in between, as ``missing`` counts the chunks behind ``_seq`` and those that are noted
+                # No await in between: ``missing`` adds the chunks after ``_scanned_seq`` to the recorded ones.
                 self._note_newly_missing(newest)
             self._searched_index = index
 
@@ -234,7 +222,7 @@ class Backfill:
         self._newly_missing = {lack.ref.digest: lack for lack in newest if lack.ref.digest not in self._still_missing}
 
     async def _queue_damaged(self) -> None:
-        """Have the damaged chunks fetched that should be here, and to which something still refers."""
+        """Queue the corrupt chunks that are assigned to this node and still referenced."""
         if damaged := self._damaged.copy():
             due = [digest for digest in damaged if digest[0] in self._slots]
             found = await self._thread.call(lambda reader: list(map(reader.find_chunk, due)))
@@ -245,12 +233,11 @@ class Backfill:
                 self._replicas.resolve_damage(digest, None)
 
     async def _find_absent(self, refs: list[ChunkRef]) -> list[ChunkRef]:
-        """Return those of the chunks for which this node has no file."""
         there = await self._workers.run(self._replicas.have, [ref.digest for ref in refs])
         return [ref for ref, have in zip(refs, there, strict=True) if not have]
 
     async def _search_lost(self) -> None:
-        """Ask the members that have joined or returned for all lost chunks."""
+        """Query the members that have joined or reconnected for all lost chunks."""
         directories = self._replicas.peer_directories()
         if not self._lost:
             self._asked, self._away = directories, set()
@@ -262,7 +249,7 @@ class Backfill:
                 self._away.discard(name)
 
     async def _search_lost_on(self, peer: str) -> bool:
-        """Queue the lost chunks that a peer has, or can put back. Returns False if it does not respond."""
+        """Queue the lost chunks that a peer has or can restore. Return False if the peer does not respond."""
         lost = list(self._lost)
         for start in range(0, len(lost), limits.BACKFILL_FETCH_CHUNKS):
             page = lost[start : start + limits.BACKFILL_FETCH_CHUNKS]
@@ -274,19 +261,17 @@ class Backfill:
         return True
 
     def _queue_lost(self, digests: Iterable[bytes]) -> None:
-        """Note that a peer has these chunks, which counted as lost."""
         for digest in digests:
             self._still_missing[digest] = self._lost.pop(digest)
             self._complete_index = 0
 
-    # --- fetching them -------------------------------------------------------------------------------------------
+    # --- fetching missing chunks ---------------------------------------------------------------------------------
 
     async def _fetch(self) -> None:
-        """Fetch missing chunks for at most the period of a round, and find out which ones no member has."""
+        """Fetch missing chunks for at most one period, and determine which chunks no member has."""
         loop = asyncio.get_running_loop()
         ends_s, before = loop.time() + self._period_s, len(self._still_missing)
-        # The newest chunk is the last of the list. Lost chunks are asked for again after all others, some in each
-        # round.
+        # The list is popped from its end: newest chunk first, and one page of lost chunks last.
         again = dict(islice(self._lost.items(), limits.BACKFILL_PAGE_CHUNKS))
         waiting = [*again.values(), *sorted(self._still_missing.values())]
         nowhere, oldest = set[bytes](), next(iter(again), None)
@@ -296,9 +281,9 @@ class Backfill:
             holders, everybody = await self._replicas.who_has([ref.digest for ref in wanted])
             if back := [digest for digest, peers in holders.items() if peers and digest in self._lost]:
                 self._queue_lost(back)
-                self._asked.clear()  # where these were, there may be more
+                self._asked.clear()  # the same peers may have more lost chunks
             for digest in [digest for digest, peers in holders.items() if not peers]:
-                # Of the lost chunks, one in each round: a failing disk takes long to report an error.
+                # Try to restore only one lost chunk per round: a failing disk is slow to report an error.
                 if (digest not in again or digest == oldest) and await self._replicas.reclaim(digest):
                     self._note_found(digest)
                 elif everybody and digest not in again:
@@ -314,11 +299,10 @@ class Backfill:
             )
         await self._note_lost(nowhere)
         for digest in again.keys() & self._lost.keys():
-            self._lost[digest] = self._lost.pop(digest)  # to the end, so that the next round asks for others
+            self._lost[digest] = self._lost.pop(digest)  # move to the end, so the next round retries others
 
     async def _still_wanted(self, page: list[ChunkRef]) -> list[ChunkRef]:
-        """Return the chunks of a page that are still missing and referenced. The others came by another way, or nothing
-        refers to them any more."""
+        """Return the chunks that are still absent and referenced, and stop tracking the others."""
         absent = await self._find_absent(page)
         wanted = await self._thread.call(lambda reader: [ref for ref in absent if reader.is_referenced(ref.digest)])
         for ref in page:
@@ -327,8 +311,7 @@ class Backfill:
         return wanted
 
     async def _fetch_page(self, refs: list[ChunkRef], holders: dict[bytes, list[str]]) -> bool:
-        """Fetch chunks from the peers that hold them. Returns False if the disk had no room for one: the round ends
-        then, as fetching what cannot be kept is of no use."""
+        """Fetch chunks from the peers that have them. Return False if the disk is full, which ends the round."""
         if self._replicas.store.full:
             return False
         loop = asyncio.get_running_loop()
@@ -347,7 +330,7 @@ class Backfill:
                     _log.debug("cannot backfill yet: %s", error.detail)
                     return
                 if await self._find_absent([ref]):
-                    room = False  # it was fetched, but the disk had no room for it
+                    room = False  # fetched, but it could not be stored
                 else:
                     self._note_found(ref.digest)
 
@@ -357,14 +340,14 @@ class Backfill:
         return room
 
     def _note_found(self, digest: bytes, source: str | None = None) -> None:
-        """Note that a chunk is not missing any more: it came from ``source``, or it need not be here."""
+        """Stop tracking a missing chunk, because it arrived from ``source`` or is no longer needed on this node."""
         for known in (self._still_missing, self._newly_missing, self._lost):
             known.pop(digest, None)
         self._replicas.resolve_damage(digest, source)
 
     async def _ask_to_reclaim(self, digests: Sequence[bytes]) -> set[bytes]:
-        """Have every peer look at its copies that were moved aside, and return the chunks that are back now. A peer
-        that is no holder does not look by itself."""
+        """Make every peer restore its evicted or quarantined replicas of these chunks, and return the restored digests.
+        A peer that does not own a chunk never does so on its own."""
         peers = [member.id for member in self._consensus.configuration.members if member.id != self._me]
         back = set[bytes]()
         for start in range(0, len(digests), limits.BACKFILL_FETCH_CHUNKS):
@@ -380,15 +363,14 @@ class Backfill:
             return b""
 
     async def _on_reclaim(self, peer: str, payload: memoryview) -> bytes:
-        """Put back the copies of these chunks that were moved aside here and are undamaged. Answers which ones there
-        were: one byte, 1 or 0, for each digest."""
+        """Restore the intact evicted or quarantined replicas of these chunks. Respond with 1 or 0 for each digest."""
         digests = read_digests(payload, limits.BACKFILL_FETCH_CHUNKS)
         return bytes([await self._replicas.reclaim(digest) for digest in digests])
 
     async def _note_lost(self, nowhere: Set[bytes]) -> None:
-        """Move chunks that no member has to ``_lost``, and log once which files are incomplete because of them."""
+        """Mark the chunks that no member has as lost, and log the affected files once."""
         if nowhere:
-            # The state here may lag and still refer to chunks that the others have rightly deleted.
+            # The local state may lag and still reference chunks that the other members have correctly deleted.
             await self._consensus.barrier(timeout_s=self._timeout_s)
             back = await self._ask_to_reclaim(sorted(nowhere)) if self._placement else set()
             refs = [self._still_missing[digest].ref for digest in nowhere - back if digest in self._still_missing]
@@ -413,8 +395,8 @@ class Backfill:
 def _compare_all(
     store: ChunkStore, lost: Set[bytes], slots: Container[int], reader: Reader
 ) -> tuple[int, int, list[_MissingChunk], Missing]:
-    """Compare the chunk files of these slots with the state. Returns the applied index, the number of the newest chunk,
-    the newest missing chunks, and the count of the other missing ones."""
+    """Compare the chunk files of these slots with the state. Return the applied index, the newest chunk's number, the
+    newest missing chunks, and the totals of the other missing chunks."""
     index, seq = reader.applied().index, reader.newest_chunk()
 
     def missing() -> Iterator[_MissingChunk]:
@@ -428,7 +410,7 @@ def _compare_all(
 
 
 def _newest(lacks: Iterable[_MissingChunk]) -> tuple[list[_MissingChunk], Missing]:
-    """Return the newest of the missing chunks, at most BACKFILL_QUEUE_CHUNKS_MAX, and the count of the others."""
+    """Return the newest missing chunks that fit in the queue, and the totals of the others."""
     count = size = 0
 
     def counted() -> Iterator[_MissingChunk]:

@@ -1,4 +1,4 @@
-"""Chunks whose copy on this node was found damaged or gone, until they are repaired."""
+"""Tracking of local chunk replicas that were found corrupt or missing, until they are repaired."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ _log = logging.getLogger(__name__)
 
 
 class Damages:
-    """Knows the damaged chunks of this node. It has to be made on the loop, and hears of damage from the store."""
+    """Records the corrupt chunks that the chunk store reports. Must be created on the event loop."""
 
     def __init__(self, store: ChunkStore) -> None:
         self.counters = Counters()
-        self._damaged: set[bytes] = set()  # digests of damaged chunks that are not repaired yet
+        self._damaged: set[bytes] = set()
         self.damages: dict[bytes, str | None] = {}
-        """The chunks that were found damaged last, and the member from which each was repaired (None: not yet)."""
-        self.on_damage: Callable[[bytes], None] = lambda digest: None  # called with the digest of a damaged chunk
+        """The latest corrupt chunks: digest → member from which it was repaired, or None if not repaired yet."""
+        self.on_damage: Callable[[bytes], None] = lambda digest: None  # receives the chunk's digest
         loop = asyncio.get_running_loop()
 
         def found(digest: bytes) -> None:
@@ -34,15 +34,14 @@ class Damages:
         return f"<Damages, {len(self._damaged)} not repaired>"
 
     def note_damage(self, digest: bytes) -> None:
-        """Note that the copy of a chunk on this node is damaged or gone, so that it will be fetched from a peer."""
+        """Record that a local replica is corrupt or missing, so that it is fetched from a peer."""
         self.counters.damaged += 1
         self._damaged.add(digest)
         remember(self.damages, digest, None, limits.DAMAGES_SHOWN_MAX)
         self.on_damage(digest)
 
     def resolve_damage(self, digest: bytes, source: str | None) -> None:
-        """Note that a chunk came from ``source``, or (None) that nothing refers to it any more. If its copy here was
-        damaged, it is repaired with that."""
+        """Mark a corrupt chunk as repaired from ``source``, or as no longer needed if ``source`` is None."""
         if digest not in self._damaged:
             return
         self._damaged.remove(digest)

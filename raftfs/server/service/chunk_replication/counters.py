@@ -1,4 +1,4 @@
-"""Counts of chunks, for metrics."""
+"""Chunk replication counters for the metrics."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import msgspec
 
 
 class Counters(msgspec.Struct):
-    """Counts of chunks since the start of this process."""
+    """Chunk counts since the process started."""
 
-    sent: int = 0  # copies that peers have taken
-    skipped: int = 0  # copies that were not needed at once, and were left to backfill
-    fetched: int = 0  # chunks that came from a peer
+    sent: int = 0  # replicas that peers have stored
+    skipped: int = 0  # replicas beyond the write quorum that were left to backfill
+    fetched: int = 0  # chunks fetched from a peer
     fetched_bytes: int = 0
-    damaged: int = 0  # copies on this node that were found damaged or gone
+    damaged: int = 0  # local replicas found corrupt or missing
     repaired: int = 0

@@ -1,4 +1,4 @@
-"""Asks the other members for a chunk, or for a part of one, until one of them has it."""
+"""Fetching a chunk, or a byte range of it, from the first peer that has it."""
 
 from __future__ import annotations
 
@@ -15,12 +15,11 @@ from raftfs.server.service.context import Context
 from raftfs.server.state.commands import ChunkRef
 
 PART: Final = struct.Struct(">II")
-"""Behind the digest in ``chunk.part``: where the part begins in the chunk, and where it ends."""
+"""The start and stop offsets that follow the digest in a ``chunk.part`` request."""
 
 
 class ChunkFetcher:
-    """Gets chunks from the peers. Those that answer come first, then those that should have the chunk, then those
-    with a fast link."""
+    """Fetches chunks from peers. Prefers responsive peers, then peers that should have the chunk, then fast links."""
 
     def __init__(self, context: Context, fitness: Fitness) -> None:
         self._me, self._consensus, self._reader = context.config.id, context.consensus, context.reader
@@ -30,11 +29,11 @@ class ChunkFetcher:
         return f"<ChunkFetcher of {self._me}>"
 
     async def whole(self, digest: bytes, known: Collection[str] = ()) -> tuple[bytes, str]:
-        """Return a verified chunk, and the peer that had it. ``known``: peers that have it. Raises ChunkUnavailable."""
+        """Return a verified chunk and the peer that sent it, or raise ChunkUnavailable. Try ``sources`` first."""
         return await self._ask_in_turn(digest, "chunk.get", digest, lambda data: hash_chunk(data) == digest, known)
 
     async def part(self, digest: bytes, start: int, stop: int) -> bytes:
-        """Return bytes [start, stop) of a chunk, which a peer has verified. Raises ChunkUnavailable."""
+        """Return bytes [start, stop) of a chunk that a peer has verified, or raise ChunkUnavailable."""
         request = digest + PART.pack(start, stop)
         answer, _ = await self._ask_in_turn(
             digest, "chunk.part", request, lambda data: hash_chunk(data[DIGEST_BYTES:]) == data[:DIGEST_BYTES]
@@ -42,10 +41,10 @@ class ChunkFetcher:
         return answer[DIGEST_BYTES:]
 
     def in_turn(self, digest: bytes, known: Collection[str] = ()) -> list[str]:
-        """Return the peers, the first one to be asked at the end."""
+        """Return the peers in ascending order of preference: the last one is queried first."""
         peers = [member.id for member in self._consensus.configuration.members if member.id != self._me]
         holders = self._reader.placement().holders(digest)
-        # so that peers that have the same chunks share the work
+        # Rotate the list to spread the load over peers that have the same chunks.
         turn = digest[0 if holders is None else 1] % max(1, len(peers))
         if holders is None:
             away = {peer for peer in peers if not self._transport.connected(peer)}
@@ -58,27 +57,26 @@ class ChunkFetcher:
         )[::-1]
 
     def at_once(self) -> int:
-        """Return how many chunks backfill may fetch at once."""
         return self._fitness.links.fetches_at_once()
 
     async def not_coming(self, refs: list[ChunkRef]) -> list[ChunkRef]:
-        """Return the chunks that the leader is not sending to this node already. Over a slow link, they arrive long
-        after the log has referred to them."""
+        """Return the chunks that the leader is not already sending to this node. Over a slow link, chunks arrive long
+        after the log entries that reference them."""
         leader = self._consensus.leader_id
         if leader is None or not self._fitness.links.is_moving(leader):
             return refs
         digests = b"".join(ref.digest for ref in refs)
         try:
             coming = await self._transport.request(leader, "chunk.coming", digests, timeout_s=limits.CHUNK_GET_S_MAX)
-        except RaftfsError:  # older releases do not know the request
+        except RaftfsError:  # older releases do not support this request
             return refs
         return [ref for ref, is_coming in zip(refs, coming, strict=False) if not is_coming]
 
     async def _ask_in_turn(
         self, digest: bytes, kind: str, request: bytes, check: Callable[[bytes], bool], known: Collection[str] = ()
     ) -> tuple[bytes, str]:
-        """Return the first good answer, and whose it is. Each peer is asked when those before have failed or, if the
-        table divides the chunks among the members, are silent."""
+        """Return the first valid response and the peer that sent it. Query the next peer when the previous ones have
+        failed or, with a placement table, are silent."""
         waiting, reasons = self.in_turn(digest, known), list[str]()
         divided = self._reader.placement().holders(digest) is not None
         asked: dict[asyncio.Task[bytes], str] = {}

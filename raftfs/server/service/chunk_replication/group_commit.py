@@ -1,9 +1,8 @@
-"""The way of new chunks to this node's disk. Those of long bodies are written as they arrive, and synced in groups.
+"""Group commit of new chunks: the chunks of a large body are written as they arrive, and fsynced in groups.
 
-To make names durable takes a disk about as long for many as for one, and it does so while more bytes arrive.
-
-With a placement table, the leader ends a group explicitly (``chunk.end``). Otherwise the group would wait for chunks
-that went to other members.
+Making many file names durable takes about as long as making one durable, and overlaps with the arrival of more data.
+With a placement table, the leader closes a group explicitly (``chunk.end``), because the group would otherwise wait for
+chunks that went to other members.
 """
 
 from __future__ import annotations
@@ -18,26 +17,23 @@ from raftfs.server.service.workers import Background, Workers
 
 
 class _Group:
-    """Chunks that are synced together."""
-
     def __init__(self) -> None:
-        self.writes: list[asyncio.Task[list[Written]]] = []  # one for each chunk
-        self.closed = asyncio.Event()  # set when no more chunks come to this group
-        self.handed_over = False  # the store has taken over the temporary files, and removes them if the sync fails
-        self.synced: asyncio.Task[None]  # makes the chunks durable
+        self.writes: list[asyncio.Task[list[Written]]] = []  # one per chunk
+        self.closed = asyncio.Event()  # set when the group accepts no more chunks
+        self.handed_over = False  # True once the store is responsible for removing the temporary files
+        self.synced: asyncio.Task[None]
 
 
 class GroupCommit:
-    """Puts chunks into groups. A group ends with its GROUP_CHUNKS_MAX-th chunk, after GROUP_S_MAX, or by ``end``."""
+    """Groups chunks for fsync. A group closes at GROUP_CHUNKS_MAX chunks, after GROUP_S_MAX, or on ``close_group``."""
 
     def __init__(self, store: ChunkStore, workers: Workers, background: Background) -> None:
         self._store, self._workers, self._background = store, workers, background
-        self._open: _Group | None = None  # the group that still takes chunks
+        self._open: _Group | None = None
 
     async def store(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool = False) -> None:
-        """Make chunks (digest → bytes) durable on this node. ``grouped``: others will follow this one, and it may wait
-        for them. Many chunks are divided among the threads, so that each folder is synced by one thread if
-        possible."""
+        """Make chunks (digest → bytes) durable on this node. With ``grouped``, more chunks will follow and this one may
+        wait for them. A batch is split among threads so that, if possible, only one thread fsyncs each directory."""
         if len(chunks) == 1:
             ((digest, data),) = chunks.items()
             if grouped:
@@ -52,7 +48,7 @@ class GroupCommit:
         await asyncio.gather(*(self._workers.run(self._store.put_many, part, verified=verified) for part in parts))
 
     async def put(self, digest: bytes, data: Data, *, verified: bool) -> None:
-        """Store a chunk as ``ChunkStore.put`` does, but wait for other chunks, to become durable together with them."""
+        """Store a chunk like ``ChunkStore.put``, but share the fsync with the other chunks of the open group."""
         group = self._open = self._open or self._begin()
         group.writes.append(
             write := asyncio.create_task(self._workers.run(self._store.write, {digest: data}, verified=verified))
@@ -70,7 +66,7 @@ class GroupCommit:
         return group
 
     def end(self) -> None:
-        """Close the present group: no more chunks come to this node for now, and these should be durable soon."""
+        """Close the open group, so that its chunks are fsynced without waiting for more."""
         if self._open is not None:
             self._open.closed.set()
             self._open = None
@@ -87,12 +83,12 @@ class GroupCommit:
         await self._workers.run(self._store.sync, [one for write in group.writes for one in _written(write)])
 
     def _clean_up(self, group: _Group) -> None:
-        """Remove the temporary files if the node stopped before the sync: nothing waits for these chunks any more."""
+        """Remove the temporary files if the node stopped before the fsync, since no caller waits for them."""
         if not group.handed_over:
             for write in group.writes:
                 write.add_done_callback(lambda write: self._store.drop(_written(write)))
 
 
 def _written(write: asyncio.Task[list[Written]]) -> list[Written]:
-    """Return the written chunks; none if the write failed, as its caller has got the error."""
+    """Return the chunks that a write stored. A failed write has none; its caller has already received the error."""
     return [] if write.cancelled() or write.exception() is not None else write.result()

@@ -1,7 +1,7 @@
-"""Adapts the transfers of chunks to the links between the members.
+"""Adaptation of chunk transfers to the bandwidth of the network links between members.
 
-A slow link is not a dead member: waits end only when no bytes move. Uploads read their bodies no faster than the
-members receive them, and a member whose link is much slower than the others' is not waited for.
+A slow link is not a dead member: waits time out only when no bytes move. Uploads read their bodies no faster than the
+members receive them, and writes do not wait for a member whose link is much slower than the others.
 """
 
 from __future__ import annotations
@@ -16,35 +16,33 @@ from raftfs import limits
 from raftfs.server.service.context import Context
 
 _SLOW_BYTES_PER_S: Final = limits.CHUNK_BYTES / limits.CHUNK_SILENCE_S_MAX
-_OUTPACED_TIMES: Final = 4  # a slow link is avoided if another one is this many times as fast
-_MOVING_S: Final = 1.5  # bytes count as moving for this long; they pause while a group of chunks is synced
+_OUTPACED_TIMES: Final = 4  # a slow link is avoided if another is this many times faster
+_MOVING_S: Final = 1.5  # a link stays active this long after bytes moved, to bridge a group's fsync
 _DELAYED_S: Final = 0.1  # a request counts as delayed after waiting this long
-_QUEUED_S_MAX: Final = 2.0  # uploads pause while the chunks that wait for a link need longer
+_QUEUED_S_MAX: Final = 2.0  # uploads pause while a link needs longer than this to send its queued chunks
 _QUEUE_POLL_S: Final = 0.05
 _FETCHES_S_MAX: Final = 4.0
-_TRAILING_S_MAX: Final = 10.0  # time for the copies that a slow member still gets after their writes have succeeded
+_TRAILING_S_MAX: Final = 10.0  # transfer time allowed for replicas still in flight after their write succeeded
 
 
 class LinkWatch:
-    """The links of this node to the other members."""
-
     def __init__(self, context: Context) -> None:
         self._me, self._consensus, self._transport = context.config.id, context.consensus, context.transport
         self._now = asyncio.get_running_loop().time
-        self._waits: dict[Callable[[], float], float] = {}  # the progress of each wait → when it began
-        # By ``everywhere``: a write that needs the slowest member must not hold up those that do not.
+        self._waits: dict[Callable[[], float], float] = {}  # last-progress callback of each wait → its start time
+        # Keyed by ``everywhere``: a write that needs the slowest member must not block writes that do not need it.
         self._admission = {False: asyncio.Lock(), True: asyncio.Lock()}
 
     def __repr__(self) -> str:
         return f"<LinkWatch, {len(self._waits)} waits>"
 
     def moved_s(self, members: Iterable[str]) -> float:
-        """Return when bytes last moved between this node and one of the members, by the clock of the event loop."""
+        """Return the event loop time at which bytes last moved between this node and any of the members."""
         return max((self._transport.link(member).moved_s for member in members), default=-math.inf)
 
     @contextmanager
     def waiting_for(self, members: Callable[[], Iterable[str]]) -> Iterator[Callable[[], float]]:
-        """Wrap a wait for transfers with ``members()``. Yields a function that returns when these last moved."""
+        """Track a wait for transfers with ``members()``. Yield a function that returns their last activity time."""
 
         def moved_s() -> float:
             return self.moved_s(members())
@@ -64,15 +62,14 @@ class LinkWatch:
         )
 
     def is_slow(self, member: str) -> bool:
-        """Return True if a chunk takes longer on the link to a member than the time after which it counts as silent."""
+        """Return True if sending one chunk to the member takes longer than the silence timeout."""
         return (self._transport.link(member).bytes_per_s or math.inf) < _SLOW_BYTES_PER_S
 
     def slow(self) -> list[str]:
-        """Return the members for which ``is_slow`` is True."""
         return [*filter(self.is_slow, self._peers())]
 
     def outpaced(self) -> set[str]:
-        """Return the members with a slow link, if that of another member is known to be much faster."""
+        """Return the members whose link is slow and much slower than another member's link."""
         rates = {peer: rate for peer in self._peers() if (rate := self._transport.link(peer).bytes_per_s) is not None}
         best = max(rates.values(), default=0.0)
         # Slow links often share one bottleneck, which they divide unevenly for a while.
@@ -80,35 +77,32 @@ class LinkWatch:
         return {peer for peer, rate in rates.items() if rate < least}
 
     def is_moving(self, member: str) -> bool:
-        """Return True if chunks are moving between this node and a member."""
         return self._now() - self.moved_s([member]) < _MOVING_S
 
     def is_busy(self, member: str) -> bool:
-        """Return True if chunks are moving over a slow link to a member."""
         return self.is_moving(member) and self.is_slow(member)
 
     def fetches_at_once(self) -> int:
-        """Return how many chunks to fetch at once in the background. A read has to wait for all of them."""
+        """Return how many chunks to fetch concurrently in the background. A read queues behind all of them."""
         rates = [rate for peer in self._peers() if (rate := self._transport.link(peer).bytes_per_s) is not None]
         if not rates:
             return limits.CHUNK_TRANSFERS_AT_ONCE_MAX
         return max(1, min(int(max(rates) * _FETCHES_S_MAX / limits.CHUNK_BYTES), limits.CHUNK_TRANSFERS_AT_ONCE_MAX))
 
     def trailing_bytes_max(self, member: str) -> float:
-        """Return how many bytes may be on their way to a member for writes that have already succeeded."""
+        """Return how many bytes may be in flight to a member for writes that have already succeeded."""
         bytes_per_s = self._transport.link(member).bytes_per_s or math.inf
         return min(max(bytes_per_s * _TRAILING_S_MAX, 2 * limits.CHUNK_BYTES), limits.PEER_BYTES_TRAILING_MAX)
 
     async def admit(self, *, everywhere: bool) -> None:
-        """Wait until the links that a write needs can take another chunk soon, in the order of arrival. So a client is
-        slowed down steadily, and does not wait long for the response after its last byte. ``everywhere``: the write
-        needs all members."""
+        """Wait, in FIFO order, until the links that a write needs (all links if ``everywhere``) can take another chunk.
+        This backpressure slows a client steadily, instead of delaying the response after its last byte."""
         if not self._admission[everywhere].locked() and not self._is_congested(everywhere):
             return
         with self.waiting_for(self._peers):
             async with self._admission[everywhere]:
                 while True:
-                    await asyncio.sleep(_QUEUE_POLL_S)  # first, so that the chunk that was admitted last is queued
+                    await asyncio.sleep(_QUEUE_POLL_S)  # sleep first, so that the last admitted chunk is queued
                     if not self._is_congested(everywhere):
                         return
 
@@ -117,7 +111,7 @@ class LinkWatch:
         links = [self._transport.link(peer) for peer in voters - {self._me} if self._transport.connected(peer)]
         backed_up = [link for link in links if link.queued_bytes > limits.CHUNK_BYTES and link.queued_s > _QUEUED_S_MAX]
         if not any(self._now() - link.moved_s < _MOVING_S for link in backed_up):
-            return False  # if nothing moves, the write has to run into its timeout
+            return False  # if no bytes move, let the write time out
         return everywhere or len(links) - len(backed_up) < len(voters) // 2
 
     def _peers(self) -> list[str]:

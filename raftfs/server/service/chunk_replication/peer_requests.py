@@ -1,4 +1,4 @@
-"""Answers to the other members' requests for chunks, and to those that bring some."""
+"""Handlers for the peers' requests to read and store chunks."""
 
 from __future__ import annotations
 
@@ -18,16 +18,13 @@ _chunks_decoder: Final = msgspec.msgpack.Decoder(dict[bytes, bytes])
 
 
 def read_digests(payload: memoryview, most: int) -> list[bytes]:
-    """Return the digests in a request, which may have at most so many. Raises InvalidRequest."""
+    """Split a request payload into at most ``count_max`` digests, or raise InvalidRequest."""
     if len(payload) % DIGEST_BYTES or len(payload) > DIGEST_BYTES * most:
         raise InvalidRequest(f"invalid request: expected at most {most} digests, got {len(payload)} bytes")
     return [bytes(payload[at : at + DIGEST_BYTES]) for at in range(0, len(payload), DIGEST_BYTES)]
 
 
 class PeerChunks:
-    """Answers the requests ``chunk.get``, ``chunk.part``, ``chunk.have``, ``chunk.put``, ``chunk.add``, ``chunk.puts``
-    and ``chunk.end``."""
-
     def __init__(self, context: Context, store: ChunkStore, groups: GroupCommit) -> None:
         self._workers, self._store, self._groups = context.workers, store, groups
         handle = context.transport.handle
@@ -40,7 +37,7 @@ class PeerChunks:
         handle("chunk.end", self._on_end)
 
     async def _on_get(self, peer: str, payload: memoryview) -> bytes:
-        """Return the chunk, or no bytes if it is missing here (a chunk is never empty)."""
+        """Return the chunk, or an empty response if it is missing or corrupt (a chunk is never empty)."""
         if len(payload) != DIGEST_BYTES:
             raise InvalidRequest(f"invalid request: expected a digest, got {len(payload)} bytes")
         try:
@@ -49,8 +46,7 @@ class PeerChunks:
             return b""
 
     async def _on_part(self, peer: str, payload: memoryview) -> bytes:
-        """Return a part of a chunk that was verified here, behind the digest of the part; no bytes if the chunk is
-        missing here."""
+        """Respond with the digest and the bytes of a range of a verified chunk; empty if it is unavailable."""
         if len(payload) != DIGEST_BYTES + PART.size:
             raise InvalidRequest(f"invalid request: expected a digest and a range, got {len(payload)} bytes")
         start, stop = PART.unpack(payload[DIGEST_BYTES:])
@@ -66,22 +62,22 @@ class PeerChunks:
             return b""
 
     async def _on_have(self, peer: str, payload: memoryview) -> bytes:
-        """Answer which of these chunks this node has: one byte, 1 or 0, for each digest."""
+        """Respond with one byte for each digest: 1 if this node has the chunk, otherwise 0."""
         digests = read_digests(payload, limits.BACKFILL_PAGE_CHUNKS)
         return await self._workers.run(lambda: bytes(map(self._store.has, digests)))
 
     async def _on_put(self, peer: str, payload: memoryview) -> bytes:
-        """Return when the chunk is durable here; DigestMismatch and StorageFull go back to the peer as a refusal."""
+        """Respond once the chunk is durable. DigestMismatch and StorageFull reach the peer as rejections."""
         await self._groups.store(_chunk(payload), verified=False)
         return b""
 
     async def _on_add(self, peer: str, payload: memoryview) -> bytes:
-        """As ``_on_put``, for a chunk that others will follow: it may wait for them."""
+        """Like ``_on_put``, but more chunks will follow, so the fsync may wait for them."""
         await self._groups.store(_chunk(payload), verified=False, grouped=True)
         return b""
 
     async def _on_puts(self, peer: str, payload: memoryview) -> bytes:
-        """As ``_on_put``, for several small chunks at once."""
+        """Like ``_on_put``, for several small chunks."""
         try:
             chunks = _chunks_decoder.decode(payload)
         except UNDECODABLE as error:
@@ -92,13 +88,12 @@ class PeerChunks:
         return b""
 
     async def _on_end(self, peer: str, payload: memoryview) -> bytes:
-        """No more chunks follow for now, so those that came need not wait for others."""
         self._groups.end()
         return b""
 
 
 def _chunk(payload: memoryview) -> dict[bytes, memoryview]:
-    """Return the chunk in a request: its digest, and behind it its bytes."""
+    """Parse a payload that consists of a digest followed by the chunk's bytes."""
     if not DIGEST_BYTES < len(payload) <= DIGEST_BYTES + limits.CHUNK_BYTES:
         raise InvalidRequest(f"invalid request: expected a digest and a chunk, got {len(payload)} bytes")
     return {bytes(payload[:DIGEST_BYTES]): payload[DIGEST_BYTES:]}

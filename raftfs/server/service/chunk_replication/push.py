@@ -1,5 +1,4 @@
-"""Puts new chunks on the members that are to have them, and returns when enough of them do.
-``chunk_replication/write_quorum.py`` says which members these are."""
+"""Pushing new chunks to members until a write quorum has them. ``write_quorum`` chooses the members."""
 
 from __future__ import annotations
 
@@ -24,12 +23,11 @@ from raftfs.server.service.workers import WeightedSemaphore
 from raftfs.server.state.chunks.placement import PLACEMENT_SINCE
 
 Chunks = Mapping[bytes, bytes | memoryview]
-"""Digest → bytes of a chunk."""
 
 
 class Copies(msgspec.Struct, frozen=True, eq=False):
-    """The copies of new chunks, as ``ChunkPutter.put`` has made them. ``since``: the moment (monotonic) after which
-    enough of them were put. ``coming``: further copies on their way, each with its member."""
+    """The outcome of ``ChunkPusher.put``. ``since``: the monotonic time after which a write quorum of the replicas was
+    sent. ``coming``: the transfers still in flight, each with its target member."""
 
     since: float
     spread: Spread
@@ -37,21 +35,21 @@ class Copies(msgspec.Struct, frozen=True, eq=False):
 
 
 class _Put(msgspec.Struct, eq=False):
-    """Chunks that are being put on the members."""
+    """The state of one call to ``ChunkPusher.put``."""
 
     chunks: Chunks
     spread: Spread
-    retry: Callable[[], bool]  # whether a peer that failed to take them is asked again
-    grouped: bool  # more chunks follow, and may become durable together with these
+    retry: Callable[[], bool]  # whether to retry a peer after a failure
+    grouped: bool  # more chunks follow and may share an fsync with these
     tasks: dict[asyncio.Task[None], tuple[str, int]] = msgspec.field(default_factory=dict)  # → member, bytes
-    news: asyncio.Event = msgspec.field(default_factory=asyncio.Event)  # set when a member has them, or has failed
-    refusals: dict[str, str] = msgspec.field(default_factory=dict)  # member → why it has not taken them
-    full: set[str] = msgspec.field(default_factory=set)  # members without room; they are not asked again
-    answered: bool = False  # a member has them
-    settled: bool = False  # enough members hold them, or the write has failed: no peer is asked again
+    news: asyncio.Event = msgspec.field(default_factory=asyncio.Event)  # set when a member succeeds or fails
+    refusals: dict[str, str] = msgspec.field(default_factory=dict)  # member → error detail
+    full: set[str] = msgspec.field(default_factory=set)  # members out of disk space, which are not retried
+    answered: bool = False  # at least one member has stored the chunks
+    settled: bool = False  # the write has reached its quorum or failed, so no peer is retried
 
     def awaited(self) -> set[str]:
-        """Return the members whose first attempt to take the chunks is still under way."""
+        """Return the members whose first attempt is still in flight."""
         return {member for task, (member, _) in self.tasks.items() if not task.done()} - self.refusals.keys()
 
     def only(self, digests: Sequence[bytes]) -> Chunks:
@@ -59,8 +57,8 @@ class _Put(msgspec.Struct, eq=False):
 
 
 class ChunkPutter:
-    """Puts chunks on the members. ``on_short`` is called with the digest and the length of a chunk that has enough
-    copies, but fewer than it should have, when no more are on their way."""
+    """Pushes chunks to members. Calls ``on_under_replicated(digest, length)`` for a chunk that reached its write quorum
+    but is still below the replication factor when all of its transfers have ended."""
 
     def __init__(self, context: Context, groups: GroupCommit, fitness: Fitness, counters: Counters) -> None:
         self._me, self._consensus, self._groups = context.config.id, context.consensus, groups
@@ -69,14 +67,14 @@ class ChunkPutter:
         self._sending = defaultdict[str, WeightedSemaphore](
             lambda: WeightedSemaphore(limits.PEER_CHUNK_BYTES_IN_FLIGHT_MAX)
         )
-        self._surplus_bytes = Counter[str]()  # peer → bytes on their way to it that were not needed for a majority
-        # peers of an older release, which do not know ``chunk.add`` → until when they are not asked for it again
+        self._surplus_bytes = Counter[str]()  # peer → bytes in flight that the write quorum did not need
+        # Peer of an older release without ``chunk.add`` → time until which that request is not tried again.
         self._ungrouped_until_s: dict[str, float] = {}
         self.fitness = fitness
-        self._open_groups: set[str] = set()  # members that may wait for more chunks of their groups
-        self._grouped = 0  # chunks that were sent since these groups began
+        self._open_groups: set[str] = set()  # their fsync groups may be waiting for more chunks
+        self._grouped = 0  # chunks sent since those groups opened
         self.on_short: Callable[[bytes, int], None] = lambda digest, length: None
-        self._on_the_way = defaultdict[str, dict[asyncio.Task[None], Chunks]](dict)  # peer → its unfinished copies
+        self._on_the_way = defaultdict[str, dict[asyncio.Task[None], Chunks]](dict)  # keyed by peer
         self._transport.handle("chunk.coming", self._on_coming)
 
     def __repr__(self) -> str:
@@ -86,13 +84,13 @@ class ChunkPutter:
         self, chunks: Chunks, *, goal: Goal = "enough", retry: Callable[[], bool], timeout_s: float,
         grouped: bool = False,
     ) -> Copies:  # fmt: skip
-        """Make chunks durable on enough members. The caller has just computed the digests. Several chunks have to be
-        small. ``grouped``: more chunks will follow, so this one may wait to become durable together with them. A peer
-        that fails to take them is asked again while ``retry`` returns True.
+        """Make chunks durable on a write quorum. The caller must have just computed the digests, and a batch must
+        consist of small chunks. With ``grouped``, more chunks will follow and may share the fsync. A peer that fails is
+        retried while ``retry`` returns True.
 
-        Members that were not needed get the chunks too, as far as their budgets allow; backfill does the rest. Raises
-        StorageFull if too many disks are full, or, without a table, that of this node; Unavailable if too few members
-        took the chunks and nothing has moved towards the others for ``timeout_s``. Both are not applied.
+        Members beyond the quorum get the chunks too, up to a limit of bytes in flight; backfill does the rest. Raise
+        StorageFull if too many disks are full (without a placement table, also if only the local one is). Raise
+        Unavailable if the quorum is not reached and no bytes have moved for ``timeout_s``. Both mean "not applied".
         """
         spread = Spread(self._reader.placement(), self._consensus.configuration, self._me, chunks, goal)
         put = _Put(chunks, spread, retry, grouped)
@@ -115,15 +113,14 @@ class ChunkPutter:
         return Copies(spread.since(), spread, coming)
 
     def held_by(self, copies: Copies, digest: bytes) -> list[str]:
-        """Return the members that have a chunk, for the command by which the log refers to it; none if the active
-        format does not know them there. Left out are copies that may be collected before."""
+        """Return the members to name in the command that references a chunk; empty if the active data format has no
+        such field. Omit replicas so old that they may be garbage-collected before the command is applied."""
         if self._reader.applied().version < PLACEMENT_SINCE:
             return []
         members = self._consensus.configuration.ids
         return [member for member in copies.spread.held_by(digest, copies.since) if member in members]
 
     async def _finish(self, put: _Put) -> None:
-        """Send the chunks to members until enough have them."""
         spread, loop, begun_s = put.spread, asyncio.get_running_loop(), 0.0
         while True:
             unfit = self.fitness.unfit() | put.refusals.keys() if spread.choosy else ()
@@ -160,7 +157,7 @@ class ChunkPutter:
         task.add_done_callback(self._on_the_way[member].pop)
 
     async def _on_coming(self, peer: str, payload: memoryview) -> bytes:
-        """Answer which of these chunks this node is sending to the peer: one byte, 1 or 0, for each digest."""
+        """Respond with one byte for each digest: 1 if this node is sending the chunk to the peer, otherwise 0."""
         coming = {digest for chunks in self._on_the_way[peer].values() for digest in chunks}
         return bytes(digest in coming for digest in read_digests(payload, limits.BACKFILL_FETCH_CHUNKS))
 
@@ -173,8 +170,7 @@ class ChunkPutter:
         return Unavailable(f"{put.spread.describe()} ({'; '.join(reasons)})", outcome="not_applied", retry_after_s=1.0)
 
     def _continue_or_cancel(self, enough: bool, count: int, member: str, size: int, task: asyncio.Task[None]) -> None:
-        """Let a copy that was not needed go on in the background if the write succeeded and the member's budget allows
-        it; cancel it otherwise."""
+        """Let a transfer continue in the background if the write succeeded and the member's byte limit allows it."""
         if not enough or self._surplus_bytes[member] + size > self.fitness.links.trailing_bytes_max(member):
             if enough:
                 self._counters.skipped += count
@@ -226,7 +222,7 @@ class ChunkPutter:
             pause = min(2 * pause, limits.CHUNK_RETRY_S_MAX)
 
     async def put_one(self, member: str, digest: bytes, data: bytes) -> None:
-        """Put a chunk on this member alone. Raises StorageFull, Unavailable."""
+        """Store a chunk on a single member, or raise StorageFull or Unavailable."""
         if member == self._me:
             await self._groups.store({digest: data}, verified=True)
         else:
@@ -234,7 +230,7 @@ class ChunkPutter:
                 await self._send(member, {digest: data})
 
     async def _send(self, peer: str, chunks: Chunks, *, grouped: bool = False) -> None:
-        """Put the chunks on a peer; returns when they are durable there."""
+        """Send the chunks to a peer, and wait until they are durable there."""
         with self.fitness.asked(peer):
             await self._request(peer, chunks, grouped)
 
@@ -247,7 +243,7 @@ class ChunkPutter:
             self._ungrouped_until_s[peer] = self._clock.monotonic() + limits.CHUNK_GROUPS_PAUSE_S
         if len(chunks) > 1:
             packed = msgspec.msgpack.encode(chunks)
-            with suppress(InvalidRequest):  # a peer of an older release takes them one by one
+            with suppress(InvalidRequest):  # a peer of an older release accepts only single chunks
                 await self._transport.request(peer, "chunk.puts", packed, timeout_s=limits.CHUNK_PUT_S_MAX)
                 return
         puts = (
@@ -256,11 +252,11 @@ class ChunkPutter:
         )
         await asyncio.gather(*puts)
 
-    # Groups of chunks that become durable together, if members get only some of the chunks of a body
+    # --- fsync groups, when each member gets only some chunks of a body ------------------------------------------
 
     def _end_groups(self, put: _Put) -> None:
-        """Tell members that no more chunks come for now, after as many as a group has, or at the end of a body. They
-        would wait for the others, which go elsewhere."""
+        """Close the members' fsync groups after GROUP_CHUNKS_MAX chunks or at the end of a body. The groups would
+        otherwise wait for chunks that go to other members."""
         members = {member for member, _ in put.tasks.values()}
         if put.grouped:
             self._open_groups |= members
@@ -268,7 +264,7 @@ class ChunkPutter:
             if self._grouped < limits.GROUP_CHUNKS_MAX:
                 return
         else:
-            self._open_groups -= members  # the chunk itself ends the groups there
+            self._open_groups -= members  # an ungrouped chunk closes the group on its recipients
         for member in sorted(self._open_groups):
             self._background.spawn(self._end_group(member), f"end of a group on {member}")
         self._open_groups.clear()
@@ -278,6 +274,6 @@ class ChunkPutter:
         if member == self._me:
             self._groups.end()
             return
-        with suppress(RaftfsError):  # then the group ends by itself
-            async with self._sending[member].take(0):  # behind the chunks that wait to be sent
+        with suppress(RaftfsError):  # the group then closes on its timeout
+            async with self._sending[member].take(0):  # queue after the chunks waiting to be sent
                 await self._transport.request(member, "chunk.end", b"", timeout_s=limits.CHUNK_PUT_S_MAX)

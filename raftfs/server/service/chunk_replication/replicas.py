@@ -1,4 +1,4 @@
-"""Getting chunks: from this node's disk, or from a member that has them."""
+"""Reading chunks from the local disk, or from a peer that has them."""
 
 from __future__ import annotations
 
@@ -25,21 +25,19 @@ _log = logging.getLogger(__name__)
 
 
 class Replicas(Damages):
-    """The chunks of this node and of its peers. ``putter`` puts new ones on the members, and ``fetcher`` asks them for
-    chunks."""
+    """Access to local and remote chunks. ``pusher`` sends new chunks, and ``fetcher`` requests existing ones."""
 
     def __init__(self, context: Context, store: ChunkStore) -> None:
         super().__init__(store)
         self._me, self._consensus, self.store = context.config.id, context.consensus, store
         self._transport, self._workers, self._background = context.transport, context.workers, context.background
         self._reader = context.reader
-        self._fetching: dict[bytes, asyncio.Task[bytes]] = {}  # digest → the transfer that all its callers share
+        self._fetching: dict[bytes, asyncio.Task[bytes]] = {}  # shared by all callers for a digest
         groups = GroupCommit(store, context.workers, context.background)
         fitness = Fitness(context, store)
         self.putter = ChunkPutter(context, groups, fitness, self.counters)
         self.fetcher = ChunkFetcher(context, fitness)
         self._recent = RecentChunks(context.config.chunk_memory_bytes)
-        # digests of chunks of which a part was fetched last
         self._parted: dict[bytes, None] = {}
         PeerChunks(context, store, groups)
 
@@ -51,8 +49,8 @@ class Replicas(Damages):
         return [member.id for member in self._consensus.configuration.members if member.id != self._me]
 
     async def get(self, ref: ChunkRef) -> bytes:
-        """Return the verified bytes of a chunk. They come from a peer if the copy on this node is missing, damaged or
-        cannot be read now. Raises ChunkUnavailable."""
+        """Return the verified bytes of a chunk, from a peer if the local replica is missing, corrupt or unreadable.
+        Raise ChunkUnavailable if no member provides it."""
         if (recent := self._recent.get(ref.digest)) is not None:
             return recent
         try:
@@ -61,7 +59,7 @@ class Replicas(Damages):
             if self._is_due(ref.digest):
                 _log.info("chunk %s is missing on this node; fetching it from another member", ref.digest.hex())
         except ChunkCorrupt:
-            pass  # note_damage was called by the store
+            pass  # the store has already reported the corruption
         except (OSError, MemoryError) as error:
             _log.warning(
                 "chunk %s cannot be read on this node; fetching it from another member: %s", ref.digest.hex(), error
@@ -72,8 +70,8 @@ class Replicas(Damages):
         return self._reader.placement().is_due(self._me, digest[0])
 
     async def get_part(self, ref: ChunkRef, start: int, stop: int) -> bytes | None:
-        """Return bytes [start, stop) of a chunk that only other members have, without fetching the rest; None if it is
-        better to ``get`` the chunk: it is here, the part is long, or another part was fetched a moment ago."""
+        """Fetch only bytes [start, stop) of a chunk that this node does not store. Return None if ``get`` is the better
+        choice: the chunk is local, the range is large, or another range of it was fetched recently."""
         digest = ref.digest
         if stop - start > min(limits.READ_PART_BYTES_MAX, ref.length - 1) or self._is_due(digest):
             return None
@@ -89,22 +87,19 @@ class Replicas(Damages):
         return None
 
     async def load(self, ref: ChunkRef, buffer: memoryview | None) -> memoryview | None:
-        """Return the verified bytes of a whole chunk of CHUNK_BYTES in ``buffer``, or in a new one; None if ``get`` has
-        to look for them."""
+        """Read and verify a full-size local chunk into ``buffer`` (or a new one). Return None if ``get`` is needed."""
         return await self._workers.run(self.store.load, ref.digest, buffer)
 
     async def find_part(self, ref: ChunkRef, start: int, stop: int) -> FilePart | None:
-        """Return bytes [start, stop) of a chunk as a part of its file on this node; None unless that is known to be
-        undamaged."""
+        """Return bytes [start, stop) of a chunk as a range of its local file; None unless it is already verified."""
         if not self.store.has_verified(ref.digest):
             return None
         file = await self._workers.run(self.store.open_verified, ref.digest, ahead=stop - start == ref.length)
         return None if file is None else FilePart(file, start, stop - start, lambda: self.store.forget(ref.digest))
 
     async def fetch(self, ref: ChunkRef, holders: Sequence[str] = ()) -> bytes:
-        """Return a chunk from the first peer that has it, ``holders`` before the others. It is verified, and kept here
-        if there is room; if it is not due here, it is kept in memory for a while. Several callers share one transfer.
-        Raises ChunkUnavailable."""
+        """Fetch and verify a chunk, trying ``sources`` first, or raise ChunkUnavailable. Store it if it is assigned to
+        this node and fits on the disk; cache an unassigned chunk in memory. Concurrent callers share one transfer."""
         task = self._fetching.get(ref.digest)
         if task is None:
             task = self._background.spawn(self._fetch(ref, holders), f"fetch {ref.digest.hex()[:8]}")
@@ -128,8 +123,7 @@ class Replicas(Damages):
         return data
 
     async def reclaim(self, digest: bytes) -> bool:
-        """Look at this node's own copy of a chunk, which was moved aside as damaged. If it is undamaged after all, put
-        it back and return True."""
+        """Restore this node's evicted or quarantined replica of a chunk if it is intact. Return True on success."""
         try:
             if not await self._workers.run(self.store.reclaim, digest):
                 return False
@@ -140,10 +134,9 @@ class Replicas(Damages):
         return True
 
     def _keep(self, ref: ChunkRef, data: bytes) -> bool:
-        """Store a chunk that a peer has sent. Returns whether there was room for it."""
         try:
             self.store.put(ref.digest, data, verified=True)
-        except StorageFull:  # logged by the watch over the disk
+        except StorageFull:  # already logged by the disk space monitor
             return False
         except OSError as error:
             _log.warning("fetched a chunk but cannot store it: %s", error)
@@ -151,8 +144,7 @@ class Replicas(Damages):
         return True
 
     async def who_has(self, digests: Sequence[bytes]) -> tuple[dict[bytes, list[str]], bool]:
-        """Return for each digest the connected peers that hold the chunk, and whether every peer answered that has a
-        data directory."""
+        """Return the peers that have each chunk, and whether every peer with a data directory responded."""
         holders: dict[bytes, list[str]] = {digest: [] for digest in digests}
         peers = self._peers
         answers = await asyncio.gather(*(self.ask_have(peer, b"".join(digests)) for peer in peers))
@@ -164,17 +156,17 @@ class Replicas(Damages):
         return holders, silent.isdisjoint(name for name, _ in self.peer_directories())
 
     def peer_directories(self) -> set[tuple[str, str]]:
-        """Return id and UUID of the other members that may have chunks: all but those that have never connected."""
+        """Return (id, data directory UUID) of the peers that may have chunks: all but those that never connected."""
         members = self._consensus.configuration.members
         return {(one.id, one.uuid) for one in members if one.id != self._me and (one.voter or one.uuid)}
 
     async def ask_have(self, peer: str, digests: bytes) -> bytes | None:
-        """Return the result of ``have`` on a peer; None if it does not respond."""
+        """Return the result of ``presence_flags`` on a peer, or None if the peer does not respond."""
         try:
             return await self._transport.request(peer, "chunk.have", digests, timeout_s=limits.CHUNK_GET_S_MAX)
         except RaftfsError:
             return None
 
     def have(self, digests: Sequence[bytes]) -> bytes:
-        """Return which of these chunks this node has: one byte, 1 or 0, for each digest. Blocks."""
+        """Return one byte for each digest: 1 if this node has the chunk, otherwise 0. Blocks on disk I/O."""
         return bytes(map(self.store.has, digests))

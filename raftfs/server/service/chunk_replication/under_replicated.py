@@ -1,5 +1,5 @@
-"""Chunks of which there are fewer copies than the table says, although the log may refer to them: a member was slow or
-failed when they were put. The node that put them sees that other members get a copy."""
+"""Repair of chunks that reached their write quorum but not the replication factor, because a member was slow or failed.
+The node that pushed such a chunk adds replicas on other members."""
 
 from __future__ import annotations
 
@@ -19,13 +19,12 @@ _log = logging.getLogger(__name__)
 
 
 class ShortChunks:
-    """Knows these chunks until they have all their copies, or until the process ends. Then backfill brings the copies
-    of holders, when these are back."""
+    """An in-memory queue of chunks that need more replicas. After a restart, backfill on their owners takes over."""
 
     def __init__(self, context: Context, replicas: Replicas) -> None:
         self._me, self._consensus, self._reader = context.config.id, context.consensus, context.reader
         self._workers, self._replicas, self._fitness = context.workers, replicas, replicas.putter.fitness
-        # digest → length, and before when the copies that were given up may still arrive
+        # Digest → (length, time until which cancelled transfers may still complete).
         self._chunks: dict[bytes, tuple[int, float]] = {}
         self.wait_s = limits.SHORT_CHUNKS_WAIT_S
         replicas.putter.on_short = self._note
@@ -41,7 +40,7 @@ class ShortChunks:
         remember(self._chunks, digest, (length, until_s), limits.SHORT_CHUNKS_MAX)
 
     async def round(self) -> None:
-        """Look at some of the chunks, and put those that still lack copies on further members."""
+        """Check one page of the queue, and add replicas of the chunks that are still under-replicated."""
         now_s = asyncio.get_running_loop().time()
         due = takewhile(lambda digest: self._chunks[digest][1] <= now_s, self._chunks)
         page = [*islice(due, limits.BACKFILL_FETCH_CHUNKS)]
@@ -56,7 +55,7 @@ class ShortChunks:
                 self._note(digest, length)
 
     async def _complete(self, ref: ChunkRef, held: list[str]) -> bool:
-        """Return True if the chunk, which is ``held`` by these members, has all its copies now."""
+        """Push a chunk to more members. Return True if it now meets the replication factor."""
         digest = ref.digest
         spread = Spread(self._reader.placement(), self._consensus.configuration, self._me, [digest])
         for member in held:

@@ -1,5 +1,5 @@
-"""Checks of the leader: it hands the leadership over if its own clock is wrong, and sets the time of the state back if
-wrong clocks have moved that ahead."""
+"""Clock checks. A leader with a wrong clock transfers the leadership. If wrong clocks have moved the time stored in the
+state into the future, the leader sets it back."""
 
 from __future__ import annotations
 
@@ -18,26 +18,23 @@ log = logging.getLogger(__name__)
 
 
 class ClockWatch:
-    """Compares the clock of this node and, as leader, the time of the state with the cluster's time, once a round."""
+    """Periodically compares the local clock and, on the leader, the state's time with the cluster time."""
 
     def __init__(self, context: Context, cluster: Cluster, proposer: Proposer) -> None:
         self._consensus, self._cluster, self._clock = context.consensus, cluster, context.clock
         self._reader, self._housekeeping, self._proposer = context.reader, context.housekeeping, proposer
         self._data_dir = context.config.data_dir
-        # rounds in a row that found this node's clock wrong, and the state's time ahead
+        # Consecutive rounds in which the local clock was wrong, and in which the state's time was ahead.
         self._rounds_wrong = self._rounds_ahead = 0
-        # how long the cluster's time must have been steady before the state's time is set back
         self._needed_steady_s = 0.0
-        self._pause_until_s = 0.0  # monotonic time before which the leadership is not handed over again
+        self._pause_until_s = 0.0  # monotonic time before which no leadership transfer is retried
 
     async def round(self) -> None:
         await self._check_clock()
         await self._check_state_time()
 
-    # --- the clock of this node ----------------------------------------------------------------------------------
-
     async def _check_clock(self) -> None:
-        """Log when the clock of this node is wrong; as leader, hand the leadership to a member with a right one."""
+        """Log a wrong local clock. On the leader, also transfer the leadership to a member with a correct clock."""
         ahead_ms = self._consensus.clocks.ahead_ms()
         if abs(ahead_ms) <= limits.CLOCK_WRONG_MS:
             if self._rounds_wrong >= limits.CLOCK_LOOKS:
@@ -59,8 +56,7 @@ class ClockWatch:
                 self._pause_until_s = self._clock.monotonic() + limits.CLOCK_HAND_OVER_PAUSE_S
 
     async def _successor(self) -> str | None:
-        """Return the member that should lead: the one with the newest log among the voters that have a right clock,
-        room on their disk and undamaged data. None if there is none."""
+        """Return the voter with the newest log among those with a correct clock, free space and intact data, if any."""
         if not (right := self._consensus.clocks.right()):
             return None
         answers, peers = await self._cluster.ask_all(), self._consensus.status().peers
@@ -71,15 +67,12 @@ class ClockWatch:
         }
         return max(able, key=lambda name: able[name], default=None)
 
-    # --- the time of the state -----------------------------------------------------------------------------------
-
     async def _check_state_time(self) -> None:
-        """If the time of the state is ahead, let it pass, so that leases end; set it back when it is certain that it is
-        wrong."""
+        """If the state's time is ahead, keep it advancing so that leases expire, and set it back when certain."""
         if not self._consensus.is_leader or not self._cluster.time_ahead_ms:
             self._rounds_ahead, self._proposer.ahead_time = 0, None
             return
-        # another leader may just have set it back
+        # Another leader may just have set the time back.
         await self._consensus.barrier(timeout_s=limits.CLOCK_HAND_OVER_S_MAX)
         ahead_ms, time_ms = self._cluster.time_ahead_ms, self._consensus.clocks.time_ms()
         if not ahead_ms:
@@ -106,11 +99,11 @@ class ClockWatch:
             await self._proposer.propose(SetClock(self._consensus.clocks.time_ms()))
 
     async def _find_steady_s(self, time_ms: int, ahead_ms: int) -> float:
-        """Return how many seconds the clocks must have been steady before the state's time is set back.
+        """Return how long the clocks must have been steady before the state's time is set back.
 
-        The clocks themselves may be behind, from a start until time synchronisation corrects them. In that case, files
-        have dates all over the time in between, or the clocks were never right since the data directory was made. A
-        jump ahead leaves a gap between the dates instead.
+        The clocks themselves may be slow, between boot and the first NTP correction. Then file timestamps cover the
+        whole interval up to the state's time, or the clocks have never been correct since the data directory was
+        created. A forward clock step leaves a gap in the timestamps instead.
         """
         last, following = await self._housekeeping.call(lambda reader: reader.dates_around(time_ms))
         if (born_ms := made_ms(self._data_dir)) <= time_ms:

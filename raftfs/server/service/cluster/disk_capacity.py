@@ -1,14 +1,12 @@
-"""Disk space in the cluster: which members have room for new bytes, whether writes are accepted, and which member
-should lead.
+"""Cluster-wide handling of full disks: which writes are accepted, and which member should lead.
 
-Every member watches its own disk; the leader asks the others for theirs. Full members are no obstacle while a majority
-has room: they go on applying what the others write, on their reserve. Once no majority has room, the leader accepts
-only commands that need no room: those that make room have to fit into the log, and full members must be able to apply
-them.
+Every member monitors its own disk, and the leader polls the others. Writes continue while a majority has free space;
+full members apply them using their reserve. Without such a majority, the leader accepts only commands that need no
+space, because the commands that free space must still fit in the log and be applied by full members.
 
 Small files and names need only the log, so full members may spend half of their reserve on it in two cases: with a
-placement table, where disks fill one after the other, and while a full minority is needed for the quorum because other
-members are unreachable. Large files also need as many members with free space as must hold each chunk.
+placement table, where disks fill one after another, and while a full minority is needed for the quorum because other
+members are unreachable. Large files also need a write quorum of members with free space.
 """
 
 from __future__ import annotations
@@ -37,12 +35,10 @@ FITS_ALWAYS = (
     commands.Place, commands.Delegate, commands.GiveBack, commands.NoteLag, commands.Erase,
     commands.TruncateContent, commands.ReplaceChunk,
 )  # fmt: skip
-"""Commands that a full cluster accepts: they make room, or a client needs them to make room safely, or their bytes are
-stored already."""
+"""These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
 
 
 def takes_room(command: Command) -> bool:
-    """Return True if a full cluster refuses the command."""
     if isinstance(command, commands.CommitFile | commands.Append):
         return command.upload is None
     if isinstance(command, commands.Transaction):
@@ -57,8 +53,8 @@ def _is_deletion(command: Command) -> bool:
 
 
 def _is_undo(command: Command) -> bool:
-    """Return True for a replicator's transaction that undoes an unfinished step, or that stores only directories and
-    metadata. A full standby cannot be promoted without these."""
+    """Return True for a replication transaction that undoes an unfinished step or stores only directories and metadata.
+    A full standby cannot be promoted without such transactions."""
     if not isinstance(command, commands.Transaction) or command.marker is None:
         return False
     only_rows = commands.Undelete | commands.Remove | commands.MakeDirectory | commands.SetMetadata
@@ -66,7 +62,7 @@ def _is_undo(command: Command) -> bool:
 
 
 def _inline_bytes(command: Command) -> int:
-    """Return the bytes of files that a command carries."""
+    """Return the number of file bytes embedded in a command."""
     if isinstance(command, commands.CommitFile | commands.Append):
         return len(command.data or b"")
     if isinstance(command, commands.PatchFile):
@@ -75,31 +71,29 @@ def _inline_bytes(command: Command) -> int:
 
 
 class DiskCapacity:
-    """Watches the disks of the members, and refuses writes or hands the leadership over when they are full."""
+    """Monitors the members' disks, and rejects writes or transfers the leadership when they are full."""
 
     def __init__(self, context: Context, cluster: Cluster) -> None:
         self._space, self._consensus, self._cluster = context.space, context.consensus, cluster
         self._workers, self._clock = context.workers, context.clock
         self._reader, self._background = context.reader, context.background
-        # other members whose last answer was that their disk is full, and those with too little left for the log
+        # Peers whose last status reported a full disk, less than half of the reserve, or a nearly exhausted reserve.
         self._full: set[str] = set()
         self._scarce: set[str] = set()
-        self._critical: set[str] = set()  # see Space.is_reserve_critical
-        self._until_poll_bytes = math.inf  # inline bytes after which the members are asked again, before the next round
-        self._silent = Counter[str]()  # other members → how many times in a row they did not answer
-        self._pause_until_s = 0.0  # monotonic time before which the leadership is not handed over again
+        self._critical: set[str] = set()
+        self._until_poll_bytes = math.inf  # inline bytes that trigger a poll before the next round
+        self._silent = Counter[str]()  # peer → consecutive polls without a response
+        self._pause_until_s = 0.0  # monotonic time before which no leadership transfer is retried
 
     def __repr__(self) -> str:
         return f"<DiskCapacity, full: {sorted(self._full)}>"
 
     @property
     def has_full_member(self) -> bool:
-        """Return True if this leader knows of a full disk."""
         return bool(self._full) or self._space.full
 
     def require(self, command: Command) -> None:
-        """Raise the error of ``refusal`` if there is one and the command needs free space, and that of
-        ``_check_deletion``."""
+        """Raise the error of ``write_rejection`` or ``_check_deletion`` if full disks prevent this command."""
         if self._full or self._space.full:
             needs_space = takes_room(command) and not (_is_undo(command) and not self._critical_majority())
             if needs_space and (refusal := self.refusal(chunks=isinstance(command, commands.UploadBegin))):
@@ -112,8 +106,8 @@ class DiskCapacity:
             self._background.spawn(self._poll(), "free space")
 
     def _check_deletion(self) -> None:
-        """A deletion takes space until its history is pruned. Reject it (not applied) if that would take the rest of
-        the reserve, without which history cannot be pruned."""
+        """Reject a deletion (not applied) if it could use up the reserve. A deletion takes space until its history is
+        pruned, and pruning needs the reserve."""
         if not (critical := self._critical_majority()):
             return
         where = f"the reserved disk space on {', '.join(sorted(critical))} is nearly exhausted"
@@ -128,7 +122,7 @@ class DiskCapacity:
             )
 
     def _critical_majority(self) -> Set[str]:
-        """Return the members whose reserve is nearly exhausted; none if the others form a majority."""
+        """Return the voters whose reserve is nearly exhausted, or an empty set if the other voters form a majority."""
         me, voters = self._cluster.node_id, self._consensus.configuration.voters
         critical = (self._critical | {me} if self._space.is_reserve_critical else self._critical) & voters
         return set() if len(voters - critical - self._away()) > len(voters) // 2 else critical
@@ -137,9 +131,9 @@ class DiskCapacity:
         return {name for name, times in self._silent.items() if times >= limits.SPACE_SILENCES_MAX}
 
     def refusal(self, *, chunks: bool = True) -> RaftfsError | None:
-        """Return the error with which this leader rejects a write now; None if it accepts it. ``chunks``: the write
-        stores chunks, not only a log entry. StorageFull if too few members have free space; Unavailable if only this
-        disk is full, as another member will lead soon. Both are not applied."""
+        """Return the error (not applied) with which this leader rejects a write now, or None. ``chunks``: the write
+        stores chunks as well as a log entry. The error is StorageFull if too few members have free space, and
+        Unavailable if only the leader's disk is full, because another member will take over soon."""
         me, voters = self._cluster.node_id, self._consensus.configuration.voters
         full = self._full_members() & voters
         if not full:
@@ -167,12 +161,10 @@ class DiskCapacity:
         return self._scarce | {self._cluster.node_id} if self._space.is_reserve_low else self._scarce
 
     def _without_log_room(self, table: Placement) -> set[str]:
-        """Return the members that should not lead."""
         return self._scarce_members() if table.slots else self._full_members()
 
     async def round(self) -> None:
-        """Look at this node's disk; as leader, ask the others for theirs, and hand the leadership to a member with room
-        if this disk is full."""
+        """Measure the local disk. On the leader, poll the peers and transfer the leadership if this disk is full."""
         await self._workers.run(self._space.measure)
         if not self._consensus.is_leader:
             return
@@ -183,7 +175,7 @@ class DiskCapacity:
             await self._hand_over(answers, lacking)
 
     async def _poll(self) -> dict[str, NodeStatus | None]:
-        """Ask the other members for the state of their disks. One that does not respond keeps its last state."""
+        """Query the peers' disk status. A peer that does not respond keeps its last known status."""
         answers = await self._cluster.ask_all()
         smallest = min(said.total_bytes or math.inf for said in answers.values() if said is not None)
         self._until_poll_bytes = smallest / limits.SPACE_POLL_DISK_PARTS
@@ -213,8 +205,8 @@ class DiskCapacity:
 
 
 def _is_scarce(said: NodeStatus) -> bool:
-    """Return True if a full disk has less than half of its reserve left. Older releases do not report that, so the
-    default reserve is assumed for them."""
+    """Return True if a full disk has less than half of its reserve left. Older releases do not report this, so assume
+    the default reserve for them."""
     if said.reserve_low is not None:
         return said.reserve_low
     reserve = min((said.total_bytes or 0) * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)

@@ -1,4 +1,4 @@
-"""How far the members are with erasing forgotten versions, as far as this node knows."""
+"""This node's view of each member's progress in erasing forgotten versions."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ IN_HISTORY: Final = "waiting for the leader to delete the versions after the rea
 
 
 class ErasureReport(msgspec.Struct, frozen=True, array_like=True):
-    """What a member reports. It has erased all versions that were forgotten up to the log index ``erased_index``, and
-    is finished when that reaches ``due_index``. ``activity``: what it does or waits for until then. ``is_blocked``:
-    that needs an operator. ``needs_entry``: it can cut its log only when there is another entry."""
+    """A member's erasure progress. It has erased all versions forgotten up to the log index ``erased_index``, and is
+    finished at ``due_index``. ``activity``: its current step or wait. ``is_blocked``: an operator must intervene.
+    ``needs_entry``: the member cannot truncate its log until another entry is appended."""
 
     erased_index: int
     due_index: int
@@ -26,7 +26,7 @@ class ErasureReport(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ErasureStatus:
-    """The progress of this member, which ``Wiper`` and ``Eraser`` set, and the last reports of all members."""
+    """This member's erasure progress, which the ``erasure`` package updates, and the latest reports of all members."""
 
     def __init__(self) -> None:
         self.erased_index = 0
@@ -34,11 +34,11 @@ class ErasureStatus:
         self.batch_problem: str | None = None  # why this leader cannot finish a batch
         self.wipe_problem: str | None = None  # why this member cannot finish wiping
         self.needs_entry = False
-        self.in_snapshots = 0  # forgotten versions that snapshots still show
+        self.in_snapshots = 0  # forgotten versions that snapshots still contain
         self._reports: dict[str, ErasureReport | None] = {}
 
     def report(self, applied: Applied, indexes: ErasureIndexes) -> ErasureReport | None:
-        """Return this member's report; None under an older format. ``indexes`` must be read after ``applied``."""
+        """Return this member's report, or None under an older format. ``indexes`` must be read after ``applied``."""
         if applied.version < ERASURE_SINCE:
             return None
         erased_index = self.erased_index if any(indexes) else applied.index
@@ -47,16 +47,14 @@ class ErasureStatus:
         return ErasureReport(erased_index, max(indexes), activity, problem is not None, self.needs_entry)
 
     def note(self, reports: Mapping[str, ErasureReport | None]) -> None:
-        """Note the reports of all members. The last one of an unreachable member is kept: what it has erased stays
-        erased."""
+        """Store the members' reports. An unreachable member keeps its last report, because erasure is permanent."""
         self._reports = {name: report or self._reports.get(name) for name, report in reports.items()}
 
     def has_reached(self, index: int) -> bool:
-        """Return True if all members have reported that they have erased up to this index."""
         return bool(self._reports) and all(one and one.erased_index >= index for one in self._reports.values())
 
     def describe(self, member: str, *, is_reachable: bool) -> dict[str, Any]:
-        """Return the fields of ``models.Member`` about erasure, by the reports that were noted last."""
+        """Return the erasure fields of ``models.Member``, based on the latest reports."""
         report = self._reports.get(member)
         due_index = max((one.due_index for one in self._reports.values() if one is not None), default=0)
         erasing, is_blocked = None, False

@@ -1,5 +1,4 @@
-"""The cluster's format version: it is chosen when the cluster is formed, and raised when every member runs newer
-code."""
+"""The cluster's data format, which is chosen at formation and upgraded once every member runs a newer release."""
 
 from __future__ import annotations
 
@@ -20,12 +19,10 @@ log = logging.getLogger(__name__)
 
 
 def next_version(present: int, members: Collection[NodeStatus | None], *, patient: bool) -> int | None:
-    """Return the format to switch to, which is the newest one that all members understand; None to stay with
-    ``present``.
+    """Return the newest format that all members support, or None to keep the format ``present``.
 
-    ``members`` has an entry for every member, None if it has not answered. Such a member might run older code, so the
-    cluster waits for it. Only a cluster without a format cannot wait for ever: unless ``patient``, it goes by those
-    that answer.
+    ``members`` has None for each member that did not respond. Such a member might run an older release, so the cluster
+    waits for it. A cluster without a format cannot wait forever: unless ``patient``, it ignores such members.
     """
     known = [member for member in members if member is not None]
     if not known or (None in members and (patient or present != UNDECIDED)):
@@ -35,17 +32,16 @@ def next_version(present: int, members: Collection[NodeStatus | None], *, patien
 
 
 class FormatSwitcher:
-    """On the leader, asks which formats the members understand, and proposes the switch. ``newest``: the newest format
-    that this code understands."""
+    """Runs on the leader and proposes format upgrades. ``newest``: the newest format that this release supports."""
 
     def __init__(self, context: Context, cluster: Cluster, proposer: Proposer, *, newest: int = FORMAT_VERSION) -> None:
         self._reader, self._consensus, self._cluster = context.reader, context.consensus, cluster
         self._proposer, self._clock, self._newest = proposer, context.clock, newest
         self._manual = not context.config.auto_switch
-        self._asked_since_s: float | None = None  # monotonic time since which this leader asks the members
+        self._asked_since_s: float | None = None  # monotonic time of this leader's first status query
 
     async def run(self) -> None:
-        """Check the format regularly, until the newest one is active."""
+        """Check the format periodically until the newest one is active."""
         present = UNDECIDED
         while present < self._newest:
             try:
@@ -58,7 +54,7 @@ class FormatSwitcher:
             await asyncio.sleep(limits.FORMING_POLL_S if present == UNDECIDED else limits.UPGRADE_POLL_S)
 
     async def round(self, present: int) -> None:
-        """Check once whether to switch from the active format ``present``."""
+        """Propose an upgrade from the active format ``present`` if all members support a newer one."""
         if present == self._newest or not self._consensus.is_leader:
             self._asked_since_s = None
             return
@@ -67,7 +63,7 @@ class FormatSwitcher:
         now_s = self._clock.monotonic()
         if self._asked_since_s is None:
             self._asked_since_s = now_s
-        # Answers to an earlier leader, or before a restart, do not count: all members are asked anew.
+        # Query all members again: responses to an earlier leader, or from before a restart, may be outdated.
         answers = await self._cluster.ask_all()
         patient = now_s - self._asked_since_s < limits.FORMING_S_MAX
         version = next_version(present, answers.values(), patient=patient)

@@ -1,14 +1,12 @@
-"""Changes of the membership: add, promote, replace, move and remove members, and transfer the leadership.
+"""Membership changes: adding, promoting, replacing, moving and removing members, and leadership transfer.
 
-A new member begins as a learner. The leader makes it a voter as soon as it has the log and every chunk. A member is
-removed only while the others hold every chunk on a majority of their own: the bytes of a file are on a majority of the
-members that were voters when they were written, and must stay on a majority of the present voters. A learner may have
-the only copy that is left of a chunk.
+A new member starts as a learner. The leader promotes it to voter once it has the log and every chunk. A member is
+removed only if a majority of the remaining voters has every chunk: file data is written to a majority of the voters of
+that time, and must stay on a majority of the current voters. Even a learner may hold a chunk's last replica.
 
-If a table says which members hold which chunks, a member is first drained: the table names it as leaving, and it goes
-when the holders of every slot have their chunks. A removal never changes the table.
-
-A member that is still connected is also asked whether it holds the last copy of a chunk (``last_copies``).
+With a placement table, a member must be drained first: the table marks it as draining, and it can be removed once the
+replica owners of every slot have their chunks. A removal never changes the table. A member that is still connected is
+also checked for last replicas (``last_replica_check``).
 """
 
 from __future__ import annotations
@@ -41,26 +39,26 @@ T = TypeVar("T")
 
 
 class _Overtaken(Exception):
-    """Another change of the members came first."""
+    """Another membership change took effect first."""
 
 
 def bootstrap(members: Iterable[MemberConfig]) -> Configuration:
-    """Return the configuration with which a cluster begins: the members of the configuration file."""
+    """Return a new cluster's Raft configuration, from the members in the configuration file."""
     return Configuration(tuple(MemberRecord(member.id, member.peer, member.url) for member in members))
 
 
 class Members:
-    """Changes the membership, on the leader. Every method raises NotLeader on other nodes, and the errors of a
-    proposal. A request that was carried out already is answered as if it were carried out now."""
+    """Changes the membership on the leader. Operations raise NotLeader on other nodes, and the errors of a proposal.
+    They are idempotent: a request that was already applied succeeds again."""
 
     def __init__(self, context: Context, cluster: Cluster, proposer: Proposer, last_copies: LastCopies) -> None:
         self._consensus, self._cluster, self._proposer = context.consensus, cluster, proposer
         self._reader, self._last_copies = context.reader, last_copies
-        self._needed_indexes: dict[str, int] = {}  # learner → index of the log from which on it has to have every chunk
+        self._needed_indexes: dict[str, int] = {}  # learner → log index whose chunks it needs for promotion
 
     async def add(self, name: str, peer: str, url: str, *, timeout_s: float | None = None) -> bool:
-        """Add a learner; returns True if it is new. Its machine must start with an empty data directory. Raises
-        Conflict if a member has that id or one of the addresses."""
+        """Add a learner, and return True if it is new. The learner must start with an empty data directory. Raise
+        Conflict if another member has the same id or one of the addresses."""
         record = _record(name, peer, url)
         return await self._retry_if_overtaken(lambda ends_s: self._add(record, ends_s), timeout_s)
 
@@ -84,10 +82,9 @@ class Members:
     async def remove(
         self, name: str, *, uuid: str | None = None, force: bool = False, timeout_s: float | None = None
     ) -> None:
-        """Remove a member. ``uuid``: that of the member's data directory. A request that names it may be repeated: it
-        then finds the member removed, and does nothing to one that was added under the same id meanwhile. Raises
-        NotFound, Conflict, and Unavailable (not applied) while the others lack chunks. ``force`` removes it all the
-        same: chunks of which it has the only copy are lost."""
+        """Remove a member. ``uuid`` identifies its data directory and makes the request safe to retry: a member that
+        was added again under the same id is not affected. Raise NotFound, Conflict, or Unavailable (not applied) while
+        the other members lack chunks. ``force`` skips that check, and loses the chunks that only this member has."""
         self._proposer.require_leader()
         known = self._consensus.configuration.get(name)
         meant = uuid if uuid is not None or known is None else known.uuid
@@ -125,10 +122,9 @@ class Members:
         self, name: str, peer: str | None = None, url: str | None = None, *, uuid: str | None = None,
         force: bool = False, timeout_s: float | None = None,
     ) -> None:  # fmt: skip
-        """Put an empty machine in the place of a lost member, whose old data directory can never take part again.
-        Addresses default to the old ones. ``uuid``: that of the lost directory. A request that names it may be
-        repeated: it does nothing to the machine that came in the place of the lost one. Raises Conflict if the member
-        is reachable, or was a few seconds ago, and Unavailable and ``force`` as ``remove``."""
+        """Replace a lost member with an empty machine, and exclude the old data directory permanently. Addresses
+        default to the old ones. ``uuid`` identifies the lost directory and makes the request safe to retry. Raise
+        Conflict if the member is reachable or was a few seconds ago. Unavailable and ``force`` are as in ``remove``."""
         self._proposer.require_leader()
         old = self._get_member(name)
         new = _record(name, peer or old.peer, url or old.url)
@@ -140,16 +136,16 @@ class Members:
         moves = (old.peer, old.url) != (new.peer, new.url)
         self._require_free(new)
         if not moves and not old.voter and not old.uuid:
-            # carried out already, and the new machine has not started yet
+            # Already applied, and the new machine has not started yet.
             return await self._confirm(name, old, ends_s)
         answer, link = (await self._cluster.ask_all())[name], self._consensus.status().peers.get(name)
         alive = answer is not None or (link is not None and link.connected)
         if old.uuid != meant:
             if alive and meant and not moves:
-                return await self._confirm(name, old, ends_s)  # carried out already, and the new machine has started
+                return await self._confirm(name, old, ends_s)  # already applied; the new machine is running
             raise _other_directory(old, meant)
         if alive:
-            # A busy member may not answer in time. To replace it would exclude its data directory for good.
+            # A busy member may not respond in time, and replacing it would exclude its data directory permanently.
             raise Conflict(
                 f"cannot replace the member: {name} is still running; stop it first, or remove it",
                 outcome="not_applied",
@@ -167,9 +163,9 @@ class Members:
         self, name: str, peer: str | None = None, url: str | None = None, *, uuid: str | None = None,
         timeout_s: float | None = None,
     ) -> None:  # fmt: skip
-        """Note new addresses of a member, which keeps its data directory and its vote. ``uuid``: only if this is the
-        directory. An address that is None stays as it is. Raises NotFound; Conflict if another member has one of the
-        addresses, or if the member still runs with its old one, as a mistyped address would cut it off."""
+        """Change a member's addresses (None: unchanged). It keeps its data directory, which must match ``uuid`` if
+        given, and its vote. Raise NotFound, or Conflict if another member has one of the addresses or if the member
+        still runs with its old address, because a mistyped address would cut it off."""
         self._proposer.require_leader()
         old = self._get_member(name)
         new = _record(name, peer or old.peer, url or old.url)
@@ -193,7 +189,6 @@ class Members:
         log.info("the addresses of %s are now %s and %s", name, new.peer, new.url)
 
     def _require_free(self, new: MemberRecord) -> None:
-        """Raise Conflict if another member has one of these addresses."""
         for member in self._consensus.configuration.members:
             if member.id != new.id and (member.peer == new.peer or member.url == new.url):
                 raise Conflict(
@@ -201,8 +196,7 @@ class Members:
                 )
 
     async def transfer(self, to: str | None = None, *, timeout_s: float | None = None) -> None:
-        """Transfer the leadership to the member ``to``, or to the one with the newest log. Raises NotFound, Conflict,
-        Unavailable."""
+        """Make ``to``, or else the voter with the newest log, the leader. Raise NotFound, Conflict or Unavailable."""
         self._proposer.require_leader()
         if to == self._cluster.node_id:
             return
@@ -218,7 +212,7 @@ class Members:
             )
 
     async def round(self) -> None:
-        """As leader, make a learner a voter if it has caught up with log, state and the chunks that it should have."""
+        """On the leader, promote a learner that has caught up with the log, the state and its chunks."""
         configuration = self._consensus.configuration
         listening = {member.id: member for member in configuration.members if not member.voter}
         self._needed_indexes = {name: index for name, index in self._needed_indexes.items() if name in listening}
@@ -234,16 +228,15 @@ class Members:
                 return  # one at a time
 
     async def _promote(self, listener: MemberRecord) -> None:
-        """Make a learner a voter. ``listener``: its record from before it was asked how far it is, as the answer says
-        nothing about a data directory that came later."""
+        """Promote a learner to voter. ``learner`` must be the record from before its status was queried, because that
+        status says nothing about a data directory that replaced it since."""
         voter = msgspec.structs.replace(listener, voter=True)
         with suppress(_Overtaken):
             await self._change(listener.id, listener, voter, _now_s() + self._proposer.timeout_s(None))
             log.info("%s has caught up and is now a voter", listener.id)
 
     async def _catch_up(self, ends_s: float) -> None:
-        """If there is a table of holders, wait until the state here has the newest one: a new leader may not have
-        applied it yet."""
+        """If a placement table exists, wait until the latest one is applied locally. A new leader may lag."""
         if not self._reader.placement().number:
             return
         try:
@@ -253,11 +246,11 @@ class Members:
             raise
 
     async def _require_chunks(self, name: str, force: bool, ends_s: float, *, drained: bool) -> Configuration:
-        """Wait until the other members can do without the chunks of a member, and a majority of those that vote is
-        there. Returns the configuration for which that holds. ``force``: wait for the majority only. ``drained``: the
-        member goes for good. Raises Unavailable, and Conflict if it has to be drained first."""
+        """Wait until the other members have a reachable majority and, unless ``force``, do not need this member's
+        chunks. Return the configuration that was checked. ``drained``: the member is removed, not replaced. Raise
+        Unavailable on timeout, and Conflict if the member must be drained first."""
         commit = self._consensus.commit_index
-        # The last round of questions must end in time even if a member is frozen, or the caller gets no reason.
+        # The last status query must end in time even if a member is frozen, or the caller gets no explanation.
         last_s = ends_s - limits.STATUS_S_MAX
         while True:
             present = self._consensus.configuration
@@ -265,7 +258,7 @@ class Members:
             table = self._reader.placement()
             if drained and not force:
                 _require_drained(name, table)
-            # Nothing behind the table by which a member leaves counts on its copies.
+            # No write after the table that drains a member relies on that member's replicas.
             index = 1 if drained and table.slots else commit
             reason = _describe_quorum(rest, answers)
             if not (reason or force):
@@ -283,8 +276,7 @@ class Members:
             await asyncio.sleep(min(limits.MEMBERS_POLL_S, last_s - _now_s()))
 
     async def _retry_if_overtaken(self, work: Callable[[float], Awaitable[T]], timeout_s: float | None) -> T:
-        """Call ``work`` with the time (of the loop's clock) at which it has to end; call it again if another change of
-        the member came first."""
+        """Call ``work`` with its deadline in event loop time, and retry if another membership change came first."""
         ends_s = _now_s() + self._proposer.timeout_s(timeout_s)
         while True:
             self._proposer.require_leader()
@@ -295,18 +287,16 @@ class Members:
                     raise Conflict(str(overtaken), outcome="not_applied", retry_after_s=1.0) from None
 
     async def _confirm(self, name: str, known: MemberRecord | None, ends_s: float) -> None:
-        """Return when it is certain that the member is ``known``, as this leader's log says. The log may end with a
-        change that another leader began and that will be lost; once an equal configuration behind it is committed, it
-        cannot be lost."""
+        """Ensure that the member's record ``known`` is committed. The log may end with an earlier leader's change that
+        can still be lost; committing an identical configuration after it makes it permanent."""
         await self._change(name, known, known, ends_s)
 
     async def _change(
         self, name: str, known: MemberRecord | None, new: MemberRecord | None, ends_s: float,
         checked: Configuration | None = None,
     ) -> None:  # fmt: skip
-        """Replace the member's record ``known`` by ``new`` (None: no member) as soon as the leader may. Raises
-        _Overtaken if the record is another one by then, or if a data directory of the configuration ``checked`` is
-        gone: what was checked before no longer holds."""
+        """Replace the member's record ``known`` with ``new`` (None: not a member) as soon as Raft allows it. Raise
+        ``_ConcurrentChange`` if the record has changed by then, or a data directory of ``checked`` has left."""
 
         def overtaken(now: Configuration) -> str:
             if now.get(name) != known:
@@ -343,7 +333,7 @@ def _now_s() -> float:
 
 
 def _remaining_s(ends_s: float) -> float:
-    """Return the seconds until then, at least 0.1, so that a step that has begun can still get its answer."""
+    """Return the seconds until the deadline, but at least 0.1, so that a started step can still get its response."""
     return max(0.1, ends_s - _now_s())
 
 
@@ -360,7 +350,7 @@ def _is_near(answer: NodeStatus, commit: int) -> bool:
 
 
 def _require_drained(name: str, table: Placement) -> None:
-    """Raise Conflict if chunks are on some of the members only, and a member is not leaving."""
+    """Raise Conflict if a placement table is active and the member is not draining."""
     if table.slots and name not in table.leaving:
         raise Conflict(
             f"{name} may hold chunks that have too few replicas on other members. Drain it first: raftfs cluster "
@@ -374,7 +364,7 @@ def _directories(configuration: Configuration) -> set[tuple[str, str]]:
 
 
 def _describe_quorum(rest: Configuration, answers: Mapping[str, NodeStatus | None]) -> str:
-    """Return why the members in ``rest`` have no quorum; empty if they have one."""
+    """Explain why the remaining members have no quorum, or return "" if they have one."""
     need, alive = len(rest.voters) // 2 + 1, {one for one in rest.voters if answers.get(one) is not None}
     if len(alive) >= need:
         return ""
@@ -385,11 +375,11 @@ def _describe_lack(
     name: str, table: Placement, rest: Configuration, answers: Mapping[str, NodeStatus | None], index: int, *,
     drained: bool,
 ) -> str:  # fmt: skip
-    """Return what the members in ``rest`` lack before ``name`` may go, or (not ``drained``) may come back with an empty
-    disk, and what to do; empty if nothing. ``index``: of the log, up to which they must have their chunks.
+    """Explain which replicas the remaining members lack before ``name`` can be removed (``drained``) or replaced, and
+    what to do; return "" if none. They must have the chunks referenced at the log index ``index``.
 
-    A dead member may have stood in for a holder of any slot, so all slots count for its replacement, too. With two
-    copies, one complete holder is enough for that, as its own slots have no other.
+    A dead member may have been a substitute in any slot, so a replacement also checks all slots. With a replication
+    factor of 2, one complete owner per slot is enough, because the dead member's own slots have only one left.
     """
     counted = rest.ids if table.slots else rest.voters
     whole = {one for one in counted if has_own_chunks(answers.get(one), table, index)}
@@ -420,7 +410,6 @@ def _describe_lack(
 
 
 def _describe_member(name: str, answer: NodeStatus | None) -> str:
-    """Return why a member is not complete."""
     if answer is None:
         return f"{name} is not reachable"
     if not answer.missing_chunks:
@@ -433,7 +422,7 @@ def _names(members: Set[str]) -> str:
 
 
 def _record(name: str, peer: str, url: str) -> MemberRecord:
-    """Return the record of a learner whose data directory is not known yet. Raises InvalidRequest."""
+    """Return the record of a learner whose data directory is not known yet, or raise InvalidRequest."""
     from raftfs.config import MemberConfig, checked  # a node starts without pydantic
 
     found = checked(

@@ -1,4 +1,4 @@
-"""How much the cluster holds, and changes of the table that says which members hold which chunks."""
+"""Capacity reports, and changes of the placement table, which assigns chunks to members."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from raftfs.server.service.reports import models
 from raftfs.server.state import Place, Placement
 from raftfs.server.state.chunks.placement import PLACEMENT_SINCE
 
-_KNOWN_S: Final = 60.0  # for so long the sum of all chunks is not computed again
+_KNOWN_S: Final = 60.0
 
 
 class Wish(msgspec.Struct, frozen=True):
-    """A placement that an administrator asks for. ``copies``: on how many members each chunk lies; 0: on all, None: as
-    now. ``without``: members to drain, in addition to those that are draining; empty: cancel all drains.
-    ``with_members``: members whose drain is cancelled."""
+    """An administrator's request to change the placement. ``copies``: the replication factor; 0 for all members, None
+    for no change. ``without``: additional members to drain; an empty list cancels all drains. ``with_members``: members
+    whose drain is cancelled."""
 
     copies: int | None = None
     without: Sequence[str] | None = None
@@ -33,8 +33,6 @@ class Wish(msgspec.Struct, frozen=True):
 
 
 class Placing:
-    """Reports the room for chunks, and proposes new tables."""
-
     def __init__(self, context: Context, cluster: Cluster, proposer: Proposer) -> None:
         self._consensus, self._reader, self._thread = context.consensus, context.reader, context.housekeeping
         self._workers, self._clock = context.workers, context.clock
@@ -43,15 +41,15 @@ class Placing:
         self._used, self._used_until_s = 0, 0.0
 
     async def report(self, wish: Wish | None = None) -> models.PlacementReport:
-        """Return how much the cluster holds, and with a ``wish`` also what that would change. Raises as ``plan``."""
+        """Return the cluster's usage and capacity, and the effect that ``request`` would have. Raise like ``plan``."""
         table, used, answers = self._reader.placement(), await self._used_bytes(), await self._cluster.ask_all()
         sizes = _disk_sizes(table, used, answers)
         wanted = None if wish is None else await self.plan(wish, table, sizes)
         return _report(table, wanted, used, sizes, answers, self._rate)
 
     async def place(self, wish: Wish, present: int | None, *, timeout_s: float | None = None) -> models.PlacementReport:
-        """Replace the table, and return what that changes. ``present``: only if the table still has this number. Raises
-        PreconditionFailed, and as ``plan``."""
+        """Replace the placement table and return the effect. Raise PreconditionFailed if ``present`` is given and is
+        not the current table's number, and the errors of ``plan``."""
         self._proposer.require_leader()
         self._used_until_s = 0.0  # a member's size includes its chunks, so a stale sum would distort the plan
         table, used, answers = self._reader.placement(), await self._used_bytes(), await self._cluster.ask_all()
@@ -68,8 +66,8 @@ class Placing:
         return _report(table, wanted, used, sizes, answers, self._rate)
 
     async def plan(self, wish: Wish, table: Placement, sizes: Mapping[str, int | None]) -> Placement:
-        """Return the table that a wish leads to. Raises InvalidRequest for members that do not exist, Unavailable if a
-        member does not say how large its disk is, and Conflict if the disks have no room for all copies."""
+        """Return the placement table that satisfies a request. Raise InvalidRequest for unknown members, Unavailable if
+        a member's disk size is unknown, and Conflict if the disks cannot hold all replicas."""
         if self._reader.applied().version < PLACEMENT_SINCE:
             raise Conflict(
                 "cannot change the placement of replicas: "
@@ -106,7 +104,7 @@ class Placing:
         return Placement(table.number + 1, copies, slots, leaving)
 
     async def _used_bytes(self) -> int:
-        """Return the bytes of all chunks, each counted once. Remembered for a while, as all have to be looked at."""
+        """Return the total size of all distinct chunks. The result is cached, because it takes a full scan."""
         if self._clock.monotonic() >= self._used_until_s:
             self._used = await self._thread.call(lambda reader: reader.chunk_bytes())
             self._used_until_s = self._clock.monotonic() + _KNOWN_S
@@ -114,7 +112,7 @@ class Placing:
 
 
 def _leaving(wish: Wish, table: Placement, members: Set[str]) -> list[str]:
-    """Return the members that leave by the new table. Raises InvalidRequest."""
+    """Return the members that are draining in the new table, or raise InvalidRequest."""
     drained, kept = {*(wish.without or ())}, {*wish.with_members}
     if unknown := sorted((drained | kept) - members - {*table.leaving}):
         raise InvalidRequest(f"not a member: {', '.join(unknown)}; the members are {', '.join(sorted(members))}")
@@ -122,14 +120,13 @@ def _leaving(wish: Wish, table: Placement, members: Set[str]) -> list[str]:
         raise InvalidRequest(f"{', '.join(both)} cannot be given to both --with and --without")
     if wish.without is None or wish.without:
         drained |= {*table.leaving} - kept
-    # Members that were removed stay in the list, as an upload that is under way may count their copies.
+    # Removed members stay in the list, because an upload in progress may still count their replicas.
     gone = [name for name in table.leaving if name not in members]
     return [*gone, *sorted(drained & members)][-limits.MEMBERS_LEAVING_MAX :]
 
 
 def _disk_sizes(table: Placement, used: int, answers: Mapping[str, NodeStatus | None]) -> dict[str, int | None]:
-    """Return for each member how many bytes of chunks its disk can hold: those that it has, and what is free. None if
-    it does not answer."""
+    """Return each member's capacity for chunks (stored bytes plus free space), or None if it did not respond."""
     numbers = _numbers(table, answers)
     return {
         name: None
@@ -140,14 +137,13 @@ def _disk_sizes(table: Placement, used: int, answers: Mapping[str, NodeStatus | 
 
 
 def _numbers(table: Placement, members: Mapping[str, object]) -> Mapping[str, int]:
-    """Return how many slots each member holds."""
     if not table.slots:
         return dict.fromkeys(members, rebalance_plan.SLOTS)
     return Counter(member for holders in table.slots for member in holders)
 
 
 def _capacity(table: Placement, sizes: Mapping[str, int | None]) -> int | None:
-    """Return how many bytes of chunks the cluster can hold, each counted once; None if a member does not answer."""
+    """Return how many bytes of distinct chunks the cluster can hold, or None if a replica owner did not respond."""
     numbers = _numbers(table, sizes)
     known = {name: size for name, size in sizes.items() if size is not None}
     if not known.keys() >= {name for name, number in numbers.items() if number}:
@@ -184,7 +180,6 @@ def _report(
 
 
 def _fetches(table: Placement, wanted: Placement, members: Mapping[str, object]) -> Counter[str]:
-    """Return how many slots each member has to fetch."""
     every = [members.keys()] * rebalance_plan.SLOTS
     return Counter(
         member
@@ -194,7 +189,7 @@ def _fetches(table: Placement, wanted: Placement, members: Mapping[str, object])
 
 
 def _with_one_more(table: Placement, sizes: Mapping[str, int | None]) -> int | None:
-    """Return how much the cluster would hold with one more member, whose disk is as large as the others' median."""
+    """Return the cluster's capacity with one more member that has the median disk size."""
     known = {name: size for name, size in sizes.items() if size is not None and name not in table.leaving}
     if not known or len(known) >= limits.MEMBERS_MAX:
         return None

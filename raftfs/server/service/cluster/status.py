@@ -1,4 +1,4 @@
-"""The state of the cluster as one node sees it: leader, members, and how far each of them is."""
+"""The cluster's status as seen from one node: the leader, the members and their progress."""
 
 from __future__ import annotations
 
@@ -27,35 +27,35 @@ from raftfs.wording import plural
 
 
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
-    """The status that a member reports to the others, on the peer port (``status``)."""
+    """A member's response to the ``status`` request on the peer port."""
 
     applied_index: int
     commit_index: int
     revision: int
-    missing_chunks: int | None  # chunks that it has still to fetch; None before they were counted
-    format_min: int  # formats that its code understands
+    missing_chunks: int | None  # chunks still to fetch; None until they are counted
+    format_min: int  # range of data formats that its release supports
     format_max: int
-    complete_index: int = 0  # every chunk that it should have and was referenced at this index of the log is there
-    rejoining: str | None = None  # how far it is with getting damaged data back; None if all are there
+    complete_index: int = 0  # it has all of its chunks that were referenced at this log index
+    rejoining: str | None = None  # its progress in restoring corrupt or lost data; None if intact
     free_bytes: int | None = None
-    full: bool = False  # it takes no new bytes
+    full: bool = False  # its disk accepts no new data
     missing_bytes: int | None = None
     lost_chunks: int = 0  # missing chunks that no other member has either
     total_bytes: int | None = None
     term: int | None = None
     traffic: Traffic | None = None
-    hashes: tuple[tuple[int, bytes], ...] = ()  # (index, state hash), as StateMachine has them; empty while it rejoins
-    peer: str | None = None  # its peer address by its own configuration
-    clock_ahead_ms: int | None = None  # how far its clock is ahead of the cluster's time
-    chunk_grace_s: float = 0.0  # by its configuration; 0 from releases that do not tell it
-    placement: int = 0  # number of the table by which complete_index, missing_chunks and lost_chunks hold
-    complete: bool = False  # it lacks none of the chunks that it looked for, but for those that came last
-    held_revisions: tuple[int, ...] = ()  # revisions that slow reads on it still need
+    hashes: tuple[tuple[int, bytes], ...] = ()  # (index, state hash) from StateMachine; empty while rejoining
+    peer: str | None = None  # its peer address according to its own configuration
+    clock_ahead_ms: int | None = None  # offset of its clock from the cluster time
+    chunk_grace_s: float = 0.0  # from its configuration; 0 from releases that do not report it
+    placement: int = 0  # placement table that complete_index, missing_chunks and lost_chunks refer to
+    complete: bool = False  # except the newest ones, which may be in flight
+    held_revisions: tuple[int, ...] = ()  # revisions that its slow reads still need
     reserve_low: bool | None = None  # see Space.is_reserve_low; None from releases that do not report it
-    damaged_contents: int | None = None  # small contents that it could not repair so far
-    erasure: ErasureReport | None = None  # None under a format that does not erase
+    damaged_contents: int | None = None  # corrupt small contents that it has not been able to repair
+    erasure: ErasureReport | None = None  # None if the data format does not support erasure
     reserve_critical: bool = False  # see Space.is_reserve_critical
-    cannot_connect: dict[str, str] | None = None  # member → why it has no connection to that one
+    cannot_connect: dict[str, str] | None = None  # member → reason why the connection to it fails
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -64,11 +64,11 @@ _SHARED_FIELDS: Final = (
     "applied_index", "missing_chunks", "missing_bytes", "lost_chunks", "complete_index", "rejoining", "free_bytes",
     "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents", "cannot_connect",
 )  # fmt: skip
-"""Fields of ``NodeStatus`` that clients see under the same names, in ``models.Member``."""
+"""The fields of ``NodeStatus`` that are copied to ``models.Member`` under the same names."""
 
 
 class Cluster:
-    """Knows which member leads and how far each of them is, and whether this node should get traffic."""
+    """Reports the leader, each member's progress, and whether this node is ready for traffic."""
 
     def __init__(
         self, context: Context, backfill: Backfill, certificates: Sequence[Credentials],
@@ -101,7 +101,7 @@ class Cluster:
         return self._consensus.configuration.members
 
     async def status(self) -> models.ClusterStatus:
-        """Ask every member at once and wait a short time; those that do not answer are unreachable."""
+        """Query all members concurrently. Members that miss a short timeout are reported as unreachable."""
         answers = await self.ask_all()
         status, applied = self._consensus.status(), self._reader.applied()
         here = dict(self._hashes())
@@ -137,13 +137,12 @@ class Cluster:
 
     @property
     def time_ahead_ms(self) -> int:
-        """The milliseconds by which the time of the state is ahead of the members' clocks; 0 if these are at most
-        CLOCK_WRONG_MS."""
+        """How far the state's time is ahead of the cluster time; 0 if the difference is at most CLOCK_WRONG_MS."""
         ahead_ms = self._reader.clock_ms() - self._consensus.clocks.time_ms()
         return ahead_ms if ahead_ms > limits.CLOCK_WRONG_MS else 0
 
     def report(self) -> models.NodeReport:
-        """Return what only this node knows about itself: its disk, its checks and its certificates."""
+        """Return this node's local information: its disk, readiness checks and certificates."""
         fsync_s = fsync.times.median_s()
         return models.NodeReport(
             id=self.node_id,
@@ -161,12 +160,11 @@ class Cluster:
         )
 
     def holds_slots(self, member: str) -> bool:
-        """Return True if a table says that some chunks are on this member, and not on all."""
+        """Return True if a placement table is active and assigns at least one slot to the member."""
         return any(member in holders for holders in self._reader.placement().slots)
 
     async def ask_all(self) -> dict[str, NodeStatus | None]:
-        """Return the present status of each member, this one included; None for those that do not answer in a short
-        time."""
+        """Return the status of every member, including this one; None for members that miss a short timeout."""
         others = [member.id for member in self._members if member.id != self.node_id]
         answers = dict(zip(others, await asyncio.gather(*map(self._ask, others)), strict=True))
         answers[self.node_id] = self._own_status()
@@ -232,8 +230,7 @@ class Cluster:
             return None
 
     def ready(self) -> list[tuple[str, bool, str]]:
-        """Return checks as (name, passed, explanation), without asking other members. The node should get traffic if
-        all of them pass."""
+        """Return the local checks as (name, passed, explanation). The node is ready for traffic if all of them pass."""
         status = self._consensus.status()
         lag = status.commit_index - status.applied_index
         rejoining, version = self._consensus.rejoining, self._reader.applied().version
@@ -249,7 +246,7 @@ class Cluster:
             ),
             ("disk", not self._space.exhausted, self._space.describe()),
             ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data is missing"),
-            ("chunks", True, self._describe_chunks()),  # a node serves without them: it gets them from the others
+            ("chunks", True, self._describe_chunks()),  # missing chunks are read from peers, so this always passes
             *([("members", False, status.outdated)] if status.outdated else []),
         ]
 
@@ -270,7 +267,7 @@ class Cluster:
         )
 
     def _check_contact(self, quorum: bool) -> tuple[bool, str]:
-        """Return the check "quorum" as (passed, explanation)."""
+        """Return (passed, explanation) for the readiness check "quorum"."""
         contact_s = self._consensus.last_contact_s()
         most_s = 2 * self._config.times.election_timeout_ms_max / 1000
         heard = "never" if contact_s is None else f"{contact_s:.1f} s ago"
@@ -285,6 +282,6 @@ class Cluster:
 
 
 def _differs(hashes: Mapping[int, bytes], answer: NodeStatus) -> bool | None:
-    """Return True if a member has another state than this one; None if they remember no index in common."""
+    """Return whether a member's state hashes differ from ``hashes``, or None if they have no log index in common."""
     common = [hashes[index] != found for index, found in answer.hashes if index in hashes]
     return any(common) if common else None

@@ -1,4 +1,4 @@
-"""Trimming: a node gives up its copies of chunks that others hold by the table, as ``trimming`` allows."""
+"""Eviction of local replicas that the placement table assigns to other members, under ``eviction_rule``."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ _log = logging.getLogger(__name__)
 
 
 class Trimmer:
-    """Gives up copies that are not due to this node, at the pace of a scrub, as each holder reads its own before it
-    agrees. Answers the peers' request ``chunk.confirm``."""
+    """Evicts surplus replicas, and handles the peer request ``chunk.confirm``. Runs at the scrub rate, because each
+    replica owner reads its own replica before it confirms."""
 
     def __init__(self, context: Context, replicas: Replicas, backfill: Backfill) -> None:
         self._me, self._reader, self._clock = context.config.id, context.reader, context.clock
@@ -31,7 +31,7 @@ class Trimmer:
         self._workers, self._thread = context.workers, context.housekeeping
         self._replicas, self._store, self._backfill = replicas, replicas.store, backfill
         self._throttle = Throttle(context.config.scrub_mb_per_s * 1e6)
-        # A second ``ask_for`` would hide that a chunk was put since the first.
+        # A second concurrent round would reset the store's record of the chunks that were put since the first began.
         self._one_round = asyncio.Lock()
         self._urgent_period_s, self._next_urgent_s = context.config.backfill_period_s, 0.0
         self.conditions = CONDITIONS
@@ -41,11 +41,11 @@ class Trimmer:
     def __repr__(self) -> str:
         return f"<Trimmer of {self._me}>"
 
-    # --- copies here that are not due ----------------------------------------------------------------------------
+    # --- evicting surplus replicas -------------------------------------------------------------------------------
 
     async def round(self) -> None:
-        """Look once for surplus replicas, and evict those that may go. Fetching missing chunks comes first, unless the
-        disk is short of space: then these may fit only after the eviction."""
+        """Evict the surplus replicas that the rule allows. Backfill has priority unless the disk is low on space, in
+        which case the missing chunks may fit only after the eviction."""
         async with self._one_round:
             table = self._reader.placement()
             others = [slot for slot in range(FOLDERS) if not table.is_due(self._me, slot)]
@@ -58,7 +58,6 @@ class Trimmer:
                     await self._trim(table, slot)
 
     async def _trim(self, table: Placement, slot: int) -> None:
-        """Give up the copies of one slot that may go."""
         if not all(map(self._transport.connected, table.slots[slot])):
             return
         names = await self._workers.run(self._store.names, slot)
@@ -74,7 +73,7 @@ class Trimmer:
                 await self._delete_evicted()
 
     async def _give_up(self, table: Placement, slot: int, digests: Sequence[bytes]) -> None:
-        """Ask the holders for these chunks, and give up the copies to which all agree."""
+        """Request confirmations from the replica owners, and evict the chunks that all of them confirm."""
         began_s = self._clock.boottime()
         await self._workers.run(self._store.ask_for, digests)
         holders = table.slots[slot]
@@ -94,8 +93,7 @@ class Trimmer:
         _log.debug("slot %d: evicted %d of %d replicas", slot, len(gone), len(digests))
 
     async def _ask(self, peer: str, digests: Sequence[bytes]) -> bytes:
-        """Return for each chunk whether the peer vouches for its copy: 1 or 0. One that does not answer, or does not
-        know the request, says no."""
+        """Return 1 or 0 for each chunk: whether the peer confirms its replica. A failed request confirms nothing."""
         try:
             answer = await self._transport.request(
                 peer, "chunk.confirm", b"".join(digests), timeout_s=limits.CHUNK_PUT_S_MAX
@@ -105,7 +103,7 @@ class Trimmer:
         return answer if len(answer) == len(digests) else bytes(len(digests))
 
     async def make_room(self) -> None:
-        """If the disk is short of space, delete evicted replicas, and evict more at the pace of backfill."""
+        """If the disk is low on space, delete evicted replicas, and evict more once per backfill period."""
         await self._delete_evicted()
         is_due = self._clock.monotonic() >= self._next_urgent_s and not self._one_round.locked()
         if is_due and self._store.trimmed.lacks_room:
@@ -116,10 +114,10 @@ class Trimmer:
         if self._store.trimmed.lacks_room:
             await self._workers.run(self._store.trimmed.expire)
 
-    # --- requests of peers ---------------------------------------------------------------------------------------
+    # --- peer requests -------------------------------------------------------------------------------------------
 
     async def _on_confirm(self, _peer: str, payload: memoryview) -> bytes:
-        """Answer which of these chunks this node vouches for: one byte, 1 or 0, for each digest."""
+        """Respond with one byte for each digest: 1 if this node confirms its replica, otherwise 0."""
         digests = read_digests(payload, limits.TRIM_PAGE_CHUNKS)
         if self._consensus.rejoining is not None:
             return bytes(len(digests))
@@ -137,7 +135,7 @@ class Trimmer:
 
 
 def _pages(lengths: dict[bytes, int]) -> Iterator[list[bytes]]:
-    """Divide chunks (digest → length) into groups of at most TRIM_PAGE_CHUNKS chunks and about TRIM_PAGE_BYTES."""
+    """Split chunks (digest → length) into pages that are limited in both count and total size."""
     page: list[bytes] = []
     size = 0
     for digest, length in lengths.items():

@@ -1,7 +1,7 @@
-"""The check before a member is removed: does it hold the last copy of a referenced chunk?
+"""The check before a member is removed: does it hold the last replica of a referenced chunk?
 
-What the other members report about themselves is not enough, as they do not know that a file has vanished until they
-scrub. So the leader asks for each chunk. That takes minutes in a large store, and continues between requests.
+The other members' status reports are not enough, because a member notices a vanished chunk file only when it scrubs. So
+the leader queries every chunk. This takes minutes in a large store, so the check continues between requests.
 """
 
 from __future__ import annotations
@@ -21,34 +21,31 @@ from raftfs.server.service.context import Context
 from raftfs.server.state import Reader
 from raftfs.wording import plural
 
-_RESULT_VALID_S: Final = 60.0  # for a request that is repeated after its check has ended
+_RESULT_VALID_S: Final = 60.0  # lets a retried request use a check that finished in the meantime
 
 
 class _Audit(NamedTuple):
-    """A check of one member. ``basis``: what must not change for its result to hold. The task returns the objection to
-    the removal, and when it ended."""
+    """A check of one member, valid while ``basis`` is unchanged. The task returns (objection, completion time)."""
 
     basis: object
     task: asyncio.Task[tuple[str, float]]
 
 
 class LastCopies:
-    """Runs these checks on the leader."""
-
     def __init__(self, context: Context, replicas: Replicas, backfill: Backfill) -> None:
         self._me, self._transport, self._consensus = context.config.id, context.transport, context.consensus
         self._workers, self._thread, self._background = context.workers, context.housekeeping, context.background
         self._clock, self._replicas, self._backfill = context.clock, replicas, backfill
         self._audits: dict[str, _Audit] = {}
         self._checked_percents: dict[str, int] = {}
-        self._objections: dict[str, str] = {}  # member → result of its last check
+        self._objections: dict[str, str] = {}
 
     def __repr__(self) -> str:
         return f"<LastCopies, checking {sorted(self._audits)}>"
 
     async def objection(self, member: str, others: Set[MemberRecord], wait_s: float) -> str:
-        """Return why a member cannot be removed yet; empty if ``others`` have every referenced chunk that it has. Waits
-        for the check for at most ``wait_s``. Each result is used once."""
+        """Return the reason why a member cannot be removed yet, or "" if ``others`` have all of its referenced chunks.
+        Wait at most ``wait_s`` for the check to finish. Each result is used only once."""
         basis, audit = (self._consensus.term, self._consensus.configuration, others), self._audits.get(member)
         if audit is None or audit.basis != basis or self._is_outdated(audit):
             if audit is not None:
@@ -77,7 +74,7 @@ class LastCopies:
 
     async def _audit(self, member: str, others: list[str]) -> tuple[str, float]:
         after, count, objection = b"", 0, ""
-        asked = sorted(others, key=lambda name: name != self._me)  # the local disk is the cheapest to ask
+        asked = sorted(others, key=lambda name: name != self._me)  # the local disk is the cheapest to query
         try:
             while page := await self._thread.call(partial(_digests, after)):
                 count += await self._count_held(member, await self._find_lacking(page, asked))
@@ -93,7 +90,7 @@ class LastCopies:
         return objection, self._clock.monotonic()
 
     async def _find_lacking(self, digests: list[bytes], members: Sequence[str]) -> list[bytes]:
-        """Return the chunks that none of these members has. Raises the error of one that does not respond."""
+        """Return the chunks that none of these members has. Raise the request's error if a member does not respond."""
         for name in members:
             if not digests:
                 break
@@ -105,7 +102,7 @@ class LastCopies:
         return digests
 
     async def _count_held(self, member: str, digests: list[bytes]) -> int:
-        """Return how many of these chunks a member has, including evicted replicas that it can put back."""
+        """Return how many of these chunks a member has, including evicted replicas that it can restore."""
         absent = await self._find_lacking(digests, [member])
         count = len(digests) - len(absent)
         for start in range(0, len(absent), limits.BACKFILL_FETCH_CHUNKS):

@@ -1,5 +1,5 @@
-"""How many members have all chunks of a slot, by the table that says which members hold which chunks and by what they
-say of themselves. Without a table there are no slots, and none is short of copies."""
+"""Counts of each slot's complete replicas, from the placement table and the members' status reports. Without a table
+there are no slots, so none is under-replicated."""
 
 from __future__ import annotations
 
@@ -13,18 +13,16 @@ if TYPE_CHECKING:
 
 
 def has_own_chunks(answer: NodeStatus | None, table: Placement, index: int) -> bool:
-    """Return True if a member has every chunk that it should have by this table and that was referenced at this index
-    of the log. ``answer``: its status; None if it does not answer."""
+    """Return True if a member responded and has all chunks that ``table`` assigns to it, as of this log index."""
     return answer is not None and answer.placement == table.number and answer.complete_index >= index
 
 
 def count_copies(table: Placement, whole: Container[str]) -> list[int]:
-    """Return for each slot how many of its holders are in ``whole``."""
     return [sum(member in whole for member in holders) for holders in table.slots]
 
 
 def count_short(table: Placement, answers: Mapping[str, NodeStatus | None]) -> int:
-    """Return how many slots have fewer than ``copies`` holders that answer and lack nothing."""
+    """Count the slots whose reachable, complete owners are fewer than the replication factor."""
     whole = {
         name
         for name, answer in answers.items()

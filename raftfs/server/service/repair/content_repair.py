@@ -1,8 +1,8 @@
-"""Repair of small contents whose bytes in a pack are damaged or missing, while the member continues to serve and vote.
+"""Repair of small contents whose bytes in a pack are corrupt or missing, while the member continues to serve and vote.
 
-The bytes are fetched from another member and written to a new place. A read that finds damage waits for that. Contents
-that cannot be repaired now are retried periodically, and the log names their files. Memory is bounded: contents are
-repaired in batches, and if more of them remain than can be remembered, the packs are scanned again.
+The bytes are fetched from another member and written to a new location. A read that hits corruption waits for the
+repair. Failed repairs are retried periodically, and the affected files are logged. Memory is bounded: contents are
+repaired in batches, and the packs are rescanned if more contents are corrupt than can be tracked.
 """
 
 from __future__ import annotations
@@ -33,16 +33,14 @@ T = TypeVar("T")
 
 
 class _Unrepaired(msgspec.Struct):
-    """A content that is still damaged here."""
-
     detail: str  # pack and offset
     is_tried: bool = False
-    is_lost: bool = False  # every other member has reported that its copy is damaged, too
-    files: str | None = None  # the files that use it; None until they were looked up
+    is_lost: bool = False  # every other member has reported that its replica is corrupt too
+    files: str | None = None  # the files that use the content; None until they are looked up
 
 
 def describe_uses(uses: Mapping[int, Sequence[ChunkUse]], content: int) -> str:
-    """Name the files and old versions that use a content. ``uses``: as from ``Reader.content_uses``."""
+    """Describe the files and old versions that use a content. ``uses`` is a result of ``Reader.content_uses``."""
     named = [f"{use.path} ({use.kind} of revision {use.revision})" for use in uses.get(content, ())]
     return "; ".join(named[: limits.LOST_FILES_LOGGED_MAX]) or f"content {content}"
 
@@ -53,8 +51,8 @@ def _batches(contents: Sequence[int]) -> Iterator[Sequence[int]]:
 
 
 class ContentRepair:
-    """Finds and repairs the damaged contents of this node. ``substitutes``: content → bytes that could not be written
-    to the disk, shared with the readers of the database."""
+    """Finds and repairs this node's corrupt contents. ``substitutes`` (content → bytes) is shared with the database
+    readers, and holds repaired bytes that could not be written to disk."""
 
     def __init__(
         self, context: Context, thread: ReaderThread, hashes: Callable[[], Hashes], substitutes: dict[int, bytes]
@@ -63,14 +61,13 @@ class ContentRepair:
         self._thread, self._housekeeping, self._background = thread, context.housekeeping, context.background
         self._peers, self._substitutes = PeerContents(context, thread, hashes, self.note), substitutes
         self._unrepaired: dict[int, _Unrepaired] = {}
-        self._repairs: dict[int, tuple[str, str]] = {}  # the latest ones, as in ``damages``
-        self._running: dict[int, asyncio.Task[set[int]]] = {}  # by the content that a read waits for
+        self._repairs: dict[int, tuple[str, str]] = {}  # content → (description, source member)
+        self._running: dict[int, asyncio.Task[set[int]]] = {}  # keyed by the content that a read waits for
         self._slots = asyncio.Semaphore(limits.REPAIRS_AT_ONCE_MAX)
-        self._suspect = set[int]()  # packs in which damage was found, and which the next round verifies
-        self._has_overflowed = False  # whether there are more damaged contents than ``_unrepaired`` holds
+        self._suspect = set[int]()  # packs with corruption, which the next round verifies
+        self._has_overflowed = False  # more contents are corrupt than ``_unrepaired`` can hold
         self._retry_at_s = self._rescan_at_s = 0.0
         self.repaired = 0
-        """The number of contents that were repaired since the start of this process."""
         self.on_found: Callable[[], None] = lambda: None
 
     def __repr__(self) -> str:
@@ -79,11 +76,11 @@ class ContentRepair:
     # --- reads ---------------------------------------------------------------------------------------------------
 
     async def retrying(self, read: Callable[[], Awaitable[T]], what: str, lost: set[int] | None = None) -> T:
-        """Return the result of ``read``, after repairing the damaged contents that it finds. ``what``: its subject, for
-        messages.
+        """Return the result of ``read``, repairing any corrupt contents that it hits. ``what`` names the data in
+        errors.
 
-        Raises CorruptData if no member has an undamaged copy, unless ``lost`` is given: then such contents are added
-        to it, and ``read`` is expected to skip them. Raises ChunkUnavailable if a member may have one, but none came.
+        Raise CorruptData if no member has an intact replica, unless ``lost`` is given: such contents are then added to
+        it, and ``read`` must skip them. Raise ChunkUnavailable if a member may have a replica but none was received.
         """
         tried = set[int]()
         while True:
@@ -116,7 +113,7 @@ class ContentRepair:
         return task
 
     async def _repair_from(self, content: int) -> set[int]:
-        """Repair a content and the damaged ones that follow it, as damage rarely ends with a record."""
+        """Repair a content and the corrupt contents after it, because corruption rarely stops at a record boundary."""
         async with self._slots:
             if content in self._unrepaired and self._unrepaired[content].is_lost:
                 return await self._repair(await self._check([content]))
@@ -126,7 +123,7 @@ class ContentRepair:
     # --- background work -----------------------------------------------------------------------------------------
 
     def note(self, damage: ContentDamaged) -> None:
-        """Note a damaged content, for the next round."""
+        """Queue a corrupt content for the next round."""
         if damage.content in self._unrepaired:
             return
         if len(self._unrepaired) >= limits.UNREPAIRED_CONTENTS_MAX:
@@ -137,15 +134,15 @@ class ContentRepair:
         self.on_found()
 
     async def run(self) -> None:
-        """Repair the contents that were missing at the start, and from then on call ``round`` periodically."""
+        """Repair the contents that were missing at startup, then call ``run_round`` periodically."""
         self._suspect.update([NO_PACK, *await self._thread.call(Reader.incomplete_packs)])
         while self._consensus.leader_id is None:  # noqa: ASYNC110 - no member is connected yet
             await asyncio.sleep(limits.REPAIR_ROUND_S)
         await periodically(limits.REPAIR_ROUND_S, self.round, "content repair")
 
     async def round(self) -> None:
-        """Repair the contents that the state machine or a peer has found damaged, and verify the rest of the packs that
-        had damage. Now and then, retry the contents that could not be repaired."""
+        """Repair the contents that the state machine or a peer request found corrupt, and verify the rest of their
+        packs. Periodically retry the repairs that failed."""
         for damage in await self._consensus.between_entries(StateMachine.take_damaged_contents):
             self.note(damage)
         for batch in _batches([content for content, one in self._unrepaired.items() if not one.is_tried]):
@@ -163,26 +160,25 @@ class ContentRepair:
         await self._name_files()
 
     async def scan(self, packs: Collection[int] | None = None) -> None:
-        """Verify and repair the contents in these packs; None: in all."""
+        """Verify and repair the contents of these packs, or of all packs if ``packs`` is None."""
         after: int | None = 0
         while after is not None:
             after, _ = await self.verify(after, packs)
 
     async def verify(self, after: int, packs: Collection[int] | None = None) -> tuple[int | None, int]:
-        """Verify and repair one batch of contents. Returns the last content and the bytes read, as
-        ``Reader.verify_contents``."""
+        """Verify and repair one batch of contents. Return the last content id (None at the end) and the bytes read."""
         last, size, damages = await self._housekeeping.call(partial(Reader.verify_contents, after=after, packs=packs))
         await self._repair(damages)
         return last, size
 
     async def settle(self) -> None:
-        """Bring the report up to date, after all contents were verified."""
+        """Recheck the unrepaired contents and look up their files. Call this after a full verification."""
         for batch in _batches([*self._unrepaired]):
             await self._check(batch)
         await self._name_files()
 
     async def _retry(self) -> None:
-        """Retry batches until one makes no progress. The next call begins with other contents."""
+        """Retry batches until one makes no progress. The next call starts with other contents."""
         for batch in _batches([*self._unrepaired]):
             await self._repair(await self._check(batch))
             left = {content: self._unrepaired.pop(content) for content in batch if content in self._unrepaired}
@@ -191,14 +187,14 @@ class ContentRepair:
                 return
 
     async def _check(self, contents: Sequence[int]) -> list[ContentDamaged]:
-        """Return the damage of these contents, and forget those that were deleted or are readable again."""
+        """Return the errors of the contents that are still corrupt, and stop tracking deleted or readable ones."""
         damages = await self._thread.call(partial(Reader.check_contents, contents=contents))
         for content in set(contents).difference(damage.content for damage in damages):
             self._forget(content)
         return damages
 
     async def _repair(self, damages: Sequence[ContentDamaged]) -> set[int]:
-        """Repair a batch of contents as far as possible. Return those of which no member has an undamaged copy."""
+        """Repair as many of the contents as possible. Return those of which no member has an intact replica."""
         if not damages:
             return set()
         for damage in damages:
@@ -220,13 +216,12 @@ class ContentRepair:
         return lost
 
     async def _store(self, contents: dict[int, bytes]) -> set[int]:
-        """Write contents to the disk, and return those that were still damaged. If the disk is full, keep them in
-        memory for reads instead."""
+        """Write contents to disk, and return the ids that were repaired. If the disk is full, cache them in memory."""
         if not contents:
             return set()
         size = sum(map(len, contents.values()))
         try:
-            # Half of the reserve stays for the log and for deletions.
+            # Leave half of the reserve for the log and for deletions.
             if self._space.full and self._space.free_bytes - size < self._space.reserve_bytes // 2:
                 raise StorageFull(self._space.describe())
             return await self._consensus.between_entries(partial(restore_contents, contents=contents))
@@ -243,7 +238,7 @@ class ContentRepair:
     # --- reports -------------------------------------------------------------------------------------------------
 
     async def _name_files(self) -> None:
-        """Look up and log the files of the contents that have newly turned out to be unrepairable for now."""
+        """Look up and log the files of the contents whose repair has failed for the first time."""
         new = {content: one for content, one in self._unrepaired.items() if one.is_tried and one.files is None}
         if not new:
             return
@@ -269,12 +264,11 @@ class ContentRepair:
 
     @property
     def lost(self) -> int:
-        """The number of those of which no member has an undamaged copy."""
+        """The number of tracked contents of which no member has an intact replica."""
         return sum(one.is_lost for one in self._unrepaired.values())
 
     def damages(self) -> Iterator[tuple[str, str | None]]:
-        """Yield (description, member from which it was repaired) for the latest repairs, and for the first contents
-        that are not repaired."""
+        """Yield (description, source member) for recent repairs, then (description, None) for pending ones."""
         yield from self._repairs.values()
         for one in [*self._unrepaired.values()][: limits.DAMAGES_SHOWN_MAX]:
             yield one.detail if one.files is None else f"{one.files}: {one.detail}", None

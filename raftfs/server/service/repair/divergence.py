@@ -1,9 +1,8 @@
-"""Detection of members whose states differ: they compare hashes of their states, and a member that differs from a
-majority gets the majority's state.
+"""Detection of diverged state databases by comparing state hashes between members.
 
-Each member judges only itself. If a majority has another state, the member stops serving reads and writes, and fetches
-a copy of the majority's state. Where no majority agrees, all members go on, and none may copy a state, as it may be the
-wrong one. docs/design/integrity.md says why that is safe.
+Each member checks only itself. If a majority has a different state, the member stops serving reads and writes, and
+fetches a state snapshot from the majority. If no majority agrees, all members continue, but none may provide a state
+snapshot, because its state may be the wrong one. docs/design/integrity.md explains why this is safe.
 """
 
 from __future__ import annotations
@@ -21,17 +20,16 @@ log = logging.getLogger(__name__)
 
 
 class Verdict(NamedTuple):
-    """The result of comparing a member's own state with those of the others."""
+    """The result of comparing a member's state hashes with those of the other members."""
 
-    # members of a majority that agrees on another state; empty if this member's state may be right
+    # The members of a majority that agrees on a different state; empty if this member's state may be correct.
     right: tuple[str, ...] = ()
-    doubt: tuple[str, ...] = ()  # members whose state differs from this one's, where no majority says which is right
-    entry: int = 0  # index of the first entry at which the states differ; 0 if they do not
+    doubt: tuple[str, ...] = ()  # members with a different state, where no majority decides
+    entry: int = 0  # log index of the first known difference; 0 if there is none
 
 
 def judge(me: str, hashes: Mapping[str, Mapping[int, bytes]], voters: Collection[str]) -> Verdict:
-    """Compare the state of member ``me`` with the others'. ``hashes``: for each member that answered, index → state
-    hash, this member included."""
+    """Compare the state of ``me`` with the others. ``hashes``: responding member (or ``me``) → log index → hash."""
     wrong, doubt = set[str](), dict[str, int]()
     for index, mine in sorted(hashes[me].items()):
         there = {name: known[index] for name, known in hashes.items() if index in known}
@@ -51,8 +49,8 @@ def judge(me: str, hashes: Mapping[str, Mapping[int, bytes]], voters: Collection
 
 
 class DivergenceMonitor:
-    """Compares this member's state with the others' once a round. ``renew``: replaces the state of this node by another
-    member's, for the given reason; it runs until the node restarts on the copy."""
+    """Periodically compares this member's state with the others. ``renew`` replaces the local state with another
+    member's, given the reason, and runs until the node restarts from the state snapshot."""
 
     def __init__(
         self, context: Context, cluster: Cluster, renew: Callable[[CorruptData], Coroutine[Any, Any, None]]
@@ -60,10 +58,10 @@ class DivergenceMonitor:
         self._me, self._consensus, self._cluster = context.config.id, context.consensus, cluster
         self._background, self._renew = context.background, renew
         self.doubt: tuple[str, ...] = ()
-        """Members whose state differs from this one's, where no majority says which is right."""
+        """Members whose state differs from the local one, with no majority to decide which is correct."""
 
     async def round(self) -> None:
-        """Compare the states once. If a majority has another state, withdraw from the service and fetch that."""
+        """Compare the states once. If a majority has a different state, stop serving and fetch that state."""
         if self._consensus.rejoining is not None:
             return
         answers = await self._cluster.ask_all()
@@ -86,7 +84,7 @@ class DivergenceMonitor:
         self.doubt = verdict.doubt
 
     async def require_agreement(self) -> None:
-        """Check the state before another member gets a copy of it. Raises Unavailable if it may be wrong."""
+        """Raise Unavailable if the local state may be wrong. Call this before providing a state snapshot."""
         await self.round()
         if self._consensus.rejoining is not None:
             raise Unavailable(

@@ -1,9 +1,8 @@
-"""The request ``content.get``, by which a member fetches small contents that are damaged on its own disk.
+"""The ``content.get`` request, with which a member fetches small contents that are corrupt on its own disk.
 
-Members with the same history give a content the same id, and its first bytes never change: appends add to it, and
-compaction or pruning only remove them from the database. So the members need not be at the same index. One that is
-behind or ahead may not have the content, and says so. The request carries state hashes, so that a member with another
-history sends nothing.
+Members with the same history give a content the same id, and its existing bytes never change: appends extend it, and
+compaction and pruning only remove it from the database. So the members need not be at the same log index, although a
+peer at another index may lack the content. The request carries state hashes, so that a diverged peer sends nothing.
 """
 
 from __future__ import annotations
@@ -35,13 +34,13 @@ Hashes = tuple[tuple[int, bytes], ...]
 class _Request(msgspec.Struct, frozen=True, array_like=True):
     lengths: dict[
         Annotated[int, msgspec.Meta(ge=1, le=INTEGER_MAX)], Annotated[int, msgspec.Meta(ge=1, le=PLACE_BYTES_MAX)]
-    ]  # content → how many of its first bytes are wanted
+    ]  # content → length of the requested prefix
     hashes: Hashes
 
 
 class _Response(msgspec.Struct, frozen=True, array_like=True):
     found: dict[int, tuple[bytes, bytes]]  # content → its bytes and their digest
-    damaged: set[int]  # the contents that are damaged on the responding member, too
+    damaged: set[int]  # corrupt on the responding member too
 
 
 _decode_request: Final = msgspec.msgpack.Decoder(_Request).decode
@@ -49,15 +48,14 @@ _decode_response: Final = msgspec.msgpack.Decoder(_Response).decode
 
 
 class Fetched(NamedTuple):
-    """``found``: content → its bytes, and the member that sent them. ``lost``: the contents that all other members have
-    reported as damaged."""
+    """``found``: content → (bytes, member that sent them). ``lost``: contents that all peers reported as corrupt."""
 
     found: dict[int, tuple[bytes, str]]
     lost: set[int]
 
 
 class PeerContents:
-    """Both sides of the request. ``on_damage`` is called with the damage that a peer's request finds here."""
+    """Sends and serves ``content.get``. Calls ``on_corruption`` if serving a request reveals local corruption."""
 
     def __init__(
         self, context: Context, thread: ReaderThread, hashes: Callable[[], Hashes],
@@ -68,7 +66,7 @@ class PeerContents:
         self._transport.handle("content.get", self._on_get)
 
     async def fetch(self, lengths: Mapping[int, int]) -> Fetched:
-        """Request the first bytes of contents from all other members at once, so that a slow one delays nothing."""
+        """Request prefixes of contents from all peers concurrently, so that a slow peer causes no delay."""
         request = msgspec.msgpack.encode(_Request(dict(lengths), self._hashes()))
         peers = sorted(self._consensus.configuration.ids - {self._me})
         requests = [asyncio.create_task(self._request(peer, request)) for peer in peers]
@@ -91,7 +89,7 @@ class PeerContents:
         try:
             raw = await self._transport.request(peer, "content.get", request, timeout_s=limits.REPAIR_FETCH_S_MAX)
             return peer, _decode_response(raw)
-        except (RaftfsError, *UNDECODABLE) as error:  # InvalidRequest from a release that lacks the request
+        except (RaftfsError, *UNDECODABLE) as error:  # InvalidRequest if the peer's release is too old
             _log.debug("%s did not send the requested file contents: %s", peer, error)
             return peer, _Response({}, set())
 
@@ -105,7 +103,7 @@ class PeerContents:
         here = dict(self._hashes())
         if any(here.get(index, theirs) != theirs for index, theirs in request.hashes):
             raise Unavailable(f"the state databases of {self._me} and {peer} differ")
-        # In a damaged database, only contents with a checksum of their own can be trusted.
+        # In a corrupt database, only packed contents can be trusted, because they have their own checksums.
         only_packed = self._consensus.rejoining is not None
         found, damages = await self._thread.call(partial(_read, request.lengths, only_packed))
         for damage in damages:

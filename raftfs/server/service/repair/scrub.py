@@ -1,10 +1,9 @@
-"""Scrubbing: a node regularly reads all its data (log, database, chunks), to find damage while other members have a
-good copy.
+"""Scrubbing: a node periodically reads its log, database and chunks, to find corruption while intact replicas exist.
 
-Every byte is read from the disk itself and compared with its checksum, at a bounded rate. A damaged chunk is moved
-aside, and backfill fetches it from another member. A damaged small content is fetched at once. A damaged part of the
-log is deleted as soon as the durable database holds its entries. A damaged database is replaced by a copy of the
-leader's; the node serves no reads until then. If no member has one to give, single flipped bits are corrected.
+Every byte is read from the disk itself and verified against its checksum, at a bounded rate. A corrupt chunk is
+quarantined, and backfill replaces it. A corrupt small content is fetched immediately. A corrupt log segment is deleted
+once its entries are durable in the database. A corrupt database is replaced by a state snapshot from the leader, and
+the node serves no reads until then. If no member can provide one, single flipped bits are corrected.
 """
 
 from __future__ import annotations
@@ -46,26 +45,25 @@ _decoder: Final = msgspec.json.Decoder(ScrubReport)
 
 
 class _Pass(msgspec.Struct):
-    """The progress of one pass over all data; stored in ``scrub.json``."""
+    """The progress of one pass over all data, persisted in ``scrub.json``."""
 
     began_ms: int
     part: Literal["log", "state", "chunks", "done"] = "log"
-    place: str = ""  # last page or chunk that was read in this part
+    place: str = ""  # cursor: the last page or chunk read in this part
     bytes: int = 0
-    last_ms: int | None = None  # when all data had last been read
-    # damages of log and database in this pass, and the member from which each was repaired
+    last_ms: int | None = None  # end time of the last complete pass
+    # Corruption of the log and database found in this pass: (description, member from which it was repaired).
     damages: list[tuple[str, str | None]] = msgspec.field(default_factory=list)
-    found: int = 0  # number of damages of log and database in all passes
-    hurried: bool = False  # a client waits for it, or other damage was found: it reads as fast as the disk allows
-    differed_ms: int | None = None  # when the state here was last replaced because it differed from the others'
+    found: int = 0  # corruptions of the log, database and packs, over all passes
+    hurried: bool = False  # unthrottled, because a client is waiting or other corruption was found
+    differed_ms: int | None = None  # when the local state was last replaced because it had diverged
 
     def next(self, now_ms: int, *, hurried: bool) -> _Pass:
-        """Return the pass after this one."""
         return _Pass(now_ms, last_ms=self.last_ms, found=self.found, hurried=hurried, differed_ms=self.differed_ms)
 
 
 def _load_pass(path: Path, now_ms: int) -> _Pass:
-    """Return the stored progress of the last pass. If it cannot be read, a new pass begins, and nothing is lost."""
+    """Return the persisted progress, or a new pass if the file is unreadable, which is harmless."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=_Pass)
     except (OSError, *UNDECODABLE):
@@ -73,13 +71,13 @@ def _load_pass(path: Path, now_ms: int) -> _Pass:
 
 
 def request_pass(data_dir: Path, now_ms: int) -> None:
-    """Make a stopped node read all its data at full speed when it starts."""
+    """Make a stopped node scrub all of its data at full speed when it starts."""
     path = data_dir / _FILE
     fsync.write_durably(path, msgspec.json.encode(_load_pass(path, now_ms).next(now_ms, hurried=True)))
 
 
 class Scrub:
-    """Reads all data of this node once in each period, and has damage repaired."""
+    """Reads all of this node's data once per period, and triggers the repair of any corruption."""
 
     def __init__(
         self, context: Context, replicas: Replicas, backfill: Backfill, snapshots: SnapshotFetcher,
@@ -93,11 +91,11 @@ class Scrub:
         self._verify_pages, self._cluster, self._proposer = context.verify_pages, cluster, proposer
         self._throttle, self._period_s = Throttle(config.scrub_mb_per_s * 1e6), config.scrub_period_days * 86400
         self._pass = _load_pass(self._path, self._clock.wall_ms())
-        self._stored_s = 0.0  # monotonic time at which the pass was last stored
+        self._stored_s = 0.0  # monotonic time at which the progress was last persisted
         self._running: asyncio.Task[None] | None = None
         self._repair, repair.on_found = repair, self._count_damage
-        self.bytes_read = 0  # since the start of this process
-        # Pauses: until the next look whether a pass is due, between two stores of the pass, and before another try.
+        self.bytes_read = 0  # since the process started
+        # Intervals: between checks whether a pass is due, between saves of the progress, and between retries.
         self.look_s, self.note_s, self.retry_s = limits.SCRUB_LOOK_S, limits.SCRUB_NOTE_S, limits.SCRUB_RETRY_S
         self._transport.handle("scrub", self._on_ask)
 
@@ -107,7 +105,7 @@ class Scrub:
     # --- schedule ------------------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Begin a pass whenever one is due, or continue the one that a restart interrupted."""
+        """Start a pass whenever one is due, or resume the pass that a restart interrupted."""
         if not self._pass.hurried:
             await asyncio.sleep(self.look_s)
         while True:
@@ -116,7 +114,7 @@ class Scrub:
             await asyncio.sleep(self.look_s)
 
     def now(self) -> None:
-        """Begin a pass at once that reads as fast as the disk allows. It replaces one that runs at the usual rate."""
+        """Start a pass at full disk speed now, replacing a throttled pass that is running."""
         if self._is_running and self._pass.hurried:
             return
         if self._running is not None:
@@ -131,7 +129,7 @@ class Scrub:
     def _is_due(self) -> bool:
         if self._pass.part != "done":
             return True
-        # A pass that began in the future was begun while the clock was wrong, so its date says nothing.
+        # A start time in the future came from a wrong clock, so a new pass is due.
         if 0 <= self._clock.wall_ms() - self._pass.began_ms < self._period_s * 1000:
             return False
         self._pass = self._pass.next(self._clock.wall_ms(), hurried=False)
@@ -178,8 +176,8 @@ class Scrub:
                 self._background.spawn(self._replace_segment(path), "new log segment")
 
     async def _replace_segment(self, path: Path) -> None:
-        """Have entries written until a damaged segment is deleted. The newest segment can only be deleted after another
-        entry, and on an idle cluster it would stay, and keep the node from starting again."""
+        """Append log entries until a corrupt segment is deleted. The newest segment can be deleted only after another
+        entry, so on an idle cluster it would remain and prevent the node from restarting."""
         while any(path == present for present, _ in self._consensus.log_files):
             if (leader := self._consensus.leader_id) == self._me:
                 await self._write_entry()
@@ -192,7 +190,7 @@ class Scrub:
             await self._proposer.propose(UploadAbort(0))
 
     async def _read_state(self) -> None:
-        """Read the database, then the contents in packs. The place is the next page, or ``+`` and the last content."""
+        """Verify the database, then the packs. The cursor is the next page, or ``+`` and the last content id."""
         page, _, content = self._pass.place.partition("+")
         if not content:
             first = int(page or "1")
@@ -219,9 +217,8 @@ class Scrub:
         return self._consensus.configuration.voters == {self._me}
 
     async def replace_state(self, error: CorruptData) -> None:
-        """Replace the state because it differs from the others', as ``renew_state``. If that happens again within
-        STATE_REST_S, the node first serves no reads until that time is over: the cause is still there, and it would
-        serve wrong data between one copy and the next."""
+        """Replace a diverged state using ``repair_state``. If the state diverged shortly before too, first wait out a
+        cooldown without serving reads: the cause persists, and the node would serve wrong data between replacements."""
         self._consensus.withdraw(error.detail)
         before_ms, now_ms = self._pass.differed_ms, self._clock.wall_ms()
         if before_ms is not None and 0 <= now_ms - before_ms < limits.STATE_REST_S * 1000:
@@ -237,8 +234,8 @@ class Scrub:
         await self.renew_state(error)
 
     async def renew_state(self, error: CorruptData) -> None:
-        """Replace the state here, which is damaged or wrong, by a copy from another member, or else correct it. The
-        node restarts afterwards, which ends this service."""
+        """Replace the corrupt or diverged local state with a state snapshot from another member, or else correct it in
+        place. The node then restarts, which ends this service."""
         _log.error("%s: this member serves no reads until its database is repaired", error.detail)
         damages = self._pass.damages
         damages.append((error.detail, None))
@@ -254,8 +251,8 @@ class Scrub:
         return None
 
     async def _copy_or_correct(self, error: CorruptData) -> str:
-        """Fetch a copy of the state. If no member has one to give, try to correct the damage instead. Return the member
-        that had the right data."""
+        """Fetch a state snapshot or, if no member can provide one, try to correct the corruption in place. Return the
+        member that had the correct data."""
         copying = self._background.spawn(self._snapshots.renew(self._undamaged_voters), "copy of the state")
         try:
             while not copying.done() and await self._undamaged_voters():
@@ -276,8 +273,8 @@ class Scrub:
         return [name for name in sorted(voters) if (status := statuses.get(name)) and status.rejoining is None]
 
     async def _correct(self, error: CorruptData) -> bool:
-        """Correct single flipped bits in the database. Return False if that does not repair the damage: also if the
-        page was rewritten meanwhile, perhaps with the damage in it."""
+        """Correct single flipped bits in the database. Return False if that does not repair the corruption, including
+        when the page was rewritten in the meantime and may still contain it."""
         if not isinstance(error, PageDamaged):
             return False
         try:
@@ -300,8 +297,8 @@ class Scrub:
             self._backfill.absent(digest, held[digest][0])
 
     async def _verify(self, look: Callable[[], Awaitable[int]]) -> int:
-        """Call ``look``, which reads some data and returns how many bytes these were; 0 if the file is gone. If it
-        cannot read for want of file descriptors or memory, that is no damage, and it is called again later."""
+        """Call ``step``, which verifies some data, and return the bytes read (0 if the file is gone). Running out of
+        file descriptors or memory is not corruption, so the step is then retried."""
         if self._clock.monotonic() - self._stored_s >= self.note_s:
             await self._store_pass()
         while True:
@@ -309,9 +306,9 @@ class Scrub:
                 size = await look()
                 break
             except (FileNotFoundError, ChunkMissing):
-                return 0  # deleted or collected meanwhile
+                return 0  # deleted or garbage-collected in the meantime
             except ChunkCorrupt:
-                return 0  # the store has moved it aside, and backfill fetches it
+                return 0  # the store has quarantined the chunk, and backfill replaces it
             except (OSError, MemoryError) as error:
                 _log.warning("scrub: a read failed and will be retried: %s", error)
                 await asyncio.sleep(self.retry_s)
@@ -325,12 +322,11 @@ class Scrub:
 
     @property
     def found(self) -> int:
-        """The number of damages of log, database and packs that were ever found on this node."""
+        """The number of corruptions ever found in this node's log, database and packs."""
         return self._pass.found
 
     def report(self) -> ScrubReport:
-        """Return how far the present pass is, or the last one, and the damage that it found. Damaged chunks are those
-        since this process began."""
+        """Return the progress and findings of the latest pass, with the corrupt chunks found since startup."""
         return ScrubReport(
             id=self._me,
             reachable=True,
@@ -351,7 +347,7 @@ class Scrub:
             yield f"chunk {digest.hex()}", source
 
     async def report_all(self, *, start: bool = False) -> list[ScrubReport]:
-        """Return the report of each member. ``start``: let each of them first begin a pass at once."""
+        """Return every member's report. With ``start``, each member first starts an unthrottled pass."""
         if start:
             self.now()
         others = [member.id for member in self._consensus.configuration.members if member.id != self._me]

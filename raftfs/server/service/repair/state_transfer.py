@@ -1,9 +1,8 @@
-"""State snapshots: a member whose next log entries are already deleted on the leader fetches a copy of the leader's
-database.
+"""State snapshots: a member that needs log entries that the leader has deleted fetches a copy of the leader's database.
 
-The copy is fetched in pieces, checked as a whole, and announced as ready. At the node's next start, ``install`` puts it
-in the place of state and log, in steps that a crash may interrupt anywhere. Term and vote are kept, and so are the
-node's promises (docs/design/consensus.md).
+The snapshot is fetched in pieces, verified as a whole, and marked as ready. At the node's next start,
+``install_state_snapshot`` replaces the state and the log with it, in steps that a crash may interrupt at any point. The
+term, the vote and the node's guarantees are preserved (docs/design/consensus.md).
 """
 
 from __future__ import annotations
@@ -38,45 +37,42 @@ log = logging.getLogger(__name__)
 
 
 class _Copy(msgspec.Struct, frozen=True, array_like=True):
-    """A copy of the database that other members can fetch."""
+    """The metadata of a state snapshot that other members can fetch."""
 
-    number: int  # number of the copy on this node
-    index: int  # index and term of the last entry that the state in it has applied
+    number: int  # sequence number on the providing node
+    index: int  # index and term of the last applied entry
     term: int
     size: int  # in bytes
-    digest: bytes  # BLAKE3 of the whole copy
+    digest: bytes  # BLAKE3 of the whole file
 
 
 class _Piece(msgspec.Struct, frozen=True, array_like=True):
-    """The request for the piece of a copy that begins at ``offset``."""
-
     number: int
     offset: Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
 
 class _Ready(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The content of ``ready.json``, which says that ``incoming.db`` holds a complete, checked copy."""
+    """The content of ``ready.json``, which records that ``incoming.db`` is a complete, verified state snapshot."""
 
     index: int
     term: int
-    digest: bytes  # BLAKE3 of the copy
-    renews: bool = False  # True if it replaces a damaged state beside an undamaged log
+    digest: bytes  # BLAKE3 of the whole file
+    renews: bool = False  # True if it replaces a corrupt state while the log is intact
 
 
 _NOT_READY = _Copy(0, 0, 0, 0, b"")
-"""The answer while a copy is still being made."""
+"""The response while the snapshot is still being created."""
 _MAY_WAIT = b"ask again"
-"""The payload by which a member says that it understands ``_NOT_READY``."""
+"""The payload with which a member signals that it understands ``_NOT_READY``."""
 _SLACK = "slack"
-"""A file beside ``incoming.db`` that holds space for the installation."""
+"""A file next to ``incoming.db`` that reserves disk space for the installation."""
 _decode_copy = msgspec.msgpack.Decoder(_Copy).decode
 _decode_piece = msgspec.msgpack.Decoder(_Piece).decode
 
 
 class SnapshotSource:
-    """Makes copies of this node's database for other members, one at a time, and sends their pieces. While a copy is in
-    use, the log keeps the entries after it. ``require_agreement``: raises Unavailable if the state of this node may be
-    wrong. ``on_damage``: called when the database turns out to be damaged."""
+    """Creates state snapshots for other members, one at a time, and serves their pieces. While a snapshot is in use,
+    the log retains the entries after it. ``require_agreement`` raises Unavailable if the local state may be wrong."""
 
     def __init__(
         self, context: Context, repair: ContentRepair, *, require_agreement: Callable[[], Awaitable[None]],
@@ -89,13 +85,13 @@ class SnapshotSource:
         shutil.rmtree(self._folder, ignore_errors=True)
         self._consensus, self._workers = context.consensus, context.workers
         self._clock, self._background = context.clock, context.background
-        self._copy_lock = asyncio.Lock()  # held while a copy is made
+        self._copy_lock = asyncio.Lock()
         self._copy: _Copy | None = None
-        self._recipients: set[str] = set()  # members that fetch the present copy
-        self._unfinished: dict[str, float] = {}  # those that will ask for another piece → when they last asked
+        self._recipients: set[str] = set()  # members that were offered the current snapshot
+        self._unfinished: dict[str, float] = {}  # member with pieces left to fetch → time of its last request
         self._transport = context.transport
-        self._openings: dict[str, asyncio.Task[_Copy]] = {}  # member → the preparation of the copy that it asked for
-        self._used_s = 0.0  # monotonic time at which a member last asked for the copy
+        self._openings: dict[str, asyncio.Task[_Copy]] = {}  # member → task preparing its snapshot
+        self._used_s = 0.0  # monotonic
         context.transport.handle("snapshot.open", self._on_open)
         context.transport.handle("snapshot.read", self._on_read)
         serve_sizes(context)
@@ -104,8 +100,8 @@ class SnapshotSource:
         return f"<SnapshotSource, {self._copy}, for {sorted(self._recipients)}>"
 
     async def _on_open(self, peer: str, payload: memoryview) -> bytes:
-        """Answer which copy the member can fetch, or after a while that it is still being made: with much data, that
-        takes longer than any fixed limit."""
+        """Respond with the snapshot's metadata, or with ``_NOT_READY`` after a while: creating a large snapshot can
+        outlast any fixed timeout."""
         opening = self._openings.get(peer)
         if opening is None:
             opening = self._openings[peer] = self._background.spawn(self._open(peer), f"snapshot for {peer}")
@@ -116,18 +112,17 @@ class SnapshotSource:
         return msgspec.msgpack.encode(opening.result())
 
     async def _open(self, peer: str) -> _Copy:
-        """Return the copy that the member can fetch; make one if there is none, or if the member has fetched the
-        present one before."""
+        """Return the current snapshot, or create one if there is none or this peer has already received it."""
         await self._require_agreement()
         async with self._copy_lock:
             if self._copy is not None and peer not in self._recipients:
-                # Another member is fetching this copy, and would lose it if a new one were made.
+                # Another member is fetching this snapshot, and would lose it if a new one were created.
                 self._recipients.add(peer)
                 self._used_s = self._clock.monotonic()
                 return self._copy
             number = 1 if self._copy is None else self._copy.number + 1
             log.info("creating a state snapshot for %s", peer)
-            # After installing the copy, the member also needs the log entries that come after it.
+            # After installing the snapshot, the member also needs the log entries that follow it.
             self._consensus.retain_log(self._consensus.status().applied_index)
             self._copy = None
             try:
@@ -136,7 +131,7 @@ class SnapshotSource:
                 self._on_damage()
                 raise
             finally:
-                if self._copy is None:  # making it failed, for want of room for example
+                if self._copy is None:  # creation failed, for example on a full disk
                     self._consensus.retain_log(None)
             self._recipients, self._unfinished = {peer}, {}
             self._used_s = self._clock.monotonic()
@@ -144,8 +139,7 @@ class SnapshotSource:
             return self._copy
 
     async def _make_repaired_copy(self, number: int) -> _Copy:
-        """Make a copy without the damage that can be repaired: the state that it replaces may have the only undamaged
-        bytes of a content."""
+        """Repair corrupt contents for the snapshot: the state that it replaces may hold their only intact bytes."""
         repaired = self._repair.repaired
         copy, is_complete = await self._workers.run(self._make_copy, number)
         if not is_complete:
@@ -155,7 +149,7 @@ class SnapshotSource:
         return copy
 
     def _make_copy(self, number: int) -> tuple[_Copy, bool]:
-        """Return a new copy, and whether it has all contents."""
+        """Return the new snapshot's metadata, and whether the snapshot contains all contents."""
         shutil.rmtree(self._folder, ignore_errors=True)
         path = self._folder / f"{number}.db"
         try:
@@ -163,7 +157,7 @@ class SnapshotSource:
                 self._folder.mkdir(mode=0o700)
                 is_complete = copy_database(self._state, path)
             applied = check_copy(path)
-            for first in itertools.count(1, limits.SCRUB_PAGES):  # a damaged page must not reach another member
+            for first in itertools.count(1, limits.SCRUB_PAGES):  # a corrupt page must not reach another member
                 if not self._verify_pages(first, limits.SCRUB_PAGES):
                     break
             return _Copy(number, applied.index, applied.term, path.stat().st_size, _digest(path)), is_complete
@@ -185,7 +179,7 @@ class SnapshotSource:
         return await self._workers.run(_read, self._folder / f"{piece.number}.db", piece.offset)
 
     async def _delete_unused(self, number: int) -> None:
-        """Delete the copy when no member has asked for it for SNAPSHOT_IDLE_S_MAX."""
+        """Delete the snapshot once no member has requested it for SNAPSHOT_IDLE_S_MAX."""
         while self._copy is not None and self._copy.number == number:
             idle_s = self._clock.monotonic() - self._used_s
             for peer, asked_s in self._unfinished.items():  # over a slow link, one piece may take longer than that
@@ -200,7 +194,7 @@ class SnapshotSource:
 
 
 class SnapshotFetcher:
-    """Fetches a copy of the leader's database, if this member's log is too far behind or its state is damaged."""
+    """Fetches a state snapshot from the leader when this member's log lags too far or its state is corrupt."""
 
     def __init__(self, context: Context) -> None:
         self._folder, self._space = context.config.data_dir / "snapshot", context.space
@@ -208,34 +202,33 @@ class SnapshotFetcher:
         self._workers, self._background = context.workers, context.background
         self._task: asyncio.Task[None] | None = None
         self._eviction, self._lacked_space = PackEviction(context), False
-        # the copy replaces a damaged state; index that it must have applied at least
+        # Whether the snapshot replaces a corrupt state, and the lowest applied index that it may have.
         self._renews, self._least_index = False, 0
-        self._renew_lock, self._source = asyncio.Lock(), ""  # the member from which the copy came, once it is there
-        # set when the node has to restart: a copy waits to be installed, or ``too_new`` is set
+        self._renew_lock, self._source = asyncio.Lock(), ""  # set once the snapshot has arrived
+        # Set when a snapshot is waiting to be installed, or ``format_error`` is set.
         self.ready = asyncio.Event()
         self.too_new: DataTooNew | None = None
-        """Set if the cluster has switched to a format that this release does not understand: the node must stop."""
+        """Set if the cluster has upgraded to a data format that this release does not support. The node must stop."""
 
     def __repr__(self) -> str:
         return f"<SnapshotFetcher{', ready' if self.ready.is_set() else ''}>"
 
     def behind(self, leader: str) -> None:
-        """Fetch a copy in the background: the leader's log does not reach back to the end of this node's log."""
+        """Fetch a snapshot in the background, because the leader has deleted log entries that this node needs."""
         if not (self.ready.is_set() or self._renews) and (self._task is None or self._task.done()):
             self._task = self._background.spawn(self._catch_up(leader), "snapshot")
 
     async def round(self) -> None:
-        """Fetch a copy if the reserve is exhausted, so that the log cannot be applied, and the leader's state has
-        become so much smaller that it frees the reserve."""
+        """Fetch a snapshot if the exhausted reserve blocks the log and the leader's smaller state would free it."""
         leader = self._consensus.leader_id
         is_stuck = self._space.exhausted and not self._consensus.is_leader
         if is_stuck and leader is not None and await self._eviction.would_help(leader):
             self.behind(leader)
 
     async def renew(self, sources: Callable[[], Awaitable[list[str]]]) -> str:
-        """Fetch a copy from the leader that replaces the damaged state of this node, but not its undamaged log. Returns
-        the member from which it came; the caller then sets ``ready``. Further calls wait for the same copy.
-        ``sources``: returns the other voters that could give one; if this node leads, it hands over to one of them."""
+        """Fetch a snapshot from the leader to replace the corrupt local state, keeping the intact log. Return the
+        member that sent it; the caller then sets ``restart_needed``. Concurrent calls share one snapshot. If this node
+        is the leader, it first transfers the leadership to one of the voters that ``sources`` returns."""
         async with self._renew_lock:
             if not self._source:
                 self._source = await self._renew(sources)
@@ -248,7 +241,7 @@ class SnapshotFetcher:
             await asyncio.gather(self._task, return_exceptions=True)
         consensus = self._consensus
         self._least_index = consensus.status().applied_index
-        consensus.retain_log(self._least_index)  # the node applies the entries after the copy again
+        consensus.retain_log(self._least_index)  # the node reapplies the entries after the snapshot
         for tries in itertools.count():
             if consensus.is_leader and (others := await sources()):
                 await consensus.transfer(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=others[tries % len(others)])
@@ -259,7 +252,7 @@ class SnapshotFetcher:
         raise AssertionError("it tries for ever")
 
     async def _catch_up(self, leader: str) -> None:
-        """Fetch a copy that is newer than the state here, and have it installed."""
+        """Fetch a snapshot that is newer than the local state, and request a restart to install it."""
         self._least_index = self._consensus.status().applied_index + 1
         if await self._fetch(leader):
             self.ready.set()
@@ -267,7 +260,7 @@ class SnapshotFetcher:
             self._background.spawn(self._replace_evicted(), "snapshot")
 
     async def _replace_evicted(self) -> None:
-        """Continue until a copy has come, from whichever member leads: the state here is useless without its packs."""
+        """Retry with any leader until a snapshot arrives: the local state is useless without its evicted packs."""
 
         async def other_voters() -> list[str]:
             return sorted(self._consensus.configuration.voters - {self._consensus.leader_id})
@@ -276,10 +269,9 @@ class SnapshotFetcher:
         self.ready.set()
 
     async def _fetch(self, leader: str) -> bool:
-        """Fetch and announce a copy. Returns False if that failed; True if a copy waits for the next start, or
-        ``too_new`` says why there is none."""
+        """Fetch a snapshot and mark it as ready, or set ``format_error``. Return False if the attempt failed."""
         try:
-            if self._lacked_space and not await self._eviction.may_fit(leader):  # spare the leader a useless copy
+            if self._lacked_space and not await self._eviction.may_fit(leader):  # spare the leader useless work
                 await asyncio.sleep(limits.SNAPSHOT_RETRY_S)
                 return False
             while not (copy := await self._open(leader)).number:
@@ -290,8 +282,7 @@ class SnapshotFetcher:
             self._lacked_space = copy.size > self._space.free_bytes
             if self._lacked_space:
                 await self._eviction.make_space(leader, copy.size)
-            # On a full disk, the copy may use the reserve: only this state lets the node go on, and it replaces the old
-            # one.
+            # On a full disk the snapshot may use the reserve: it replaces the old state, and the node needs it.
             path = await self._workers.run(self._space.with_reserve, partial(self._prepare, copy.size))
             for offset in range(0, copy.size, limits.SNAPSHOT_PIECE_BYTES):
                 request = msgspec.msgpack.encode(_Piece(copy.number, offset))
@@ -303,7 +294,7 @@ class SnapshotFetcher:
         except DataTooNew as error:
             self.too_new = error
         except (RaftfsError, OSError, *UNDECODABLE) as error:
-            # The leader will report again that this node is behind, so the next try begins then.
+            # The leader will report again that this node lags, which triggers the next attempt.
             await self._workers.run(shutil.rmtree, self._folder, ignore_errors=True)
             log.warning("could not fetch a state snapshot from %s: %s", leader, error)
             await asyncio.sleep(limits.SNAPSHOT_RETRY_S)
@@ -311,7 +302,7 @@ class SnapshotFetcher:
         return True
 
     async def _open(self, leader: str) -> _Copy:
-        # Members of older releases answer only when the copy is there.
+        # Older releases respond only once the snapshot exists.
         timeout_s = limits.SNAPSHOT_COPY_S_MAX
         return _decode_copy(await self._transport.request(leader, "snapshot.open", _MAY_WAIT, timeout_s=timeout_s))
 
@@ -320,14 +311,13 @@ class SnapshotFetcher:
         self._folder.mkdir(mode=0o700)
         fsync.sync_directory(self._folder.parent)
         path = self._folder / "incoming.db"
-        if self._eviction.has_evicted:  # or the entries that this member lags behind would take the space
+        if self._eviction.has_evicted:  # otherwise the log entries that this member lacks would take the space
             Volume().reserve(path, size)
             with suppress(OSError):
                 Volume().reserve(self._folder / _SLACK, limits.SNAPSHOT_SLACK_BYTES + size // 256)
         return path
 
     def _announce(self, path: Path, copy: _Copy) -> None:
-        """Check the whole copy, make it durable, and store durably that it is ready."""
         if path.stat().st_size != copy.size or _digest(path) != copy.digest:
             raise CorruptData(f"the state snapshot in {path} does not match what was sent; it will be fetched again")
         applied = check_copy(path)
@@ -345,20 +335,18 @@ class SnapshotFetcher:
 
 
 def announce(path: Path, index: int, term: int, digest: bytes, *, renews: bool = False) -> None:
-    """Store durably, as the file ``path``, that the copy beside it is complete and checked."""
+    """Durably record in the file ``path`` that the snapshot next to it is complete and verified."""
     fsync.write_durably(path, msgspec.json.encode(_Ready(index, term, digest, renews)))
 
 
 def install(data_dir: Path) -> bool:
-    """Put a fetched snapshot in the place of state and log, or go on with that after a crash. Returns True if there was
-    one. Called at a node's start, before anything is opened.
-
-    Every step may be repeated: ``ready.json`` is deleted last, so an interrupted installation starts again.
-    """
+    """Replace the state and the log with a fetched snapshot, and return True if there was one. Call this at startup,
+    before anything is opened. Every step is idempotent and ``ready.json`` is deleted last, so an installation that a
+    crash interrupted is resumed."""
     folder = data_dir / "snapshot"
     ready = _read_ready(folder)
     if ready is None:
-        shutil.rmtree(folder, ignore_errors=True)  # it was not complete
+        shutil.rmtree(folder, ignore_errors=True)  # the download was incomplete
         return False
     incoming, state = folder / "incoming.db", data_dir / "state.db"
     (folder / _SLACK).unlink(missing_ok=True)
@@ -370,12 +358,11 @@ def install(data_dir: Path) -> bool:
             Journal.begin_at(data_dir / "journal", ready.index, ready.term, NO_OP)
         for suffix in ("-wal", "-shm", "-sums"):
             state.with_name(state.name + suffix).unlink(missing_ok=True)
-        # Done before the new database comes: with the old write-ahead log beside it, SQLite would overwrite it with old
-        # pages.
+        # Make the unlinks durable first, or SQLite could replay the old write-ahead log into the new database.
         fsync.sync_directory(data_dir)
         os.replace(incoming, state)
         fsync.sync_directory(data_dir)
-        for pack in Packs(state).folder.glob("*.pack"):  # now, as opening the new database needs space
+        for pack in Packs(state).folder.glob("*.pack"):  # delete now: opening the new database needs space
             pack.unlink()
     (folder / "ready.json").unlink()
     fsync.sync_directory(folder)
@@ -384,7 +371,7 @@ def install(data_dir: Path) -> bool:
 
 
 def check_fetched(data_dir: Path) -> bool:
-    """Return True if a fetched snapshot waits for the next start. Raises CorruptData if it is damaged."""
+    """Return True if a fetched snapshot is waiting for the next start. Raise CorruptData if it is corrupt."""
     folder = data_dir / "snapshot"
     ready, incoming = _read_ready(folder), folder / "incoming.db"
     if ready is None or not incoming.exists():
@@ -408,8 +395,8 @@ def _read_ready(folder: Path) -> _Ready | None:
 
 
 def _is_undamaged(incoming: Path, ready: _Ready) -> bool:
-    """Return True if the copy still has the digest, index and term that were announced. If not, it can be deleted
-    without loss, unless the log was already begun anew for it: then the log says that it does not fit the state."""
+    """Return True if the snapshot still has the recorded digest, index and term. Otherwise it can be deleted safely,
+    unless the log was already reset for it; the log then reports that it does not match the state."""
     if _digest(incoming) != ready.digest:
         return False
     applied = check_copy(incoming)
@@ -417,12 +404,10 @@ def _is_undamaged(incoming: Path, ready: _Ready) -> bool:
 
 
 def _is_superseded(data_dir: Path, ready: _Ready) -> bool:
-    """Return True if log or state went beyond the snapshot after it was fetched, as another leader had a longer log.
-    The entries beyond it may be acknowledged, so they must be kept. A log that begins at the snapshot's index, beside
-    an older state, belongs to an interrupted installation.
-
-    If the state is damaged, only the log counts: its entries after the snapshot are applied again.
-    """
+    """Return True if the log or state advanced past the snapshot after it was fetched, under a leader with a longer
+    log. Those entries may be acknowledged, so they must be kept. A log that starts at the snapshot's index, with an
+    older state, indicates an interrupted installation. If the state is corrupt, only the log counts: its entries after
+    the snapshot are reapplied."""
     if ready.renews:
         with closing(Journal(data_dir / "journal", commit_floor=None, read_only=True)) as journal:
             return journal.first_index > ready.index
@@ -432,7 +417,7 @@ def _is_superseded(data_dir: Path, ready: _Ready) -> bool:
 
 
 def _log_has(data_dir: Path, ready: _Ready, *, behind_first: bool = False) -> bool:
-    """Return True if the log contains the last entry of the snapshot, and so can go on from there."""
+    """Return True if the log contains the snapshot's last entry, and can therefore continue from it."""
     with closing(Journal(data_dir / "journal", commit_floor=None, read_only=True)) as journal:
         first, last = journal.first_index + behind_first, journal.last_index
         return first <= ready.index <= last and journal.term(ready.index) == ready.term
