@@ -1,1 +1,1 @@
-"""Every byte of a stopped node's disk, damaged in turn."""
+"""System tests that corrupt the files in a node's data directory."""

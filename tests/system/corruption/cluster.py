@@ -1,4 +1,4 @@
-"""Real nodes in this process, on directories that are put back and damaged, and what was acknowledged through them."""
+"""Real in-process nodes whose data directories can be restored and corrupted, and a ledger of acknowledged writes."""
 
 from __future__ import annotations
 
@@ -21,31 +21,31 @@ from raftfs.server.node import Node
 NAMES = ("n1", "n2", "n3")
 CONVERGE_S_MAX = 60.0
 NOBODY = 0
-"""Instead of a status: there was no answer, or it was broken off and is known not to be whole."""
+"""A pseudo status: there was no response, or it was detectably truncated."""
 
 _TIMES = RaftTimes(heartbeat_ms=20, election_timeout_ms_min=150, election_timeout_ms_max=300)
 _SETTINGS: dict[str, Any] = {
     "journal_segment_bytes": 48 * 1024,
     "journal_segments_kept": 3,
-    "reserve_bytes": 0,  # nothing in that file can be damaged
+    "reserve_bytes": 0,  # the reserve file holds no data that could be corrupted
     "backfill_period_s": 0.2,
     "request_deadline_s": 10.0,
 }
 
 
 class Refused(Exception):
-    """The node would not start, or stopped: its words."""
+    """The node failed to start or stopped itself. The argument is its error message."""
 
 
 @dataclass
 class Ledger:
-    """``acknowledged``: path to the bytes that are there. ``ever``: all that was ever sent for a path."""
+    """The writes of a test. ``acknowledged``: path → last acknowledged bytes. ``attempted``: path → all bytes sent."""
 
     acknowledged: dict[str, bytes] = field(default_factory=dict)
     ever: dict[str, list[bytes]] = field(default_factory=dict)
 
     def possible(self, path: str) -> list[bytes]:
-        """What may be there now: the last that was acknowledged, or something sent later whose outcome is unknown."""
+        """Return the valid contents of a path: the last acknowledged write, and later writes of unknown outcome."""
         sent = self.ever[path]
         return sent[len(sent) - 1 - sent[::-1].index(self.acknowledged[path]) :]
 
@@ -54,14 +54,14 @@ class Ledger:
 
 
 class Nodes:
-    """Up to three nodes; ``urls`` of those that run."""
+    """Up to three in-process nodes. ``urls`` lists the running ones."""
 
     def __init__(self, folder: Path, port: int, node: type[Node] = Node) -> None:
         self.folder, self._node = folder, node
         ports = [
             *range(port + 11, port + 14),
             *range(port + 1, port + 4),
-        ]  # always the same: the members' addresses are in their logs
+        ]  # fixed ports, because the members' addresses are stored in their logs
         self._members = [
             {"id": name, "peer": f"127.0.0.1:{ports[i]}", "url": f"http://127.0.0.1:{ports[i + len(NAMES)]}"}
             for i, name in enumerate(NAMES)
@@ -78,7 +78,7 @@ class Nodes:
         return {member["id"]: member["url"] for member in self._members if member["id"] in self._running}
 
     async def start(self, name: str) -> None:
-        """Raises Refused if it will not."""
+        """Start a node, or raise NodeStopped."""
         config = NodeConfig(
             id=name,
             cluster_id="damaged",
@@ -105,12 +105,12 @@ class Nodes:
         return self._nodes[name]
 
     def ended(self, name: str) -> str | None:
-        """Why a node that was started has stopped by itself."""
+        """Return the error with which a started node stopped itself, or None."""
         life = self._nodes[name]._life
         return str(life.result()) if life.done() and not life.cancelled() else None
 
     async def put(self, name: str, path: str, data: bytes, ledger: Ledger, key: str) -> bool:
-        """Whether it was acknowledged."""
+        """Write a file, and return True if the write was acknowledged."""
         ledger.ever.setdefault(path, []).append(data)
         try:
             async with self.http.put(
@@ -127,7 +127,7 @@ class Nodes:
             return False
 
     async def get(self, name: str, path: str, consistency: str) -> bytes | int:
-        """The bytes, or the status of a refusal."""
+        """Return the file's bytes, or the status of the error response."""
         url = f"{self.urls[name]}/v1/files{path}?consistency={consistency}"
         try:
             async with self.http.get(url) as answer:
@@ -137,7 +137,7 @@ class Nodes:
             return NOBODY
 
     async def status(self, name: str) -> dict[str, Any]:
-        """The cluster as one node sees it; empty while it begins anew on a snapshot."""
+        """Return the cluster status as one node sees it; empty while the node restarts from a state snapshot."""
         try:
             async with self.http.get(f"{self.urls[name]}/v1/cluster") as answer:
                 found: dict[str, Any] = await answer.json()
@@ -146,9 +146,9 @@ class Nodes:
             return {}
 
     async def level(self, *names: str, third_is_down: bool = False) -> None:
-        """Wait until all of them have applied the same and lack no chunk; then their states must be one. Raises Refused
-        if one of them stops meanwhile, or if it waits for a copy of the state and ``third_is_down``, as only that one
-        may be able to give it. Raises AssertionError if it does not come to that."""
+        """Wait until these nodes have the same applied index and all chunks, and assert that their states are equal.
+        Raise NodeStopped if one stops, or if ``third_is_down`` and one waits for a state snapshot that perhaps only the
+        third can provide. Raise AssertionError on timeout."""
         seen: dict[str, Any] = {}
         try:
             async with asyncio.timeout(CONVERGE_S_MAX):
@@ -199,7 +199,6 @@ def restore(images: Path, group: Nodes, *names: str) -> None:
 
 
 async def fill(group: Nodes, ledger: Ledger, dice: random.Random, *, writes: int, through: str, tag: str) -> None:
-    """Small files that are replaced, and some of several chunks."""
     for number in range(writes):
         size = dice.choice((0, 10, 200, 200, 3000, 30_000))
         path = f"/d{number % 5}/f{dice.randrange(40)}"

@@ -1,4 +1,4 @@
-"""What can be damaged in a data directory: each file, each part with a meaning of its own, and four kinds of damage."""
+"""The corruptions that tests inject into a data directory: four kinds, in each structural region of each file."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _PAGE_TYPES = {2: "interior index", 5: "interior table", 10: "leaf index", 13: "
 
 @dataclass(frozen=True)
 class Damage:
-    """``part`` says what the byte at ``offset`` of ``file`` (relative) is; ``kind`` what happens to it."""
+    """A corruption of type ``kind`` at ``offset`` in ``file`` (a relative path). ``part`` names the region."""
 
     file: str
     offset: int
@@ -47,14 +47,14 @@ class Damage:
         path.write_bytes(data)
 
     def changes(self, root: Path) -> bool:
-        """Whether anything becomes different by it."""
+        """Return True if this corruption changes any byte."""
         data = (root / self.file).read_bytes()
         start = self.offset - self.offset % SECTOR_BYTES
         return self.kind != "zero" or bool(data[start : start + SECTOR_BYTES].strip(b"\0"))
 
 
 def all_damages(root: Path, *, step: int) -> list[Damage]:
-    """Every file of a data directory, each part of it, and besides every ``step`` bytes: each kind of damage."""
+    """Return every kind of corruption for each region of each file, and additionally for every ``step`` bytes."""
     found = []
     for path in sorted(root.rglob("*")):
         if not path.is_file():
@@ -71,7 +71,7 @@ def all_damages(root: Path, *, step: int) -> list[Damage]:
 
 
 def sample(damages: Sequence[Damage], number: int, dice: random.Random) -> list[Damage]:
-    """``number`` of them, of as many kinds of parts of as many kinds of files as there are."""
+    """Return ``number`` corruptions, covering as many file types, regions and kinds as possible."""
     groups: dict[tuple[str, str, str], list[Damage]] = defaultdict(list)
     for damage in damages:
         groups[_family(damage.file), damage.part, damage.kind].append(damage)
@@ -155,7 +155,7 @@ def _log(path: Path) -> Iterator[tuple[int, str]]:
 
 
 def spoil_both_votes(root: Path) -> None:
-    """Both copies of term and vote, which one region of damage does not hit."""
+    """Corrupt both copies of the term and vote, which no single corrupted region does."""
     path = root / "journal" / "term"
     data = bytearray(path.read_bytes())
     for slot in (0, PAGE_BYTES):

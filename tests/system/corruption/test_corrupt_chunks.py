@@ -1,4 +1,4 @@
-"""Chunk files that are damaged or gone on one node: never served, fetched from a peer, whole again on disk."""
+"""Corrupt or missing chunk files on one node are never served, and are repaired from a peer."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_damage_on_one_disk_is_never_served_and_is_repaired() -> None:
 
 def _damage_and_read(cluster: LocalCluster, node: str, damage: Callable[[Path], None]) -> None:
     files = sorted(chunk_files(cluster.data_dir(node)).values())
-    # It stands still meanwhile: what it began when it saw the damage before could mend this one, too.
+    # Pause the node, or a repair triggered by the previous corruption could repair this one too.
     cluster.pause(node)
     for path in files:
         damage(path)

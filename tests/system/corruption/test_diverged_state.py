@@ -1,4 +1,4 @@
-"""A node whose database is whole, and holds something else than the others': no checksum tells, but its hashes do."""
+"""A node whose database has valid checksums but different content is detected by its state hashes."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.system.corruption.cluster import NAMES, Ledger, nodes
 
 
 def _forget(data_dir: Path, name: str) -> None:
-    """As a defect of the state machine would: the row of a file is gone, and its checksums are right."""
+    """Simulate a state machine bug: delete a file's row, leaving the checksums valid."""
     with closing(StateMachine(data_dir / "state.db")) as state:
         assert state._db.execute("DELETE FROM dirent WHERE name = ?", (name,)).rowcount == 1
 
 
 @pytest.mark.parametrize("leads", [False, True])
 async def test_a_node_with_another_state_is_mended(tmp_path: Path, leads: bool) -> None:
-    """Also if it leads. What is acknowledged meanwhile stays."""
+    """The diverged node may be the leader. Writes acknowledged in the meantime are preserved."""
     ledger = Ledger()
     async with nodes(tmp_path, free_block()) as group:
         for name in NAMES:
@@ -34,15 +34,15 @@ async def test_a_node_with_another_state_is_mended(tmp_path: Path, leads: bool) 
         await group.stop("n3")
         _forget(group.data_dir("n3"), "f0")
         await group.start("n3")
-        await group.level(*NAMES)  # nothing has shown yet that its state is another one
+        await group.level(*NAMES)  # the divergence has not affected the hashes yet
         assert await group.get("n3", "/f0", "stale") == 404
         if leads:
             async with AsyncClient(group.urls["n1"]) as client:
                 await client.cluster_transfer("n3")
         first = group.running("n3").service
-        for number in range(5):  # the others replace a file where n3 makes one
+        for number in range(5):  # the others replace a file where n3 creates one
             await group.put("n1", f"/f{number}", b"new", ledger, f"new-{number}")
-        while group.running("n3").service is first:  # noqa: ASYNC110 - it begins anew on the others' state
+        while group.running("n3").service is first:  # noqa: ASYNC110  # it restarts from a state snapshot
             await asyncio.sleep(0.01)
         await group.level(*NAMES)
         for name in NAMES:

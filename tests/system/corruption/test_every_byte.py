@@ -1,11 +1,11 @@
-"""Each part of each file of a stopped node is damaged in turn: the node refuses, and names the file, or it comes back
-and serves what was acknowledged; never anything else, and never is an acknowledged write lost.
+"""Corrupt each region of each file of a stopped node in turn. The node must either fail with an error that names the
+file, or recover and serve the acknowledged data. No acknowledged write may be lost.
 
-Twice: beside two healthy members, while writes go on; and as one of the only two members that run, the other of which
-lacks the last writes, so that no other member has the data that the damaged one lost.
+There are two scenarios. In one, the node joins two healthy members while writes continue. In the other, only one other
+member runs, and it lacks the latest writes, so no running member has the data that the corrupted node lost.
 
-Some of all damages are tried, drawn by a seed. All of them, which takes hours:
-``RAFTFS_TEST_DAMAGE=all pytest -m deep tests/system/corruption``; ``RAFTFS_TEST_DAMAGE=500`` tries so many of each.
+A seeded sample of the corruptions is tested. ``RAFTFS_TEST_DAMAGE=500`` sets the sample size of each scenario.
+``RAFTFS_TEST_DAMAGE=all pytest -m deep tests/system/corruption`` tests all of them, which takes hours.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ STEP = 9_973
 
 @dataclass
 class Image:
-    """Directories of three nodes at one moment: FULL and VICTIM have all, LAGGING lacks the last writes. VICTIM was
-    killed, the others stopped."""
+    """The data directories of three nodes at one moment. UP_TO_DATE and VICTIM have all writes; LAGGING lacks the
+    latest. VICTIM was copied while running, as after a crash; the others were stopped cleanly."""
 
     folder: Path
     ledger: Ledger
@@ -85,13 +85,13 @@ def image(tmp_path_factory: pytest.TempPathFactory) -> Image:
 
 @dataclass
 class Verdicts:
-    """What became of each damage. ``wrong``: promises that were broken."""
+    """The outcomes of the injected corruptions, and the guarantees that were violated."""
 
     told: Counter[str] = field(default_factory=Counter)
     wrong: list[str] = field(default_factory=list)
 
     def note(self, damage: object, said: str | None, data_dir: Path) -> None:
-        """``said``: why the node refused; None if it came back."""
+        """Record one outcome. ``error`` is the node's error message, or None if the node recovered."""
         self.told["came back" if said is None else "refused"] += 1
         if said is not None and str(data_dir) not in said:
             self.wrong.append(f"{damage}: refused without the name of a file: {said}")
@@ -101,7 +101,7 @@ class Verdicts:
 
 
 async def check_old(group: Nodes, ledger: Ledger) -> None:
-    """Whatever the victim serves by itself, old as it may be, was once sent for that path."""
+    """Check that every stale read from the victim returns data that was once written to that path."""
     for path in list(ledger.ever):
         found = await group.get(VICTIM, path, "stale")
         if found not in (404, 503, NOBODY, *ledger.ever[path]):
@@ -122,7 +122,7 @@ def _short(found: bytes | int) -> str:
 
 
 async def check_key(group: Nodes, image: Image) -> None:
-    """The outcome under an idempotency key is still known."""
+    """Check that the result of the last write is still stored under its idempotency key."""
     path, data, key = image.last
     url = f"{group.urls[VICTIM]}/v1/files{path}?parents=true"
     async with group.http.put(url, data=data, headers={"Idempotency-Key": key}) as answer:
@@ -130,7 +130,7 @@ async def check_key(group: Nodes, image: Image) -> None:
 
 
 async def in_quorum(image: Image, group: Nodes, damage: Damage | None) -> str | None:
-    """The damaged node and the lagging one, without the third. Why the node refused, or None."""
+    """Start only the corrupted node and the lagging one. Return the error if the node stops, otherwise None."""
     await group.stop(FULL, VICTIM, LAGGING)
     restore(image.folder, group, VICTIM, LAGGING)
     if damage is not None:
@@ -144,7 +144,7 @@ async def in_quorum(image: Image, group: Nodes, damage: Damage | None) -> str | 
     except Refused as refused:
         return str(refused)
     assert await group.put(LAGGING, "/new", b"new", ledger, "new")
-    if damage is not None and damage.file.endswith(".pack"):  # only the third has the last small files undamaged
+    if damage is not None and damage.file.endswith(".pack"):  # only the third node has the latest small files
         await check_old(group, ledger)
         restore(image.folder, group, FULL)
         await group.start(FULL)
@@ -168,7 +168,7 @@ async def judge_in_quorum(image: Image, folder: Path, damages: list[Damage], nod
 
 @asynccontextmanager
 async def writing(group: Nodes, ledger: Ledger) -> AsyncIterator[asyncio.Event]:
-    """Writes go on while the event is set."""
+    """Write files in the background while the yielded event is set."""
     going, dice = asyncio.Event(), random.Random(SEED)
 
     async def write() -> None:
@@ -188,7 +188,7 @@ async def writing(group: Nodes, ledger: Ledger) -> AsyncIterator[asyncio.Event]:
 
 
 async def beside(image: Image, group: Nodes, damage: Damage, ledger: Ledger, going: asyncio.Event) -> str | None:
-    """The damaged node comes back to two that run and take writes. Why it refused, or None."""
+    """Start the corrupted node while two others accept writes. Return the error if it stops, otherwise None."""
     await group.stop(VICTIM)
     restore(image.folder, group, VICTIM)
     damage.inflict(group.data_dir(VICTIM))
@@ -254,12 +254,12 @@ async def test_both_votes_are_refused(image: Image, tmp_path: Path) -> None:
 
 
 class TrustingNode(Node):
-    """A node that takes its database as it finds it."""
+    """A node that does not verify its database's page checksums."""
 
     async def _begin(self) -> None:
         path = self.config.data_dir / "state.db"
         hidden = path.rename(path.with_suffix(".hidden"))
-        page_checksums.PageSums(path).begin()  # as if nothing had been copied into it yet
+        page_checksums.PageSums(path).begin()  # reset the checksums, as for an empty database
         hidden.rename(path)
         await super()._begin()
 

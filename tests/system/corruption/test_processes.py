@@ -1,4 +1,4 @@
-"""The same with real processes, for a few damages: a node that refuses ends, names the file, and exits non-zero."""
+"""A few corruptions with real processes: a node that cannot recover names the file and exits with a non-zero code."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def pick(cluster: LocalCluster, node: str, file: str, part: str, kind: str) -> D
 
 
 def outcome(cluster: LocalCluster, node: str) -> str | None:
-    """Its words if it ends by itself; None when it serves."""
+    """Return the end of the node's log if it exits, or None once it serves requests."""
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
         if cluster.process(node) is None:

@@ -1,4 +1,4 @@
-"""A stopped node of three is damaged: it refuses to start, is repaired, and rejoins while the others are written to."""
+"""One stopped node of three is corrupted. It fails to start, is repaired with fsck, and rejoins during writes."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def follower(cluster: LocalCluster) -> str:
 
 
 def write_and_damage(cluster: LocalCluster, ledger: Ledger, damage: Damage) -> str:
-    """Some writes, a follower that is stopped in the middle of them and damaged, and some more without it."""
+    """Stop a follower during writes, corrupt it, and check that it fails to start. Return its name."""
     broken = follower(cluster)
     with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4, large=False):
         wait_until("the first writes", lambda: ledger.acknowledged >= 30)

@@ -1,4 +1,5 @@
-"""``raftfs fsck`` of a running cluster finds damage on several disks, and what has a good copy anywhere is repaired."""
+"""``raftfs fsck`` on a running cluster finds corruption on several disks, and repairs whatever has an intact
+replica."""
 
 from __future__ import annotations
 
@@ -70,7 +71,7 @@ def test_fsck_finds_damage_on_any_disk_and_says_from_whom_it_was_repaired() -> N
 
 
 def _flip_in_place(path: Path, part: float) -> None:
-    """As a disk does it: under the node that has the file open."""
+    """Flip a bit in place, as a failing disk would, while the node has the file open."""
     at = int(path.stat().st_size * part)
     with path.open("r+b") as file:
         file.seek(at)
@@ -91,12 +92,12 @@ def test_a_damaged_log_or_database_of_a_running_node_is_replaced() -> None:
         files: dict[str, bytes] = {}
         _put_some(cluster, files)
         node = next(name for name in cluster.nodes if name != cluster.leader())
-        cluster.stop(node)  # now its database has it all, and not only the log beside it
+        cluster.stop(node)  # moves all data from the write-ahead log into the database file
         cluster.start(node)
         client.cluster_transfer(node)
         good, other = (name for name in cluster.nodes if name != node)
         segment = min((cluster.data_dir(other) / "journal").glob("*.segment"))
-        _flip_in_place(segment, 0.1)  # behind the records are zeros
+        _flip_in_place(segment, 0.1)  # the rest of the segment is zero padding
         _flip_in_place(cluster.data_dir(node) / "state.db", 0.6)
         found = _damages(_fsck(cluster, OK, "--json"))
         ((what, source),) = found[node].items()
@@ -145,7 +146,7 @@ def test_a_flipped_bit_in_the_database_and_the_log_of_every_member_is_survived()
     with running(**CALM) as cluster, Client(cluster.url) as client:
         client.write("/tiny", tiny := random.randbytes(100))
         settle(cluster)
-        _restart_all(cluster)  # now the databases have it all
+        _restart_all(cluster)  # moves all data into the database files
         for node in cluster.nodes:
             database = cluster.data_dir(node) / "state.db"
             _flip_in_place(database, (database.read_bytes().index(tiny) + 50) / database.stat().st_size)

@@ -1,4 +1,4 @@
-"""Real nodes on copies of data directories: a restored one, a clone, and one that has missed all changes of members."""
+"""Real nodes on outdated data directories: a restored backup, a clone, and a member that missed membership changes."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""kill -9 of the leader, of a follower, of all at once, while clients write. Nothing acknowledged may be lost, nothing
-half written may be seen, and the cluster must be well again without help."""
+"""kill -9 of the leader, a follower or all nodes during writes. No acknowledged write may be lost, no partial write may
+be visible, and the cluster must recover without intervention."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.host_resources import check_chunks
 from tests.support.write_ledger import Ledger, Writers, fetcher
 
 CRASH_OPTIONS: dict[str, Any] = {"chunk_grace_s": 4.0}
-"""Short, so that the collector is at work while nodes die."""
+"""A short grace period, so that garbage collection runs while nodes are killed."""
 
 
 def _writes_more(ledger: Ledger, number: int) -> None:
@@ -31,7 +31,7 @@ def _check_everywhere(cluster: LocalCluster, ledger: Ledger) -> None:
 
 
 def _check_own_disk(cluster: LocalCluster, node: str, ledger: Ledger) -> None:
-    """That a node serves every byte with the others stopped, so from nothing but its own disk."""
+    """Check that a node serves every byte from its own disk, with the other nodes stopped."""
     check_chunks(cluster.data_dir(node))
     others = [other for other in cluster.nodes if other != node]
     for other in others:
@@ -44,7 +44,6 @@ def _check_own_disk(cluster: LocalCluster, node: str, ledger: Ledger) -> None:
 
 
 def test_a_node_killed_in_a_stream_of_writes() -> None:
-    """A follower, and then the leader."""
     ledger = Ledger()
     with running(**CRASH_OPTIONS) as cluster:
         for victim in ("follower", "leader"):

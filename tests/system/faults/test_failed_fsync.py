@@ -1,4 +1,4 @@
-"""A disk that fails an fsync: the process ends at once, with a code and a message of its own, and never asks again."""
+"""After a failed fsync, the process exits immediately with a distinct code and message, and never retries the fsync."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ with fsync.simulated(Failing()):
 
 @contextmanager
 def failing(cluster: LocalCluster, node: str, script: Path) -> Iterator[subprocess.Popen[str]]:
-    """Let ``node``, which does not run, run until its disk fails."""
+    """Run the stopped ``node`` with a script that lets the test make an fsync fail."""
     config = cluster.dir / node / "raftfs.toml"
     process = subprocess.Popen(
         [sys.executable, str(script), "node", "run", "--config", str(config)],
@@ -66,7 +66,7 @@ def test_a_node_whose_fsync_fails_ends_and_comes_back_without_a_loss(tmp_path: P
                 failing(cluster, node, script) as process,
             ):
                 wait_until("the node to serve", lambda node=node: _serves(cluster, node))
-                # At once with its content: a file that is still empty would fail any sync.
+                # Create the file atomically with its content: an empty file would make every fsync fail.
                 (tmp_path / "fails").write_text(file)
                 (tmp_path / "fails").rename(cluster.dir / node / "fails")
                 _, said = process.communicate(timeout=WAIT_S_MAX)

@@ -1,8 +1,8 @@
-"""A leader whose disk hangs (no error, no answer, and heartbeats that go on), and then fails.
+"""A leader whose disk first hangs (no error, no response, and heartbeats continue) and then fails.
 
-Needs the right to mount a small file system and to freeze it; where that is missing the test is skipped, and says so.
-The disks are thin: what is written takes room of a file system below them, and without any there the kernel reports
-errors of input and output, and takes away the right to write, as it does when hardware fails.
+Requires permission to mount and freeze a small file system; otherwise the test is skipped with a message. The disks are
+thinly provisioned on another file system. When that one is full, the kernel reports I/O errors and remounts the disk
+read-only, as it does when hardware fails.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from tests.support.host_resources import MIB, fill_disk, not_shown
 from tests.support.write_ledger import Ledger, Writers, fetcher
 from tests.system.corruption.test_rejoin import fsck
 
-DISK_BYTES = 768 * MIB  # more than the writers can write meanwhile
+DISK_BYTES = 768 * MIB  # more than the writers can fill during the test
 NODES = ("n1", "n2", "n3")
 
 
 def _run(*command: str) -> str | None:
-    """None, or why it failed."""
+    """Run a command. Return None on success, otherwise the reason for the failure."""
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     except FileNotFoundError as error:
@@ -44,7 +44,7 @@ def _mount(image: Path, target: Path) -> str | None:
 
 @pytest.fixture
 def disks(tmp_path: Path) -> Iterator[Path]:
-    """A directory for a cluster whose nodes n1 to n3 have a file system each, in ``below/NODE/image``."""
+    """A cluster directory in which each node has its own file system, backed by ``below/NODE/image``."""
     mounted: list[Path] = []
     try:
         for node in NODES:
@@ -80,8 +80,8 @@ def _hanging(disk: Path) -> Iterator[None]:
 
 
 def _repair(disk: Path, image: Path) -> None:
-    """What an operator does once there is a disk again. It is a copy, because the kernel keeps the broken file system,
-    and gives it back, for as long as any mount namespace of this machine has it."""
+    """Repair and remount the file system, as an operator would. Use a copy of the image, because the kernel reuses the
+    broken file system for as long as any mount namespace on this machine has it."""
     subprocess.run(["umount", str(disk)], check=True)
     new = image.with_name("new-image")
     subprocess.run(["cp", "--sparse=always", str(image), str(new)], check=True)
@@ -90,7 +90,7 @@ def _repair(disk: Path, image: Path) -> None:
 
 
 def _start_again(cluster: LocalCluster, node: str) -> subprocess.CompletedProcess[str]:
-    """What a supervisor does that knows nothing of exit codes."""
+    """Restart the node, as a supervisor that ignores exit codes would."""
     command = [*raftfs_command(), "node", "run", "--config", str(cluster.dir / node / "raftfs.toml")]
     return subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False)
 
@@ -122,12 +122,12 @@ def test_a_leader_whose_disk_hangs_or_fails_is_replaced_and_loses_nothing(disks:
             assert "Stopping now, because written data may not have reached the disk" in cluster.log_tail(leader)
             more("without it", 20)
             again = _start_again(cluster, leader)
-            # The file system is read-only by now, which a node says before it uses it; or it fails the next write.
+            # The node either detects the read-only file system at startup, or fails on its next write.
             refused = {2: "Read-only file system", FSYNC_FAILED_EXIT: "Stopping now"}
             assert refused.get(again.returncode, "another code") in again.stderr, again
             ballast.unlink()
             _repair(cluster.data_dir(leader), below / "image")
-            # What it had confirmed just before it failed may be gone all the same.
+            # Data that the node acknowledged just before the failure may still be missing from its disk.
             if fsck(cluster.data_dir(leader))[0] == exit_codes.DAMAGED:
                 assert fsck(cluster.data_dir(leader), "--repair")[0] == 0
             cluster.start(leader)

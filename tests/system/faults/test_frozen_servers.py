@@ -1,4 +1,5 @@
-"""A server that stands still (SIGSTOP) keeps its connections and answers nothing: harder to see than a dead one."""
+"""A frozen server (SIGSTOP) keeps its connections open but never responds, so it is harder to detect than a dead
+one."""
 
 from __future__ import annotations
 

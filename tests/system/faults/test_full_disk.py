@@ -1,6 +1,6 @@
-"""Full disks: a clear error, nothing half visible, and a cluster that keeps serving, and serves all again by itself.
+"""With full disks, writes fail clearly and atomically, reads continue, and the cluster recovers by itself.
 
-Needs the right to mount a small tmpfs; where that is missing the tests are skipped, and say so.
+Requires permission to mount a small tmpfs; otherwise the tests are skipped with a message.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def small_disk(folder: Path, size: int) -> Iterator[None]:
 
 @pytest.fixture(params=[small_disk, pytest.param(hollow_disk, marks=pytest.mark.deep)])
 def disks(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
-    """A directory for a cluster whose nodes have a small disk each."""
+    """A cluster directory in which each node has a small disk."""
     with ExitStack() as mounted:
         for node in NODES:
             folder = tmp_path / "cluster" / node / "data"
@@ -54,7 +54,7 @@ def full_members(cluster: LocalCluster) -> set[str]:
 
 
 def refuses(cluster: LocalCluster, data: bytes) -> None:
-    """Clearly, with what to do, and with nothing left behind."""
+    """Check that a write is rejected with a clear error and advice, and leaves no file behind."""
     answer = put(cluster.url, "/refused", data)
     assert (answer.status, answer.code, answer.outcome) == (507, "storage_full", "not_applied"), str(answer)
     assert "Delete unneeded files and shorten the history retention" in answer.json["detail"]
@@ -79,8 +79,8 @@ def reads(cluster: LocalCluster, ledger: Ledger) -> None:
 
 
 def test_one_two_and_all_disks_full_to_the_last_byte(disks: Path) -> None:
-    """What is asked for: with one, everything goes on. With more, deletions, reads and elections; and writes, too, as
-    soon as there is room, without a restart."""
+    """With one full disk, everything works. With more, deletions, reads and elections still work, and writes resume
+    without a restart as soon as there is free space."""
     dice, ledger = random.Random(1), Ledger()
     small, large = dice.randbytes(30_000), dice.randbytes(5 * MIB)
 

@@ -1,4 +1,4 @@
-"""Large uploads that are broken off at every joint, and send nothing again that was durable: counted on the wire."""
+"""Large uploads that are interrupted at every hop resume without resending durable data, as measured on the wire."""
 
 from __future__ import annotations
 
@@ -63,12 +63,12 @@ def digest(path: Path) -> str:
 
 
 def durable(url: str, name: str) -> int:
-    """How much of an upload is durable at least."""
+    """Return a lower bound of the upload's durable bytes."""
     return int(ask(url, "HEAD", f"/v1/uploads/{name}?peek").headers.get("upload-offset", 0))
 
 
 def hold(relay: Relay, url: str) -> int:
-    """Wait until the relay holds back the upload that is under way, and something of what came through is durable."""
+    """Wait until the relay stalls the current upload and part of it is durable. Return the durable offset."""
     assert relay.held.wait(60)
     put = relay.puts[-1]
     return wait_until("a durable part", lambda: max(durable(url, put.name) - put.offset, 0)) + put.offset
@@ -117,7 +117,7 @@ def test_put_goes_on_when_leaders_and_frontends_die(cluster: LocalCluster, sourc
 
 
 def put_while_leaders_die(cluster: LocalCluster) -> None:
-    """Through the frontend, in more than one part. The client sends each byte once, and hears of nothing."""
+    """PUT a file of several parts through the frontend. The client sends each byte once and sees no error."""
     data = os.urandom(PART_BYTES_MAX + SIZE)
 
     def body() -> Iterator[bytes]:
@@ -138,7 +138,7 @@ def test_a_plain_put_through_the_frontend_outlives_its_leaders(cluster: LocalClu
 
 
 def test_a_plain_put_outlives_leaders_of_an_older_release(tmp_path: Path) -> None:
-    """They know no parts of a PUT. Each one that dies comes back with this release."""
+    """The older release does not support PUT in parts. Each killed leader restarts with the current release."""
     older = make_release(tmp_path, ("server/api/files/writing.py", "PARENTS, *_UPLOAD)", "PARENTS, *_UPLOAD[:2])"))
     with running() as cluster:
         for node in cluster.nodes:
@@ -171,10 +171,10 @@ def test_two_gigabytes_while_the_leader_is_killed_every_few_seconds(tmp_path: Pa
 
 
 def test_a_tus_client_from_elsewhere(cluster: LocalCluster, source: Path, tmp_path: Path) -> None:
-    """tuspy, the Python client by the authors of the protocol, in two processes, between which the leader dies."""
+    """Run tuspy, the protocol authors' Python client, in two processes, and kill the leader between them."""
 
     def upload(stop_at: int) -> str:
-        """Returns where the upload is, and from where on it was sent."""
+        """Return the upload's URL and the offset from which this process sent data."""
         command = [sys.executable, "-c", TUS, f"{cluster.url}/v1/uploads", source, tmp_path / "urls", str(stop_at)]
         return subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=120, check=True).stdout
 

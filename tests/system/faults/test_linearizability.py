@@ -1,4 +1,4 @@
-"""One file written and read through different nodes at once: a single order must explain all answers."""
+"""Concurrent reads and writes of one file through different nodes must be linearizable."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.write_ledger import classify
 
 
 class _Recorder:
-    """Clients of one file, each with a door of its own, and what they did and saw."""
+    """Runs clients of one file against several endpoints, and records their operations."""
 
     def __init__(self, doors: dict[str, str], path: str) -> None:
         self._doors, self._path = doors, path
@@ -29,7 +29,8 @@ class _Recorder:
         self._lock = threading.Lock()
 
     def run(self, operations: int, meanwhile: Callable[[], None]) -> list[Operation]:
-        """Two readers and a writer at each door until there are so many operations and ``meanwhile`` has returned."""
+        """Run two readers and a writer per endpoint until ``meanwhile`` has returned and ``operations`` are
+        recorded."""
         todo = [(self._write, door) for door in self._doors] + [(self._read, door) for door in self._doors] * 2
         threads = [threading.Thread(target=self._repeat, args=one, daemon=True) for one in todo]
         for thread in threads:
@@ -67,7 +68,7 @@ class _Recorder:
             return Operation(call, None, begin, NEVER, door)
         outcome = classify(answer)[0]
         if outcome == "refused":
-            return None  # if its value is read nevertheless, no order explains that
+            return None  # if its value is read anyway, the history is not linearizable
         if outcome == "unknown":
             return Operation(call, None, begin, NEVER, door)
         result = h.CREATED if answer.status == 201 else h.REPLACED
@@ -129,8 +130,7 @@ def _judge(history: list[Operation]) -> None:
 
 
 def _with_a_stale_read(history: list[Operation]) -> list[Operation]:
-    """The history with two more operations, long after: a write, and then a read that sees what the first write wrote
-    long before."""
+    """Return the history followed by a write, and then a stale read that returns the value of the first write."""
     first = min((one for one in history if isinstance(one.call, h.Write) and one.known), key=lambda one: one.end)
     assert isinstance(first.call, h.Write)
     later = max(one.begin for one in history) + 1000

@@ -1,5 +1,5 @@
-"""Clients that vanish, lie, or are no clients at all: each gets a clear error or a closed connection, nothing half sent
-is visible, and soon after nothing is left of it, on disk, in the log, in memory or among the open files."""
+"""Clients that disconnect, send malformed requests or do not speak HTTP get a clear error or a closed connection. No
+partial data becomes visible, and nothing leaks on disk, in the log, in memory or as open files."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ GIB = 1024 * MIB
 ANNOUNCED_BYTES, SENT_BYTES = 24 * MIB, 13 * MIB
 MEMORY_GROWTH_BYTES_MAX = 48 * MIB
 OPEN_FILES_MORE_MAX = 6
-"""Connections between the servers come and go; a leak grows with the number of requests and goes beyond this."""
+"""Allows for connections between the servers. A leak grows with the number of requests and exceeds this."""
 
 Door = str
 
@@ -32,7 +32,7 @@ Door = str
 def cluster() -> Iterator[LocalCluster]:
     with running(**CALM, chunk_grace_s=4.0, upload_expiry_s=5.0) as cluster:
         for url in [cluster.url, *cluster.node_urls.values()]:
-            # Everybody has met everybody, so that what is open from here on is open for a reason.
+            # Warm up all connections between the servers, so that they do not count as leaks.
             assert put(url, "/kept", random.randbytes(5 * MIB)).status in (200, 201)
             assert get(url, "/kept").status == 200
             assert put(url, "/small", b"0123456789").status in (200, 201)
@@ -52,7 +52,7 @@ def doors(cluster: LocalCluster) -> dict[Door, str]:
 
 @contextmanager
 def _leaves_nothing(cluster: LocalCluster) -> Iterator[None]:
-    """That the servers live on, under the same leader, and come back to what they held before."""
+    """Assert that the servers survive the block under the same leader, and return to their earlier resource usage."""
     settle(cluster)
     before, pids, term = Footprint.of(cluster), servers(cluster), status_of(cluster.node_urls["n1"])["term"]
     yield
@@ -82,7 +82,6 @@ def _is_as_before(before: Footprint, now: Footprint) -> bool:
 
 
 def test_what_is_left_behind_is_seen(cluster: LocalCluster) -> None:
-    """Each kind of leftover, planted in turn."""
     before = Footprint.of(cluster)
     assert _is_as_before(before, before)
     for planted in (
@@ -119,7 +118,7 @@ def test_clients_that_vanish_in_the_middle_of_an_upload(cluster: LocalCluster, d
                 abandon(address_of(url), [_head(path, f"Content-Length: {ANNOUNCED_BYTES}"), *body])
                 abandon(address_of(url), [_head(path + "-c", "Transfer-Encoding: chunked"), *_chunked(body)])
                 paths += [path, path + "-c"]
-            # Seen once, so that it is known that there was something to clean up.
+            # Confirm that there was something to clean up.
             wait_until(
                 "chunks of an abandoned upload", lambda: any(orphans(cluster.data_dir(n)) for n in cluster.nodes)
             )
@@ -187,7 +186,7 @@ ENDLESS = {
 
 
 def _slowly(start: bytes, rest: Iterable[bytes]) -> Iterator[bytes]:
-    """The start alone first, so that the server may be at work on it when the rest comes."""
+    """Yield ``start``, then pause, so that the server is already processing it when the rest arrives."""
     yield start
     time.sleep(0.1)
     yield from rest

@@ -1,4 +1,4 @@
-"""A machine with too much to do: answers come late, or are refusals, but none is wrong."""
+"""On an overloaded machine, responses may be slow or be rejections, but they are never wrong."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from tests.support.http_requests import ask, sha256
 from tests.support.write_ledger import Attempt, Ledger, classify, fetcher
 
 _CLIENTS = 64
-_WRITES = 10  # of each client
-_LOOPS = 6  # for each core
+_WRITES = 10
+_LOOPS = 6
 _LOOP = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: pass"
 
 

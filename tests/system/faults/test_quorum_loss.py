@@ -1,4 +1,4 @@
-"""One server of three: what it may still say, what it must refuse, and in what time."""
+"""With one of three servers left: which requests it still serves, which it must reject, and how quickly."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ READS: tuple[tuple[str, str, bytes], ...] = (
 
 
 def _leave_one(cluster: LocalCluster) -> str:
-    """Kill two, the leader among them; the name of the third, which never leads.
+    """Kill a follower and the leader. Return the name of the survivor, which is not the leader.
 
-    The follower goes first. If the leader did, the two that are left could elect the third, and it would take writes as
-    a leader that only then loses its quorum: their outcome is unknown, and it would be right to say so.
+    The follower is killed first. Otherwise the two followers could elect the survivor, which would accept writes before
+    losing its quorum, and would correctly report their outcome as unknown.
     """
     leader = cluster.leader()
     survivor, other = (node for node in cluster.nodes if node != leader)
     cluster.kill(other)
     cluster.kill(leader)
-    # On a starved machine the two may have elected anew before the second kill all the same.
+    # On an overloaded machine, an election may still have happened before the second kill.
     wait_until("the survivor not to lead", lambda: leader_of(cluster.node_urls[survivor]) != survivor)
     return survivor
 
@@ -60,8 +60,8 @@ def _refused(url: str, request: tuple[str, str, bytes], deadline_s: int | None) 
 
 
 def _check_refusals(where: dict[str, str], deadline_s: int | None) -> None:
-    """All kinds of requests at once, at every door: each is answered 503. A request that hangs ends in a timeout of the
-    test's own client, which is an error."""
+    """Send all kinds of requests concurrently to every endpoint, and expect 503 for each. A request that hangs fails
+    with a timeout in the test's own client."""
     todo = [(name, url, request) for name, url in where.items() for request in (*WRITES, *READS)]
     with ThreadPoolExecutor(len(todo)) as pool:
         answers = list(pool.map(lambda one: (one, _refused(one[1], one[2], deadline_s)), todo))

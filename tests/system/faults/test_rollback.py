@@ -1,4 +1,4 @@
-"""A store is restored from an older copy of its disk, and assigns the same revisions again. Its clients notice."""
+"""A store is restored from an older disk image and reuses revision numbers. Its clients detect the rollback."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.host_resources import chunk_files
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    """One node with the file /d/kept, and a copy of its disk from then."""
+    """One node with the file /d/kept, and a copy of its data directory at that point."""
     with LocalCluster(nodes=1, dir=tmp_path / "cluster") as cluster:
         with cluster.client() as fs:
             fs.write("/d/kept", b"", parents=True)
@@ -31,7 +31,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 
 
 def roll_back(cluster: LocalCluster) -> None:
-    """Restore the copy, and write more than was lost."""
+    """Restore the copy, then write more revisions than were lost."""
     cluster.kill("n1")
     shutil.rmtree(cluster.data_dir("n1"))
     shutil.copytree(cluster.dir.parent / "copy", cluster.data_dir("n1"))
@@ -74,7 +74,7 @@ def test_watch_exec_stops_until_it_gets_a_new_position(cluster: LocalCluster, tm
 
 
 def test_putting_a_large_file_again_repairs_it(cluster: LocalCluster, tmp_path: Path) -> None:
-    """The store lists the digests of the lost chunks, so they look unchanged."""
+    """The store still lists the lost chunks' digests, so the chunks look unchanged to the client."""
     (tmp_path / "large").write_bytes(data := random.randbytes(limits.CLIENT_COMPARED_BYTES_MIN))
     with cluster.client() as fs:
         fs.put(tmp_path / "large", "/large")

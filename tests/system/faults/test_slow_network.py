@@ -52,7 +52,7 @@ class Cluster:
         del self.nodes[name]
 
     async def undisturbed(self, work: Awaitable[T]) -> T:
-        """Return the result of ``work``. Meanwhile the leader must stay, and mostly reach all members."""
+        """Await ``work``, and assert that the leader did not change and reached all members most of the time."""
         cluster, task, looks = self.nodes[self.leader].service.cluster, asyncio.ensure_future(work), list[bool]()
         term = (await cluster.status()).term
         while not (await asyncio.wait([task], timeout=0.5))[0]:
@@ -178,7 +178,7 @@ async def test_a_slow_holder_is_replaced_only_by_a_faster_member(tmp_path: Path,
         if are_all_slow:
             sent = cluster.nodes[cluster.leader].service.replicas.counters.sent
             here = sum(path.stat().st_size == 4 * MIB for path in (tmp_path / cluster.leader / "chunks").rglob("*"))
-            assert sent + here < 2.5 * 12  # copies of the 12 chunks; substitutes for all slow holders would make 3
+            assert sent + here < 2.5 * 12  # 12 chunks; substituting every slow owner would give 3 replicas each
         else:
             assert cluster.network.received(slow) < 4 * MIB
 

@@ -1,5 +1,4 @@
-"""A watcher through the frontend, while many write and the leader is killed: it hears all that happened, once, in
-order."""
+"""A watch through the frontend receives every event once and in order, despite concurrent writes and leader kills."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ pytestmark = pytest.mark.cluster
 
 
 class Watcher(threading.Thread):
-    """Receives all events until a client makes the directory ``/end``."""
+    """Collects events until a client creates the directory ``/end``."""
 
     def __init__(self, cluster: LocalCluster) -> None:
         super().__init__()
@@ -51,7 +50,7 @@ def test_events_are_the_history_though_leaders_die() -> None:
         assert not watcher.is_alive(), f"{len(watcher.events)} events of {end}"
         settle(cluster)
         assert [event.revision for event in watcher.events] == [*range(1, end + 1)]
-        # Each version that is there now was told, as it is, by the event of its revision.
+        # Every current file version matches the event of its revision.
         told = {change.revision: change for event in watcher.events for change in event.changes}
         for entry in fs.list(recursive=True):
             if entry.type == "file":

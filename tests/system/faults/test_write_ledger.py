@@ -1,4 +1,4 @@
-"""The checks themselves, each shown what it must see."""
+"""Tests of the write ledger itself: it accepts valid outcomes and detects planted violations."""
 
 from __future__ import annotations
 

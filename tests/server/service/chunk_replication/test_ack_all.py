@@ -1,4 +1,4 @@
-"""Writes with ``ack="all"`` that refer to chunks which a member lacks, as it was away when they came."""
+"""Writes with ``ack="all"`` that reference chunks which a member missed while it was offline."""
 
 from __future__ import annotations
 

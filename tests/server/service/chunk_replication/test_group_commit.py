@@ -1,4 +1,4 @@
-"""Chunks of long bodies that become durable together."""
+"""Group commit of the chunks of large bodies."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.three_services import Trio
 
 
 async def test_a_group_is_durable_before_anybody_is_told(tmp_path: Path) -> None:
-    """All bytes before the first name, and each name before the answer for its chunk."""
+    """All data is fsynced before the first directory, and every directory before the first put returns."""
     steps: list[tuple[str, str]] = []
     workers, background = Workers(4, "test"), Background()
     store = ChunkStore(tmp_path / "chunks")

@@ -1,4 +1,4 @@
-"""What a node says of the chunks it lacks: 0 is a promise that all of them are here."""
+"""A node's count of missing chunks. A count of 0 guarantees that all chunks are present."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def test_chunks_that_no_round_has_looked_at_count_as_missing(three: Trio) 
     async with three.without("n3"):
         await three.put("/f", BIG)
     three.log.catch_up("n3")
-    assert await _missing(three, "n3") == 3  # the log is here, the chunks are not, and no round has seen it
+    assert await _missing(three, "n3") == 3  # the log has arrived, but no round has scanned for the chunks
     await three.backfill("n3")
     assert await _missing(three, "n3") == 0
     assert three.digests("n3") == three.digests("n1")
@@ -36,7 +36,7 @@ async def test_what_is_missing_counts_at_every_moment_of_a_round(three: Trio) ->
     async with three.without("n3"):
         await three.put("/f", BIG)
     three.log.catch_up("n3")
-    looking = asyncio.create_task(back.round())  # one that finds them, and fetches none yet
+    looking = asyncio.create_task(back.round())  # this round finds the chunks but does not fetch them
     seen = set()
     while not looking.done():
         seen.add(three.missing("n3"))
@@ -51,7 +51,7 @@ async def test_a_copy_found_damaged_counts_until_it_is_replaced(three: Trio) -> 
     assert (await _missing(three, "n1"), back.complete_index) == (0, three.machines["n1"].applied_index)
     last = hash_chunk(BIG[-1:])
     three.chunk_file("n1", last).write_bytes(b"??")
-    await three.network.deliver("n2", "n1", "chunk.get", last)  # a peer asks for it, and so it is noticed
+    await three.network.deliver("n2", "n1", "chunk.get", last)  # a peer's request reveals the corruption
     assert (await _missing(three, "n1"), back.complete_index) == (1, 0)
     await back.round()
     assert (await _missing(three, "n1"), back.complete_index) == (0, three.machines["n1"].applied_index)
@@ -68,7 +68,7 @@ async def test_bytes_are_told_as_well_by_status_and_readiness(three: Trio) -> No
     async with three.without("n3"):
         await three.put("/f", BIG)
     three.log.catch_up("n3")
-    for _ in range(2):  # not looked for yet, and known to be missing
+    for _ in range(2):  # before and after the scan
         status = await three.leader.cluster.status()
         assert [member.missing_bytes for member in status.members if member.id == "n3"] == [len(BIG)]
         assert said() == f"3 chunks ({len(BIG)} bytes) still to be fetched from other members"
@@ -86,5 +86,5 @@ async def test_the_complete_index_says_up_to_where_all_is_here(three: Trio) -> N
     then = (await three.services["n1"].cluster.status()).applied_index
     assert (await complete("n3") or 0) < then
     await three.backfill("n3")
-    await three.put("/g", b"small")  # goes on meanwhile
+    await three.put("/g", b"small")  # writes continue in the meantime
     assert (await complete("n3") or 0) >= then

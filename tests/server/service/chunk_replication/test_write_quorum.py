@@ -1,4 +1,4 @@
-"""Which members take a new chunk, and when it is enough."""
+"""Which members receive a new chunk, and when the write quorum is reached."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ DIGEST = bytes(32)
 
 
 def spread(goal: Goal = "enough", *, leaving: list[str] | None = None, members: Configuration = FIVE) -> Spread:
-    """``a``, ``b`` and ``c`` hold every chunk; ``d`` leads."""
+    """Return a quorum in which ``a``, ``b`` and ``c`` own every slot and ``d`` is the leader."""
     return Spread(Placement(1, 3, [["a", "b", "c"]] * 256, leaving or []), members, "d", [DIGEST], goal)
 
 

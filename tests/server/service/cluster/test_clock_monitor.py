@@ -1,4 +1,4 @@
-"""A node whose clock was wrong: nothing ends by age meanwhile, and the time of its data is set back."""
+"""Recovery from a wrong clock: age-based expiry is paused, and the state's time is set back."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HOUR_S = 3600
 
 @pytest_asyncio.fixture
 async def alone(tmp_path: Path) -> AsyncIterator[Trio]:
-    """It has a file that was removed a moment ago, and an upload."""
+    """A single-node cluster with a recently deleted file and an open upload."""
     async with trio(tmp_path, count=1) as cluster:
         proposer = cluster.leader.proposer
         await proposer.propose(SetSettings({"history_age_s": HOUR_S}))
@@ -30,7 +30,7 @@ async def alone(tmp_path: Path) -> AsyncIterator[Trio]:
 
 
 async def look(cluster: Trio, times: int = limits.CLOCK_LOOKS) -> Service:
-    """Some seconds pass."""
+    """Advance the clock, and run the clock monitor and expiry, ``times`` times."""
     service = cluster.leader
     for _ in range(times):
         cluster.clock.advance(limits.CLOCK_LOOK_S)
@@ -41,7 +41,7 @@ async def look(cluster: Trio, times: int = limits.CLOCK_LOOKS) -> Service:
 
 
 def error_ms(cluster: Trio) -> int:
-    """How far the time of the data is ahead of the clock."""
+    """Return how far the state's time is ahead of the clock."""
     return cluster.machines["n1"].time_ms - cluster.clock.wall_ms()
 
 
@@ -64,8 +64,7 @@ async def test_months_ahead_for_one_write(alone: Trio, restarts: bool) -> None:
 
 
 async def test_clocks_that_are_behind_until_they_are_mended_set_nothing_back(alone: Trio) -> None:
-    """As after the start of a machine without a battery, which has written all the time before. Leases end all the
-    same."""
+    """This happens when a regularly used machine without a clock battery boots. Leases must still expire."""
     proposer = alone.leader.proposer
     for _ in range(60):
         alone.clock.advance(DAY_MS / 1000)
@@ -84,7 +83,7 @@ async def test_clocks_that_are_behind_until_they_are_mended_set_nothing_back(alo
     assert found is not None
     assert found.modified_ms == stat.modified_ms
 
-    alone.clock.set_wall(-30 * DAY_MS)  # and now they stay so
+    alone.clock.set_wall(-30 * DAY_MS)  # this time the clock is not corrected
     await look(alone)
     alone.clock.advance(limits.CLOCK_SURE_S)
     await look(alone)
@@ -103,7 +102,7 @@ async def test_hours_ahead_for_one_write_are_set_back_when_the_clock_has_held(al
 
 
 async def test_ages_are_judged_when_a_clock_has_held_after_a_jump(alone: Trio) -> None:
-    """Where a node was down for two hours, say: this cannot be told from a wrong clock at once."""
+    """Two hours of downtime, for example, cannot be distinguished from a wrong clock immediately."""
     alone.clock.set_wall(2 * HOUR_S * 1000)
     service = await look(alone)
     assert service.reader.upload(2) is not None

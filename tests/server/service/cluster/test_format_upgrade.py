@@ -1,4 +1,4 @@
-"""When the leader switches, and what is refused until then."""
+"""When the leader upgrades the data format, and which requests are rejected until then."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.support.three_services import Trio
 
 
 def code(newest: int) -> NodeStatus:
-    """What a member says whose code understands this format and the one before."""
+    """Return the status of a member that supports this format and the previous one."""
     return NodeStatus(0, 0, 0, 0, format_min=max(1, newest - 1), format_max=newest)
 
 
@@ -52,7 +52,7 @@ def test_a_switch_needs_every_member(members: list[NodeStatus | None], version: 
         ([code(6), code(6), None], True, None),
         ([code(6), code(6), None], False, 6),
         ([code(6), code(5), None], False, 5),
-        ([code(7), code(5), code(6)], False, None),  # nothing is common to all
+        ([code(7), code(5), code(6)], False, None),  # no format is common to all
     ],
 )
 def test_a_new_cluster_begins_with_what_all_understand(
@@ -134,7 +134,7 @@ async def test_nobody_but_the_leader_asks(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("manual", [True, False])
 async def test_a_switch_can_be_held_up(tmp_path: Path, manual: bool) -> None:
-    """This leader's code is one format ahead of the others': it asks them, unless it is to wait."""
+    """The leader supports one format more than the others. It queries them unless upgrades are manual."""
     trio = Trio(tmp_path, auto_switch=not manual)
     leader = trio.leader
     gate = FormatSwitcher(leader.context, leader.cluster, leader.proposer, newest=FORMAT_VERSION + 1)

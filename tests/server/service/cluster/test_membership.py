@@ -1,4 +1,4 @@
-"""Members that come and go, over the shipped fakes: what is refused, and what is waited for."""
+"""Membership changes on an in-memory cluster: which requests are rejected, and which conditions they wait for."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def addresses(name: str) -> tuple[str, str]:
 
 
 def let_listen(cluster: Trio, name: str, uuid: str) -> None:
-    """A new member, which came with this data directory."""
+    """Record a member as a learner with this data directory."""
     record = MemberRecord(name, *addresses(name), uuid=uuid, voter=False)
     cluster.log.configuration = cluster.log.configuration.with_member(record)
 
@@ -109,15 +109,14 @@ async def test_a_lost_member_is_replaced_once(tmp_path: Path) -> None:
 
 
 def bind(cluster: Trio, name: str, uuid: str) -> None:
-    """As a leader does when a directory comes under an unbound name."""
+    """Bind a data directory to a member, as the leader does when the member first connects."""
     record = cluster.log.configuration.get(name)
     assert record is not None
     cluster.log.configuration = cluster.log.configuration.with_member(msgspec.structs.replace(record, uuid=uuid))
 
 
 async def test_a_replacement_that_is_asked_for_twice_leaves_the_new_machine_alone(tmp_path: Path) -> None:
-    """Through two doors, because the first answer was lost; the second request is carried out when the new machine
-    has come, and is just away."""
+    """The first response was lost. The retry arrives after the new machine has joined, while it is briefly offline."""
     async with trio(tmp_path) as cluster:
         members = cluster.leader.members
         await cluster.backfill("n2")
@@ -130,7 +129,7 @@ async def test_a_replacement_that_is_asked_for_twice_leaves_the_new_machine_alon
         with pytest.raises(Conflict, match=r"different data directory \(uuid new\) from .* \(lost\)"):
             await members.replace("n3", uuid="lost", force=True)
         cluster.network.down.discard("n3")
-        await members.replace("n3", uuid="lost")  # it is there: done already
+        await members.replace("n3", uuid="lost")  # the new machine is reachable, so this is a no-op
         assert cluster.log.configuration == came
         with pytest.raises(Conflict, match="now has a different data directory"):
             await members.replace("n3", *addresses("elsewhere"), uuid="lost")
@@ -141,7 +140,7 @@ async def test_a_removal_that_is_carried_out_late_leaves_alone_who_was_added_aga
         members = cluster.leader.members
         let_listen(cluster, "n4", "first")
         await members.remove("n4", uuid="first")
-        await members.remove("n4", uuid="first")  # done already
+        await members.remove("n4", uuid="first")  # already applied
         with pytest.raises(NotFound):
             await members.remove("n4")
         assert await members.add("n4", *addresses("n4"))
@@ -161,7 +160,7 @@ async def test_waiting_for_chunks_and_the_change_share_one_deadline(tmp_path: Pa
             await cluster.put("/big", pieces(BIG), size=len(BIG))
         cluster.log.catch_up("n3")
         removing = asyncio.create_task(members.remove("n2", timeout_s=1000.0))
-        await until(lambda: cluster.network.requests["n3", "status"] > 0)  # it has said that it lacks chunks
+        await until(lambda: cluster.network.requests["n3", "status"] > 0)  # n3 has reported missing chunks
         for name in ("n1", "n3"):
             await cluster.backfill(name)
         await removing
@@ -169,7 +168,7 @@ async def test_waiting_for_chunks_and_the_change_share_one_deadline(tmp_path: Pa
 
 
 async def test_nothing_is_called_done_that_may_be_lost(tmp_path: Path) -> None:
-    """The leader's log has the change; whether that is committed, it cannot know without the others."""
+    """The leader's log contains the change, but without the other members it cannot know that it is committed."""
     async with trio(tmp_path) as cluster:
         members = cluster.leader.members
         assert await members.add("n4", *addresses("n4"))
@@ -188,7 +187,7 @@ async def test_nothing_is_called_done_that_may_be_lost(tmp_path: Path) -> None:
 
 
 async def test_what_waits_while_another_request_does_the_same_leaves_the_new_machine_alone(tmp_path: Path) -> None:
-    """Neither names a directory. Both looked at the same member, and wait until its vote may be taken away."""
+    """Neither request names a data directory. Both see the same member, and wait until it can be replaced safely."""
     async with trio(tmp_path) as cluster:
         members = cluster.leader.members
         bind(cluster, "n3", "lost")
@@ -202,7 +201,7 @@ async def test_what_waits_while_another_request_does_the_same_leaves_the_new_mac
         await cluster.backfill("n2")
         await first
         bind(cluster, "n3", "new")
-        with suppress(Conflict):  # or done, if it looked before the new machine came
+        with suppress(Conflict):  # or it succeeds, if it checked before the new machine joined
             await second
         record = cluster.log.configuration.get("n3")
         assert record is not None
@@ -210,12 +209,12 @@ async def test_what_waits_while_another_request_does_the_same_leaves_the_new_mac
 
 
 async def test_who_was_replaced_while_it_was_asked_does_not_vote(tmp_path: Path) -> None:
-    """What the old directory has says nothing of the new one."""
+    """The status of the old data directory says nothing about the new one."""
     async with trio(tmp_path, 4) as cluster:
         let_listen(cluster, "n4", "old")
         await cluster.put("/small", b"small")
         await cluster.backfill("n4")
-        cluster.network.block("n2", "status")  # the round waits for it
+        cluster.network.block("n2", "status")  # stalls the round
         promoting = asyncio.create_task(cluster.leader.members.round())
         await asyncio.sleep(0.05)
         bind(cluster, "n4", "new")

@@ -1,4 +1,4 @@
-"""What nodes answer about themselves has the shape of the models with which clients read it."""
+"""A node's status reports match the models with which clients parse them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Members that go while chunks are only on some of them: first the others have to take over what they hold."""
+"""Removing members under a placement table: other members must first take over their chunks."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def test_a_member_goes_when_others_have_taken_over_what_it_held(tmp_path: 
         await _backfill(cluster, *cluster.names)
         with pytest.raises(Conflict, match="raftfs cluster place --without n4"):
             await members.remove("n4")
-        cluster.log.slow.add("n3")  # it is complete by the table before, which did not give it the lower half
+        cluster.log.slow.add("n3")  # complete under the previous table, which did not assign it the lower half
         await place(cluster, "n1 n2 n3", "n1 n2 n3", leaving="n4")
         shown = {member.id: member.leaving for member in (await cluster.leader.cluster.status()).members}
         assert shown == {"n1": False, "n2": False, "n3": False, "n4": True}
@@ -58,7 +58,7 @@ async def test_a_leader_that_is_not_drained_keeps_the_leadership(tmp_path: Path)
 
 
 async def test_a_learner_with_the_only_copies_stays(tmp_path: Path) -> None:
-    """Three of them could otherwise go, one after the other, with all copies of their slots."""
+    """Otherwise three learners could be removed one after another, taking all replicas of their slots with them."""
     async with trio(tmp_path, 4) as cluster:
         let_listen(cluster, "n4", "u4")
         await place(cluster, "n2 n3 n4", "n1 n2 n3")
@@ -120,7 +120,7 @@ async def test_a_learner_votes_with_its_own_slots(tmp_path: Path) -> None:
 
 
 async def test_what_is_written_while_members_come_and_go_outlives_them(tmp_path: Path) -> None:
-    """Tables follow each other under writes, and the member that is drained takes its disk along."""
+    """The placement table changes repeatedly during writes, and the drained member's disk then becomes unavailable."""
     written: dict[str, bytes] = {}
 
     async def write(cluster: Trio) -> None:
@@ -154,7 +154,7 @@ async def test_what_is_written_while_members_come_and_go_outlives_them(tmp_path:
 
 
 async def _lose_on_three(cluster: Trio, *, placed: bool) -> tuple[bytes, MemberRecord]:
-    """Let n1 to n3 find a chunk lost that only n4 has, which is no member. Returns it, and the record of n4."""
+    """Make n1 to n3 declare a chunk lost that only the non-member n4 has. Return its digest and the record of n4."""
     if placed:
         await place(cluster, "n1 n2 n3", "n1 n2 n3")
     digest = await store_on(cluster, ["n1", "n4"], "/f", data_in(0))

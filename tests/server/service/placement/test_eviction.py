@@ -1,4 +1,4 @@
-"""Members that give up the copies that are not due to them."""
+"""Eviction of surplus replicas."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OTHER_SLOT = (DIGEST[0] + 1) % 256
 
 
 async def place(five: Trio, holders: list[str]) -> None:
-    """Give all slots to these holders, but for one, which the others hold. Every member looks by that table."""
+    """Assign all slots except OTHER_SLOT to these owners, and run backfill on every member."""
     slots = [holders] * 256
     slots[OTHER_SLOT] = [*OTHERS, "n2"]
     await five.leader.proposer.propose(Place(five.leader.reader.placement().number, 3, slots))
@@ -30,14 +30,14 @@ async def place(five: Trio, holders: list[str]) -> None:
 
 
 async def trim(five: Trio) -> set[str]:
-    """Let every member trim once. Returns those that still have the chunk."""
+    """Run one eviction round on every member. Return the members that still have the chunk."""
     for service in five.services.values():
         await service.trimmer.round()
     return {name for name, store in five.stores.items() if store.has(DIGEST)}
 
 
 async def prepare(five: Trio) -> None:
-    """Put the chunk on all members, and give it three holders."""
+    """Store the chunk on all five members, then assign it to three of them."""
     await five.put("/f", DATA)
     for name in five.names:
         await five.backfill(name)

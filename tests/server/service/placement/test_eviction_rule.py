@@ -1,5 +1,5 @@
-"""The rule for giving up copies, beside a small model: one chunk, five members, tables that follow each other, members
-that lag, crash or get an empty disk, and the marks that a chunk store keeps."""
+"""The eviction rule, checked against a small model: one chunk, five members, changing placement tables, members that
+lag, crash or lose their disk, and the chunk store's record of pending evictions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftfs.server.state import Placement
 MEMBERS = ("a", "b", "c", "d", "e")
 COPIES = 3
 DISK_S = limits.TRIM_ANSWERS_S_MAX
-"""Two disks do not die within this time."""
+"""The minimum time between two disk failures."""
 EVENTS = {
     "place": 1, "apply": 6, "ask": 4, "answer": 16, "give_up": 6, "fetch": 4, "crash": 0.5, "sleep": 0.7, "die": 0.5,
 }  # fmt: skip
@@ -27,7 +27,8 @@ def table(number: int, holders: Sequence[str], leaving: Sequence[str] = ()) -> P
 
 
 class Model:
-    """The members with their copies of the chunk. All have it at the beginning."""
+    """The members and their replicas of the chunk. Initially every member has one. ``EVENT_WEIGHTS`` names the methods
+    that are events."""
 
     def __init__(
         self, seed: int, conditions: Sequence[Condition] = CONDITIONS, *, yes_is_put: bool = True, holds: bool = True,
@@ -46,7 +47,7 @@ class Model:
         return self.tables[self.applied[member]]
 
     def run(self, steps: int) -> bool:
-        """Return False as soon as fewer copies are left than were promised."""
+        """Run random events. Return False as soon as fewer replicas remain than are guaranteed."""
         for name in self.rng.choices(list(EVENTS), list(EVENTS.values()), k=steps):
             getattr(self, name)(self.rng.choice(MEMBERS))
             if len(self.copies) < self.promised:
@@ -91,7 +92,7 @@ class Model:
             self.asking.pop(member, None)
 
     def crash(self, member: str) -> None:
-        """The state may go back to an older table."""
+        """Crash a member, which may revert its state to an older table."""
         self.applied[member] = self.rng.randint(max(self.applied[member] - 3, 0), self.applied[member])
         self.asking.pop(member, None)
 
@@ -99,7 +100,7 @@ class Model:
         self.now_s += self.rng.choice((1.0, DISK_S / 3, DISK_S))
 
     def die(self, member: str) -> None:
-        """A member gets an empty disk, long after the last one, and while there are enough copies."""
+        """Empty a member's disk, but only long after the last failure and while the chunk is fully replicated."""
         if self.now_s - self.died_s >= DISK_S and self.promised == COPIES and len(self.copies) >= COPIES:
             self.died_s = self.now_s
             self.copies.discard(member)
@@ -108,7 +109,7 @@ class Model:
 
 
 def fails(seeds: int, conditions: Sequence[Condition] = CONDITIONS, **options: bool) -> int | None:
-    """Return the first seed with which copies are lost."""
+    """Return the first seed with which too few replicas remain, or None."""
     return next((seed for seed in range(seeds) if not Model(seed, conditions, **options).run(400)), None)
 
 

@@ -1,4 +1,4 @@
-"""Chunks that only some of the members hold: five members, three copies."""
+"""Reads and writes under a placement table, with five members and a replication factor of 3."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def test_chunks_go_to_their_holders_alone_and_every_node_reads_them(five: 
 
 
 async def test_a_group_does_not_wait_for_chunks_that_go_elsewhere(five: Trio) -> None:
-    """The first chunks of a body are durable soon, although no member gets as many as a group has."""
+    """The first chunks of a body become durable promptly, although no member receives a full group."""
     more = asyncio.Event()
     count = limits.GROUP_CHUNKS_MAX
 
@@ -113,7 +113,7 @@ async def test_a_silent_holder_is_replaced_and_then_passed_over(five: Trio) -> N
 
 
 async def test_copies_that_did_not_come_are_made_up_for(five: Trio) -> None:
-    """A holder is cut off after two others have the chunk: the write goes on, and another member gets the copy."""
+    """One owner is cut off after the other two have the chunk. The write succeeds, and a substitute gets a replica."""
     data = _held_by_others(five, "n1")
     lost = min(holders(five, hash_chunk(data)))
     five.network.block(lost, "chunk.put")
@@ -153,7 +153,7 @@ async def test_a_full_holder_is_replaced(five: Trio) -> None:
 
 
 async def test_new_bytes_are_taken_while_two_members_have_room(five: Trio) -> None:
-    """A full disk keeps taking entries of the log, until half of its reserve is used."""
+    """A full disk continues to accept log entries until half of its reserve is used."""
     for service in five.services.values():
         await service.capacity.round()
 
@@ -171,7 +171,7 @@ async def test_new_bytes_are_taken_while_two_members_have_room(five: Trio) -> No
     await fill("n2", "n3", left=0.4)
     await five.put("/g", b"a majority has room for this")
     await fill("n1", left=0.4)
-    await five.leader.capacity.round()  # another one leads now
+    await five.leader.capacity.round()  # on the new leader
     with pytest.raises(errors.StorageFull):
         await five.put("/h", b"no majority has")
 
@@ -186,7 +186,7 @@ async def test_new_bytes_are_refused_if_one_member_alone_has_room(five: Trio) ->
 
 
 async def test_all_holders_confirm_a_write_that_asks_for_it(five: Trio) -> None:
-    """A member that holds nothing of the file is not waited for, and a holder without its chunk is."""
+    """The write waits for an owner that lacks its chunk, but not for members that own none of the file's chunks."""
     data = _held_by_others(five, "n1")
     lacking = min(holders(five, hash_chunk(data)))
     async with five.without(lacking):
@@ -203,8 +203,8 @@ async def test_all_holders_confirm_a_write_that_asks_for_it(five: Trio) -> None:
 
 
 async def test_a_chunk_is_put_again_if_the_table_changes_before_the_log_refers_to_it(five: Trio) -> None:
-    """The second chunk waits for the first one. Meanwhile, one of the two members that took it begins to leave. The
-    third one has copies enough, and has to wait for the second."""
+    """The second chunk waits for the first, while one of the two members that stored it starts draining. The third
+    chunk has enough replicas, and must wait for the second."""
     chunks = [_chunk_of(five, {"n1", *more}) for more in (("n2", "n3"), ("n4", "n5"))]
     chunks.append(_chunk_of(five, {"n3", "n4", "n5"}))
     blocked = [(name, kind) for name in ("n1", "n2") for kind in ("chunk.add", "chunk.put")]
@@ -224,7 +224,7 @@ async def test_a_chunk_is_put_again_if_the_table_changes_before_the_log_refers_t
 
 
 async def test_bytes_of_short_chunks_are_read_back_from_other_members(five: Trio) -> None:
-    """An upload in pieces of which the leader holds few."""
+    """The upload arrives in small parts, few of which the leader owns."""
     pieces = [os.urandom(40_000) for _ in range(12)]
     offset, name = 0, "n" * 32
     for piece in pieces:
@@ -260,7 +260,7 @@ async def test_a_small_part_of_a_chunk_comes_without_the_rest(five: Trio) -> Non
 
 
 async def test_a_read_does_not_wait_for_a_silent_holder(five: Trio) -> None:
-    """Another one is asked after a moment, and the silent one comes last from then on."""
+    """Another owner is queried after a short delay, and the silent owner is ranked last from then on."""
     data = _chunk_of(five, {"n2", "n3", "n4"})
     await five.put("/f", data)
     service = five.services["n1"]
@@ -274,7 +274,6 @@ async def test_a_read_does_not_wait_for_a_silent_holder(five: Trio) -> None:
 
 
 def test_the_memory_for_chunks_of_others_is_bounded() -> None:
-    """The chunk that was used longest ago goes first."""
     recent = RecentChunks(10)
     for name in (b"a", b"b"):
         recent.add(name, name * 4)
@@ -285,7 +284,7 @@ def test_the_memory_for_chunks_of_others_is_bounded() -> None:
 
 
 def _chunk_of(five: Trio, members: set[str]) -> bytes:
-    """Return the bytes of a whole chunk that these members hold."""
+    """Return random data for a full-size chunk that exactly these members own."""
     while True:
         data = os.urandom(limits.CHUNK_BYTES)
         if holders(five, hash_chunk(data)) == members:
@@ -293,7 +292,7 @@ def _chunk_of(five: Trio, members: set[str]) -> bytes:
 
 
 def _held_by_others(five: Trio, name: str, beside: str = "") -> bytes:
-    """Return the bytes of one chunk that ``name`` does not hold, and ``beside`` does."""
+    """Return random data for a chunk that ``name`` does not own, and that ``owner`` (if given) does."""
     while True:
         data = os.urandom(limits.INLINE_BYTES_MAX * 4)
         found = holders(five, hash_chunk(data))

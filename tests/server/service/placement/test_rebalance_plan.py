@@ -1,4 +1,4 @@
-"""Plans of holders, over many sizes of disks and many earlier tables."""
+"""Rebalancing plans for many disk sizes and previous placement tables."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_every_plan_has_enough_holders_and_nearly_all_of_the_room():
         disks = {f"n{number}": rng.randrange(1, 20) * TB for number in range(rng.randrange(copies, 10))}
         slots = plan(disks, copies, Placement())
         for _ in range(3):
-            # some disks are exchanged, machines come, and machines leave
+            # Replace some disks, and add and remove machines.
             for member in rng.sample(sorted(disks), 1):
                 disks[member] = rng.randrange(1, 20) * TB
             if len(disks) < 9 and rng.random() < 0.5:
@@ -58,7 +58,7 @@ def test_every_plan_has_enough_holders_and_nearly_all_of_the_room():
             slots = plan(disks, copies, table(slots, copies))
             assert len(slots) == SLOTS
             assert all(len({*slot}) == len(slot) == copies and {*slot} <= disks.keys() for slot in slots)
-            # a share is a whole number of slots, so the smallest disks may lose up to one
+            # A share is a whole number of slots, so the smallest disks may lose up to one slot.
             least = min(SLOTS * size / usable_bytes(disks, copies) for size in disks.values())
             assert held_bytes(disks, [{*slot} for slot in slots]) >= usable_bytes(disks, copies) * least / (least + 1)
 
@@ -86,9 +86,9 @@ def test_too_few_members_with_room_are_refused():
 
 def test_what_still_fits():
     voters = {"a", "b", "c"}
-    assert room(Placement(), voters, {"a": 5, "b": 1, "c": 3, "learner": 9}) == 3  # most of the voters have to take it
+    assert room(Placement(), voters, {"a": 5, "b": 1, "c": 3, "learner": 9}) == 3  # limited by a majority
     assert room(Placement(), voters, {"a": 5, "learner": 9}) is None
     half = table([["a", "b"]] * 128 + [["b", "c"]] * 128, 2)
     assert room(half, voters, {"a": 50, "b": 70, "c": 200}) == 70
-    assert room(half, voters, {"a": 50, "c": 200}) == 100  # other members stand in for b
+    assert room(half, voters, {"a": 50, "c": 200}) == 100  # substitutes replace b
     assert room(half, voters, {}) is None

@@ -1,4 +1,4 @@
-"""Chunks on some of the members: which of them a node looks for, fetches and calls missing."""
+"""Backfill under a placement table: which chunks a node scans for, fetches and reports as missing."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ async def test_a_table_that_comes_under_writes_brings_each_chunk_to_its_holders(
     async with trio(tmp_path, 4) as cluster:
         before = [await store_on(cluster, ["n1", "n2"], f"/{half}", data_in(half)) for half in (0, 1)]
         for name in ALL:
-            await cluster.services[name].backfill.round()  # everybody has seen them, and n3 and n4 lack them
+            await cluster.services[name].backfill.round()  # all have scanned; n3 and n4 lack the chunks
         await place(cluster, "n1 n2 n3", "n2 n3 n4")
         since = [await store_on(cluster, ["n1", "n2"], f"/{half}+", data_in(half, 1)) for half in (0, 1)]
         assert [cluster.missing(name) for name in ALL] == [None] * 4, "no node has looked by this table"
@@ -36,7 +36,7 @@ async def test_a_table_that_comes_under_writes_brings_each_chunk_to_its_holders(
 
 
 async def test_a_node_is_not_complete_before_it_has_looked_by_the_new_table(tmp_path: Path) -> None:
-    """The state has referred to the chunk for long, so that nothing that is newly referenced leads to it."""
+    """The chunk was referenced long ago, so following the new references does not find it."""
     async with trio(tmp_path, 4) as cluster:
         await place(cluster, "n1 n2 n3", "n1 n2 n3")
         digest = await store_on(cluster, ["n1", "n2", "n3"], "/f", data_in(0))
@@ -55,7 +55,7 @@ async def test_a_node_is_not_complete_before_it_has_looked_by_the_new_table(tmp_
 
 
 async def test_a_chunk_comes_from_a_member_that_is_no_holder(tmp_path: Path) -> None:
-    """It stood in for one, or gave the slot up."""
+    """That member was a substitute, or owned the slot earlier."""
     async with trio(tmp_path, 4) as cluster:
         await place(cluster, "n1 n2 n3", "n1 n2 n3")
         digest = await store_on(cluster, ["n3", "n4"], "/f", data_in(0))

@@ -1,4 +1,5 @@
-"""Damaged small contents are repaired from a peer by whatever finds them; one without a good copy fails alone."""
+"""Corrupt small contents are repaired from a peer by whichever operation finds them. A content without an intact
+replica makes only its own files unreadable."""
 
 from __future__ import annotations
 
@@ -30,7 +31,7 @@ async def _files(three: Trio) -> None:
 
 
 def flip(three: Trio, names: Iterable[str], data: bytes) -> None:
-    """Flip a bit of these bytes in the packs of these members."""
+    """Flip one bit of ``data`` in the packs of these members."""
     for name in names:
         packs = (three.folder / name / "state.db-packs").iterdir()
         (pack,) = (path for path in packs if data in path.read_bytes())

@@ -1,5 +1,5 @@
-"""Members compare their states: a member that differs from a majority notices it, and gets the majority's state; no
-other member stops."""
+"""Divergence detection: a member whose state differs from a majority's fetches that state, and no other member
+stops."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ A, B, C, D = b"a", b"b", b"c", b"d"
     [
         ({1: A, 9: A}, [{1: A, 9: A}, {1: A, 9: A}], Verdict()),
         ({1: A, 9: B}, [{1: A, 9: A}, {1: A, 9: A}], Verdict(right=("n2", "n3"), entry=9)),
-        ({1: A, 9: A}, [{1: A, 9: A}, {1: A, 9: B}], Verdict()),  # n3 finds out by itself
-        ({1: A, 9: B}, [{1: A, 9: A}, {1: A}], Verdict(doubt=("n2",), entry=9)),  # whose is right is not known yet
-        ({1: A, 5: B, 9: D}, [{1: A, 5: B}, {1: A, 5: C, 9: C}], Verdict()),  # who was wrong once stays wrong
+        ({1: A, 9: A}, [{1: A, 9: A}, {1: A, 9: B}], Verdict()),  # n3 detects its own divergence
+        ({1: A, 9: B}, [{1: A, 9: A}, {1: A}], Verdict(doubt=("n2",), entry=9)),  # no majority yet
+        ({1: A, 5: B, 9: D}, [{1: A, 5: B}, {1: A, 5: C, 9: C}], Verdict()),  # a diverged member stays diverged
         ({1: A, 5: B, 9: B}, [{1: A, 5: B}, {1: A, 5: B, 9: C}], Verdict(doubt=("n3",), entry=9)),
         ({9: B}, [{9: A}, {}], Verdict(doubt=("n2",), entry=9)),
         ({9: B}, [{9: A}, {9: C}], Verdict(doubt=("n2", "n3"), entry=9)),
@@ -48,8 +48,7 @@ def test_who_only_listens_decides_nothing() -> None:
 
 
 def test_a_majority_always_goes_on() -> None:
-    """Whatever each remembers, and whenever it went astray: those that are told are a minority, and not on the side of
-    the majority, if there is one."""
+    """For random hash histories and divergence points, only diverged members stop, and they are a minority."""
     dice = random.Random(1)
     told = 0
     for _ in range(3000):
@@ -71,7 +70,7 @@ def test_a_majority_always_goes_on() -> None:
 
 
 async def _diverge(three: Trio, *names: str) -> None:
-    """The first of these members refuses any copy of a directory, the second one larger ones; the others make them."""
+    """Make the first member reject all directory copies, and the second only larger ones. The others apply them."""
     for number, name in enumerate(names):
         other = {version: msgspec.structs.replace(rules, copy_entries_max=number) for version, rules in RULES.items()}
         meta = three.machines[name]._meta
@@ -80,7 +79,7 @@ async def _diverge(three: Trio, *names: str) -> None:
     await three.put("/d/a/f", b"1", parents=True)
     await three.put("/d/b/f", b"2", parents=True)
     for source in ("/d/a", "/d"):
-        with suppress(InvalidRequest):  # the leader may be one of them
+        with suppress(InvalidRequest):  # the leader may be one of the diverging members
             await three.leader.proposer.propose(Copy(source, f"{source}-copy"))
 
 
@@ -103,7 +102,7 @@ async def test_members_that_agree_go_on(three: Trio) -> None:
 
 @pytest.mark.parametrize("odd", ["n1", "n3"])
 async def test_who_differs_from_a_majority_stops_serving_and_gets_their_state(three: Trio, odd: str) -> None:
-    """n1 leads, and hands over first."""
+    """If the diverged member is the leader (n1), it first transfers the leadership."""
     await _diverge(three, odd)
     others = ", ".join(name for name in three.names if name != odd)
     await _compare(three)
@@ -126,7 +125,7 @@ async def test_who_differs_from_a_majority_stops_serving_and_gets_their_state(th
 
 
 async def test_who_differs_again_soon_stays_out_for_a_while(three: Trio) -> None:
-    """Also behind a restart."""
+    """The cooldown survives a restart."""
     await _diverge(three, "n3")
     first = three.services["n3"]
     await first.divergence.round()

@@ -1,4 +1,5 @@
-"""Reading all data finds damage before a client does: repaired from a peer, named, and told from a shortage."""
+"""The scrub finds, reports and repairs corruption before clients see it, and tells it apart from resource
+exhaustion."""
 
 from __future__ import annotations
 
@@ -67,7 +68,7 @@ async def test_what_nobody_has_undamaged_is_reported(three: Trio) -> None:
 
 
 class Short(ChunkStore):
-    """The process has no file descriptor, or no memory, left for a while."""
+    """A chunk store whose first two reads fail with ``error``."""
 
     tries = 0
     error: Exception = OSError(errno.EMFILE, "Too many open files")
@@ -95,7 +96,7 @@ async def test_a_shortage_is_no_damage(tmp_path: Path, store: type[ChunkStore]) 
 
 
 async def test_a_pass_goes_on_after_a_restart_and_the_next_one_begins_when_it_is_due(tmp_path: Path) -> None:
-    rate = limits.CHUNK_BYTES / 1e6 / 3600  # the second chunk is read at once, the third one in an hour
+    rate = limits.CHUNK_BYTES / 1e6 / 3600  # the second chunk is read immediately, the third after an hour
     async with trio(tmp_path, store=Diary, scrub_mb_per_s=rate) as three:
         await _settled(three)
         store, scrub = three.stores["n1"], three.services["n1"].scrub
@@ -120,5 +121,5 @@ async def test_a_pass_goes_on_after_a_restart_and_the_next_one_begins_when_it_is
         three.clock.advance(2.0)
         await until(lambda: len(store.read) == count + 3)
         await until(lambda: not scrub.report().running)
-        three.clock.advance(-(10**6))  # the clock was wrong, and is set right
+        three.clock.advance(-(10**6))  # a wrong clock is corrected
         await until(lambda: len(store.read) == count + 6)

@@ -1,4 +1,4 @@
-"""A copy of the state for another member may take longer than any answer."""
+"""Creating a state snapshot may take longer than any request timeout."""
 
 from __future__ import annotations
 

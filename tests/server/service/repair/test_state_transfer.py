@@ -1,4 +1,5 @@
-"""Installing a snapshot: whatever step a crash interrupts, the next start finishes it, and nothing newer is lost."""
+"""Installing a state snapshot: the next start completes any step that a crash interrupted, and no newer data is
+lost."""
 
 from __future__ import annotations
 
@@ -39,7 +40,7 @@ def build_journal(data_dir: Path, entries: int, *, term: int = 1) -> None:
 
 @pytest.fixture
 def behind(tmp_path: Path) -> Path:
-    """A data directory with 5 entries, and a fetched snapshot at 40."""
+    """A data directory with 5 log entries and a fetched state snapshot at index 40."""
     data_dir = tmp_path / "n1"
     data_dir.mkdir()
     build_state(data_dir / "state.db", OURS)
@@ -98,8 +99,8 @@ def test_a_snapshot_takes_the_place_of_state_and_log(behind: Path) -> None:
 
 
 def test_the_new_database_never_meets_the_old_write_ahead_log(behind: Path) -> None:
-    """Both changes of names were synced together once. A disk that kept the second and not the first would have left
-    the old log beside the new database, and SQLite would have written its pages into it."""
+    """If both directory changes shared one fsync, a disk could persist only the rename. SQLite would then replay the
+    old write-ahead log into the new database."""
     log, incoming = behind / "state.db-wal", behind / "snapshot" / "incoming.db"
     synced_without_log = False
 
@@ -165,8 +166,7 @@ def test_a_crash_after_the_announcement_was_removed_leaves_a_whole_node(behind: 
 
 
 def test_entries_beyond_the_snapshot_are_never_thrown_away(behind: Path) -> None:
-    """After the snapshot was fetched, a new leader with a longer log brought the member level: its acknowledgements
-    for what lies beyond the snapshot stand."""
+    """After the fetch, the member caught up from a new leader with a longer log, and acknowledged those entries."""
     build_journal(behind, THEIRS + 10)
     assert install(behind)
     journal = Journal(behind / "journal", commit_floor=OURS)
@@ -184,7 +184,7 @@ def test_a_state_beyond_the_snapshot_is_never_thrown_away(behind: Path) -> None:
 
 
 def test_a_log_that_differs_at_the_snapshot_gives_way(behind: Path) -> None:
-    """What conflicts with a committed entry cannot be acknowledged by a majority."""
+    """Entries that conflict with a committed entry cannot have been acknowledged by a majority."""
     shutil.rmtree(behind / "journal")
     build_journal(behind, THEIRS + 10, term=3)
     assert install(behind)
@@ -199,7 +199,7 @@ def test_a_damaged_announcement_is_refused_by_name(behind: Path) -> None:
 
 @pytest.mark.parametrize("file", ["incoming.db", "ready.json"])
 def test_a_snapshot_that_was_damaged_on_the_disk_is_never_installed(behind: Path, file: str) -> None:
-    """Of the copy, any byte; of the announcement, a digit of the index that still is one."""
+    """Flip a bit in the database, or one in the ready file's index that leaves it a valid number."""
     path = behind / "snapshot" / file
     raw = bytearray(path.read_bytes())
     raw[raw.index(b"40") if file == "ready.json" else len(raw) - 3000] ^= 1
@@ -223,7 +223,7 @@ def break_state(data_dir: Path) -> None:
 
 @pytest.mark.parametrize("interrupted", [False, True])
 def test_a_copy_in_the_place_of_a_damaged_state_leaves_the_log_as_it_is(behind: Path, *, interrupted: bool) -> None:
-    """What the log has behind the copy may be acknowledged."""
+    """The log entries after the snapshot may be acknowledged."""
     build_journal(behind, THEIRS + 20)
     break_state(behind)
     announce(behind, renews=True)
