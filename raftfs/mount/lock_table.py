@@ -1,4 +1,4 @@
-"""The locks that the programs of this machine have on one file, with the rules of POSIX."""
+"""Byte-range locks on one file, with POSIX semantics."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ LockType: TypeAlias = Literal["read", "write", "none"]
 
 
 class Target(NamedTuple):
-    """The target of a lock: the file with this ``inode``, or the path if there is no inode. ``revision``: a revision
-    at which the file was at ``path``, in case it has since been moved or deleted."""
+    """The file to lock: by ``inode``, or by ``path`` if there is no inode. ``revision``: a revision at which the file
+    was at ``path``, in case it has since been moved or deleted."""
 
     path: str
     inode: int | None = None
@@ -17,12 +17,12 @@ class Target(NamedTuple):
 
     @property
     def key(self) -> str | int:
-        """Equal for all targets that share their locks."""
+        """A value that is equal for all targets that share their locks."""
         return self.path if self.inode is None else self.inode
 
 
 class Lock(NamedTuple):
-    """A lock on the bytes [start, stop), or with ``kind`` "none" the request to unlock them."""
+    """A lock on the bytes [start, stop), or with ``kind`` "none", a request to unlock them."""
 
     owner: int
     kind: LockType
@@ -33,13 +33,12 @@ class Lock(NamedTuple):
         return self.start < other.stop and other.start < self.stop
 
     def excludes(self, other: Lock) -> bool:
-        """Return True if the two cannot be held at the same time."""
         kinds = (self.kind, other.kind)
         return self.owner != other.owner and self.overlaps(other) and "write" in kinds and "none" not in kinds
 
 
 def with_lock(locks: list[Lock], asked: Lock) -> list[Lock]:
-    """Return the locks after a request that none of them excludes. It replaces what its owner had on these bytes."""
+    """Return the locks after a non-conflicting request, which replaces its owner's existing locks in that range."""
     after = [] if asked.kind == "none" else [asked]
     for lock in locks:
         if lock.owner != asked.owner or not lock.overlaps(asked):

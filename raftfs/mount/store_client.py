@@ -1,4 +1,4 @@
-"""Requests that only mounts send, in addition to those of every client."""
+"""The mount's client: ``AsyncClient`` plus the requests that only mounts send."""
 
 from __future__ import annotations
 
@@ -40,24 +40,22 @@ from raftfs.net.tokens import make_key
 from raftfs.outgoing.sessions import Answer
 
 Changes: TypeAlias = dict[str, str | None]
-"""Changes of metadata: name -> new value, or None to remove it."""
+"""Key -> new value, or None to remove the key."""
 
 
 _REVISION: Final = "Raftfs-Revision"
 
 LATER: Final = (Unavailable, DeadlineExceeded, UnknownOutcome)
-"""Errors after which the same request may succeed later. All others are about the request itself."""
+"""Errors after which the same request may succeed later. All other errors are caused by the request itself."""
 
 
 def with_changes(metadata: Mapping[str, str], changes: Changes) -> dict[str, str]:
-    """Return the metadata after these changes."""
     merged: Mapping[str, str | None] = {**metadata, **changes}
     return {name: value for name, value in merged.items() if value is not None}
 
 
 class Seen(NamedTuple):
-    """An entry as the store had it at ``revision``. The question for it was sent at ``asked_s`` (time of the event
-    loop)."""
+    """An entry as the store had it at ``revision``, from a request that was sent at ``sent_s`` (event loop time)."""
 
     entry: Entry
     revision: int
@@ -65,8 +63,7 @@ class Seen(NamedTuple):
 
 
 class Appending(NamedTuple):
-    """A request that adds ``size`` bytes to the end of a file and makes ``changes`` to its metadata. It can be sent
-    several times and is done once."""
+    """An idempotent request that appends ``size`` bytes to a file and applies ``changes`` to its metadata."""
 
     request: Request
     size: int
@@ -74,26 +71,25 @@ class Appending(NamedTuple):
 
 
 class Store(AsyncClient):
-    """A client whose answers include the revision that the store had."""
+    """A client whose results include the store's revision."""
 
     past: int | None = None
-    """the revision at which it shows the store; None: as the store is now"""
+    """The revision that a point-in-time mount reads; None for the current state."""
 
     @cached_property
     def _transport(self) -> Transport:
-        return LinkedTransport(self.options)  # a program waits for each request, so it takes the shortest way
+        return LinkedTransport(self.options)  # a program is blocked on each request, so latency matters most
 
     @cached_property
     def _downloads(self) -> Transport:
-        return Transport(self.options)  # long reads of all mounts are spread over the members
+        return Transport(self.options)  # spreads the long reads of all mounts over the members
 
     async def close(self) -> None:
         await self._downloads.aclose()
         await super().close()
 
     async def read_entry(self, path: str, *, is_directory: bool = False) -> Seen:
-        """Return the entry at a normal path. Raises NotFound. ``is_directory``: the type that is expected; a right
-        guess saves a request."""
+        """Return the entry at a normalized path, or raise NotFound. A correct ``is_directory`` hint saves a request."""
         asked_s = asyncio.get_running_loop().time()
 
         async def consume(response: Answer) -> Seen:
@@ -105,8 +101,8 @@ class Store(AsyncClient):
         return await self._head(path, consume, is_directory=is_directory, query=query)
 
     async def read_small(self, path: str) -> tuple[Seen, bytes] | None:
-        """Return the present entry and the bytes of a small file. None if no small file is there, or if the store
-        refuses for a reason that ``read_entry`` will find."""
+        """Return the current entry and data of a small file. Return None if there is no small file at the path, or if
+        the store rejects the request for a reason that ``read_entry`` will report."""
         asked_s = asyncio.get_running_loop().time()
 
         async def consume(response: Answer) -> tuple[Seen, bytes] | None:
@@ -126,12 +122,11 @@ class Store(AsyncClient):
             return None
 
     async def read_names(self, path: str, limit: int, cursor: str | None = None) -> EntryList:
-        """Return a page of a directory."""
         return await self.list_page(path, limit=limit, cursor=cursor, revision=self.past)
 
     async def read_version(self, seen: Seen, start: int, stop: int) -> bytes:
-        """Return bytes of the version that was seen, whatever the store has at its path now. Raises Pruned if that
-        version is not kept, and Conflict if the path had another one at that revision."""
+        """Read a range of the observed version, whatever is at its path now. Raise Pruned if the store no longer has
+        that version, and Conflict if the path had a different one at that revision."""
         query = {"revision": str(seen.revision)}
         download = await open_download(self._downloads, seen.entry.path, query, None, start, stop)
         async with aclosing(download):
@@ -140,8 +135,7 @@ class Store(AsyncClient):
             return b"".join([piece async for piece in download.chunks()])
 
     async def send_ahead(self, path: str, data: bytes | bytearray) -> str:
-        """Upload bytes that will become a part of the file at this path, and return the upload's name. The caller must
-        not change them meanwhile."""
+        """Upload data for the file at ``path``, and return the upload's name. The data must not change meanwhile."""
         stager = ContentStager(self._transport)
         name = await stager.send(path, FixedBody(data))
         await stager.finish()
@@ -150,7 +144,7 @@ class Store(AsyncClient):
     async def prepare_append(
         self, path: str, revision: int, data: bytes, changes: Changes, lease: HeldLease | None
     ) -> Appending:
-        """Prepare a request for ``transact``; long data are uploaded now. ``revision``: the file must still have it."""
+        """Prepare a request for ``send_append``, conditional on the file's ``revision``. Large data is uploaded now."""
         if len(data) <= limits.INLINE_BYTES_MAX:
             new = AppendOperation(path=path, data=data, if_match=revision, create=False)
         else:
@@ -162,12 +156,12 @@ class Store(AsyncClient):
         return Appending(change("POST", "/v1/transactions", asked, None, headers=headers), len(data), changes)
 
     async def transact(self, asked: Appending) -> TransactionResult:
-        """Send a request that ``prepare_append`` has prepared, for the first time or again."""
+        """Send or resend a request from ``prepare_append``."""
         return await self._json(asked.request, TransactionResult)
 
     async def lock(self, target: Target, lease: HeldLease, asked: Lock) -> int | None:
-        """Lock bytes of a file, or unlock them. Returns the revision that the store had then; None if it is too old to
-        tell. Raises LeaseHeld if another owner has a lock there, and LeaseLost."""
+        """Lock or unlock a byte range. Return the store's revision, or None if the server is too old to report it.
+        Raise LeaseHeld if another owner has a conflicting lock, or LeaseLost."""
         lease.check()
         return await self._post("/v1/locks", LockRequest(
             **target._asdict(), type=asked.kind, lease=lease.name, token=lease.token, owner=asked.owner,
@@ -175,13 +169,13 @@ class Store(AsyncClient):
         ))  # fmt: skip
 
     async def delegate(self, target: Target, lease: HeldLease, number: int) -> int | None:
-        """Get the delegation of a file's locks; returns and raises as ``lock``. ``number``: a new one."""
+        """Request the delegation of a file's locks under an unused ``number``. Return and raise like ``lock``."""
         asked = DelegationRequest(**target._asdict(), lease=lease.name, token=lease.token, number=number)
         return await self._post("/v1/delegations", asked)
 
     async def give_back(self, target: Target, lease: HeldLease, number: int, locks: list[Lock] | None) -> None:
-        """End a delegation, if the store has it. ``locks``: all that the lease has on the file from then on; None:
-        those that the store knows. Raises LeaseLost."""
+        """End a delegation if it still exists, or raise LeaseLost. ``locks``: all of the lease's locks on the file from
+        now on; None retains those that the store knows."""
         decided = None if locks is None else [
             DelegatedLock(type="write" if kind == "write" else "read", owner=owner, start=start, stop=stop)
             for owner, kind, start, stop in locks
@@ -190,12 +184,11 @@ class Store(AsyncClient):
         await self._post("/v1/delegations/return", asked)
 
     async def delegations(self, lease: HeldLease) -> list[DelegationEntry]:
-        """Return the delegations of a lease."""
         request = Request("GET", "/v1/delegations", query={"lease": lease.name, "token": str(lease.token)})
         return (await self._json(request, DelegationList)).delegations
 
     async def _post(self, target: str, asked: LockRequest | DelegationRequest) -> int | None:
-        """Send a change whose answer has no body, and return the store's revision if it tells it."""
+        """POST a request whose response has no body, and return the store's revision if the response has it."""
 
         async def consume(response: Answer) -> int | None:
             await read_answer(response)
@@ -207,13 +200,12 @@ class Store(AsyncClient):
         )
 
     async def locks(self, target: Target) -> list[LockEntry]:
-        """Return all locks on a file."""
         query = {name: str(value) for name, value in target._asdict().items() if value is not None}
         return (await self._json(Request("GET", "/v1/locks", query=query), LockList)).locks
 
     async def changes(self, path: str, since: int) -> AsyncIterator[tuple[int, list[WatchEvent]]]:
-        """Yield (revision, events) as ``watch`` does, and the new revision also when nothing below ``path`` has
-        changed. The past does not change."""
+        """Yield (revision, events) like ``watch``, including revisions at which nothing below ``path`` changed. On a
+        point-in-time mount, block forever."""
         if self.past is not None:
             await asyncio.Event().wait()
         async with aclosing(self._watch_revisions(path, since, progress=True)) as told:

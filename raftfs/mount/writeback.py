@@ -1,15 +1,13 @@
-"""``-o writeback``: the mount answers at once when a program makes a file or directory, and saves many of them together
-a moment later.
+"""``-o writeback``: acknowledges new files and directories immediately, and saves them in batches a moment later.
 
-This applies to directories that this mount has made: it knows all names there. In others, another machine may want the
-same name, so each new file is one change of the store. Requests that need a new file in the store wait until it is
-there (``bring``, ``save``).
+This applies only in directories that this mount created, where it knows all names. Elsewhere another machine may want
+the same name, so each new file is a separate write. Requests that need a new file in the store wait until it is saved
+(``ensure_saved``, ``save_subtree``).
 
-If the store refuses a file, the others are saved all the same. The refused one is tried again, and this machine keeps a
-copy until it is saved.
+If the store rejects a file, the others are still saved. The rejected file is retried, and has a local copy until then.
 
-Without the option, only a journal of SQLite waits here, until it is synced or closed (``Locks.lease_of_journal``). It
-is saved under the lease of its database's locks or not at all, and replaces nothing.
+Without the option, only SQLite journals are deferred, until they are synced or closed. A journal is saved under the
+lease of its database's locks (``LockManager.lease_for_journal``) or not at all, and never replaces a file.
 
 Until a file is saved, it has an inode number chosen by the mount, which it keeps until the kernel forgets the file.
 """
@@ -47,21 +45,20 @@ from raftfs.mount.store_client import LATER, Changes, Seen, with_changes
 log = logging.getLogger(__name__)
 
 FILE_BYTES_MAX: Final = 1024 * 1024
-"""A longer file is saved by itself."""
 
-_GATHER_S: Final = 0.05  # files that are made within this time are saved together
-_TOGETHER_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory takes two
+_GATHER_S: Final = 0.05  # files created within this time are saved together
+_TOGETHER_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory takes two operations
 _TOGETHER_BYTES_MAX: Final = 16 * FILE_BYTES_MAX
-_WAITING_MAX: Final = 4 * _TOGETHER_MAX  # if more files wait, the next program that makes one has to wait, too
-_REFUSED_BYTES_MAX: Final = 64 * FILE_BYTES_MAX  # while more were rejected, new files are saved one by one
-_RETRY_S: Final = 10.0  # before a refused file is tried again; then twice as long each time
+_WAITING_MAX: Final = 4 * _TOGETHER_MAX  # beyond this, creating a file blocks until the queue is saved
+_REFUSED_BYTES_MAX: Final = 64 * FILE_BYTES_MAX  # beyond this, new files are saved one by one
+_RETRY_S: Final = 10.0  # before a rejected file is retried; doubles each time
 _RETRY_S_MAX: Final = 600.0
 _REMOVED: Final = "another client deleted its directory"
-_IS_THERE: Final = (AlreadyExists, PreconditionFailed)  # errors if the store has something of this name
+_IS_THERE: Final = (AlreadyExists, PreconditionFailed)
 
 
 class _Saving(NamedTuple):
-    """A new file or directory as it is sent to the store. ``changes``: of its metadata since it was made."""
+    """A new file or directory as it is sent to the store. ``changes``: to its metadata since it was created."""
 
     node: Node
     path: str
@@ -70,9 +67,8 @@ class _Saving(NamedTuple):
 
 
 class _Refused(NamedTuple):
-    """The store's refusal of a new file or directory: when to try again (time of the event loop), and the pause before
-    that. ``content_hash`` is a hash of the copy in ``folder`` and its reason, which shows whether the copy is still up
-    to date."""
+    """The store's rejection of a new file or directory, with its retry time (event loop time) and current backoff.
+    ``content_hash`` covers the local copy in ``folder`` and its reason, and shows whether the copy is up to date."""
 
     error: RaftfsError
     again_s: float
@@ -82,44 +78,40 @@ class _Refused(NamedTuple):
 
 
 class Writeback:
-    """The new files and directories that are not in the store yet."""
+    """Queues new files and directories, and saves them to the store in batches."""
 
     def __init__(self, view: View, unsaved: UnsavedFiles) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
-        # All nodes whose ``is_new`` is True, in the order in which they were made, with a reference to each
-        # (``Node.opened``).
+        # All inodes with ``is_new``, in creation order. Each counts in ``Inode.ref_count``.
         self._new: dict[Node, None] = {}
-        # The journals among them, each with its lease.
+        # The SQLite journals among them, each with its lease.
         self._journals: dict[Node, HeldLease] = {}
-        # Those that are being sent now: they must not change.
+        # The inodes that are being sent, and must not change.
         self._underway: set[Node] = set()
-        # Held by each call of ``_save``.
         self._saving = asyncio.Lock()
-        # Saves new files a moment after they are made; None: there are none, or all wait after a refusal.
+        # None if there are no new files, or all are backing off after a rejection.
         self._saving_soon: asyncio.Task[None] | None = None
-        # The last error in the log.
         self._logged_error = ""
         self._unsaved = unsaved
-        # The part of ``_new`` that the store has refused.
         self._refused: dict[Node, _Refused] = {}
-        # Directories in which the store has refused something, and when (time of the event loop).
+        # Directories in which the store rejected something, and when (event loop time).
         self._refused_in: dict[Node, float] = {}
-        # Directories in which a new file was given up, with the errno, until ``save`` has reported it.
+        # Directories in which a new file was discarded, with the errno, until ``save_subtree`` reports it.
         self._dropped_in: dict[str, int] = {}
-        # Nodes that were refused during the present call of ``_save``, which does not try them again.
+        # Inodes that were rejected during the current ``_save_inodes`` call, which does not retry them.
         self._tried: set[Node] = set()
 
     def __repr__(self) -> str:
         return f"<Writeback, {len(self._new)} new files and directories, {len(self._refused)} refused>"
 
-    # Making
+    # Creating
 
     async def note_new_directory(self, directory: Node, revision: int) -> None:
-        """Note that a program here has made this directory at this revision. If the store has nothing in it yet, the
+        """Record that a local program created this directory at ``revision``. If it is still empty in the store, the
         mount knows all its names from now on."""
         if not self._view.writes_back:
             return
-        if not self._tree.known <= revision == directory.seen.revision:  # others may have been there since
+        if not self._tree.known <= revision == directory.seen.revision:  # other clients may have written there since
             try:
                 page = await self._store.list_page(self._view.path(directory), limit=1)
             except (NotFound, NotADirectory, Refusal):  # it was renamed or deleted meanwhile
@@ -129,8 +121,8 @@ class Writeback:
         directory.possible_names = set()
 
     def can_make(self, parent: Node, name: str) -> bool:
-        """Return True if a file or directory can be made under this name without asking the store. For 10 seconds after
-        a refusal in this directory, it cannot, so that programs get the store's errors."""
+        """Return True if this name can be created without a request to the store. That is not allowed for 10 seconds
+        after a rejection in the directory, so that programs receive the store's errors."""
         if len(self._refused) > _WAITING_MAX or sum(node.size for node in self._refused) > _REFUSED_BYTES_MAX:
             return False
         refused_s = self._refused_in.get(parent, float("-inf"))
@@ -140,8 +132,7 @@ class Writeback:
         self, parent: Node, name: str, kind: EntryType, metadata: dict[str, str], content_type: str | None = None,
         lease: HeldLease | None = None,
     ) -> Node:  # fmt: skip
-        """Make a file or directory that is saved a moment later. If too many wait already, save these first. ``lease``:
-        for a journal."""
+        """Queue a new file or directory, first saving the queue if it is full. ``lease``: for an SQLite journal."""
         if len(self._new) - len(self._refused) > _WAITING_MAX:
             await self._save([node for node in self._new if self._is_due(node)])
         now_ms = time.time_ns() // 10**6
@@ -158,8 +149,7 @@ class Writeback:
         return node
 
     def save_soon(self) -> None:
-        """Begin to save what programs have made and closed, if that is not under way. Refused files are tried again
-        when their pause is over."""
+        """Start saving new, closed files in the background. Rejected files are retried after their backoff."""
         if self._new and self._saving_soon is None:
             self._saving_soon = asyncio.create_task(self._save_soon(), name="mount-writeback")
 
@@ -174,18 +164,18 @@ class Writeback:
             self._saving_soon = None
 
     def _is_due(self, node: Node) -> bool:
-        """Return False during the pause after a refusal."""
+        """Return False while a rejected file is backing off."""
         refused = self._refused.get(node)
         return refused is None or asyncio.get_running_loop().time() > refused.again_s
 
-    # Removing and moving
+    # Deleting and renaming
 
     def _is_unsent(self, node: Node) -> bool:
-        """Return True for a new file that neither is in the store nor is being sent there."""
+        """Return True for a new file that is neither in the store nor being sent."""
         return node.is_new and not node.is_directory and node not in self._underway
 
     def remove(self, node: Node) -> bool:
-        """Remove a file that is not in the store. Return False, and do nothing, if the store may have it."""
+        """Delete a file that was never sent. Return False, and do nothing, if the store may have it."""
         if not self._is_unsent(node):
             return False
         self._free_name(node)
@@ -194,8 +184,7 @@ class Writeback:
         return True
 
     def rename(self, node: Node, parent: Node, name: str) -> bool:
-        """Give another name to a file that is not in the store. Return False, and do nothing, if the store may have it,
-        or something of the new name."""
+        """Rename a file that was never sent. Return False, and do nothing, if the store may have it or the new name."""
         if not self._is_unsent(node) or not self.can_make(parent, name):
             return False
         self._free_name(node)
@@ -204,7 +193,6 @@ class Writeback:
         return True
 
     def _free_name(self, node: Node) -> None:
-        """Remove a new file's name from its directory."""
         assert node.parent is not None, "a program has just named it"
         self._view.note_change(node.parent)
         node.parent.lose_name(node.name)
@@ -212,7 +200,7 @@ class Writeback:
     # Saving
 
     async def wait_for_save(self, node: Node) -> None:
-        """Wait until a file, which is about to change, is not being sent."""
+        """Wait until a file that is about to change is no longer being sent."""
         if node in self._underway:
             await self._save([node])
 
@@ -228,16 +216,16 @@ class Writeback:
             await self._save(list(self._journals))
 
     async def bring(self, node: Node) -> None:
-        """Save a file or directory if it is new, before the store gets a request that needs it. Raises the store's
-        error if it refuses the file, which is tried again later."""
+        """Save a file or directory if it is new, ahead of a request that needs it in the store. If the store rejects
+        it, raise that error; the file is retried later."""
         if node.is_new:
             await self._save([one for one in self._new if one is node or self._is_due(one)])
             if (refused := self._refused.get(node)) is not None:
                 raise refused.error
 
     async def save(self, directory: Node) -> None:
-        """Return when all that was made below a directory is durable and visible to all machines. Raises the error of
-        the first refusal there, and Refusal, once, if a file there was given up."""
+        """Make everything that was created below a directory durable and visible to all machines. Raise the first
+        rejection there, or FuseError, once, if a file there was discarded."""
         await self._save([node for node in self._new if directory in _directories_above(node) or self._is_due(node)])
         for node, refused in self._refused.items():
             if directory in _directories_above(node):
@@ -247,28 +235,27 @@ class Writeback:
             raise Refusal(numbers[0])
 
     async def try_to_save(self, *, is_last: bool = False) -> None:
-        """Save all that is due, and log an error instead of raising it. ``is_last``: also try refused files before
-        their pause is over, as there is no later time."""
+        """Save everything that is due, and log errors instead of raising them. ``is_final``: ignore the backoff."""
         try:
             await self._save([node for node in self._new if is_last or self._is_due(node)])
         except RaftfsError as error:
             self._log_once(error)
 
     def _log_once(self, error: RaftfsError) -> None:
-        """Log an error, but not twice in succession."""
+        """Log an error unless it repeats the previous one."""
         if str(error) != self._logged_error:
             log.warning("new files and directories cannot be saved yet: %s", error)
         self._logged_error = str(error)
 
     async def _save(self, wanted: list[Node]) -> None:
-        """Return when each of these is saved or refused. Raises the store's error if it takes nothing now."""
+        """Return when each inode is saved or rejected. Raise the store's error if the store is unavailable."""
         async with self._saving:
             self._tried.clear()
             while wanted := [node for node in wanted if node.is_new and node not in self._tried]:
                 await self._save_some(wanted)
 
     async def _save_some(self, wanted: list[Node]) -> None:
-        """Save as many as fit into one transaction. New directories come first, as files may have been moved there."""
+        """Save as many inodes as fit into one transaction: new directories first, as files may have moved into them."""
         chosen: list[_Saving] = []
         room = _TOGETHER_BYTES_MAX
         directories = [node for node in self._new if node.is_directory and node not in self._tried]
@@ -280,7 +267,7 @@ class Writeback:
                     self._keep(saving, _REMOVED)
                 else:
                     self._keep_refused(saving, refused.error)
-                    del self._refused[node]  # or the copy would go, too
+                    del self._refused[node]  # so that ``_dequeue`` does not delete the copy
                 node.lost_errno = errno.ENOENT
                 self._finish(node)
                 continue
@@ -298,8 +285,7 @@ class Writeback:
             self._underway = set()
 
     async def _send(self, chosen: list[_Saving]) -> None:
-        """Save these in one transaction. If the store refuses it, save each half by itself, down to the file that is
-        the cause."""
+        """Save a batch in one transaction. If the store rejects it, bisect it to find the offending file."""
         if not chosen:
             return
         asked, leases = Transaction(), [self._journals[one.node] for one in chosen if one.node in self._journals]
@@ -336,11 +322,12 @@ class Writeback:
             self._saved(saving, Seen(entry, done.revision))
 
     async def _send_refused(self, saving: _Saving, error: RaftfsError) -> None:
-        """Deal with the refusal of a single file or directory.
+        """Handle the rejection of a single file or directory.
 
-        If its directory has moved, the caller tries again at the new path. If the directory was removed, the file is
-        given up. If another machine has made a file of this name, this one becomes its next version. Raises all other
-        errors, such as QuotaExceeded."""
+        If its directory has moved, the caller retries at the new path. If the directory was deleted, the file is
+        discarded. If another machine created a file of this name, this one becomes its next version. Raise all other
+        errors, such as QuotaExceeded.
+        """
         node = saving.node
         if (above := next((one for one in _directories_above(node) if one in self._refused), None)) is not None:
             raise self._refused[above].error
@@ -355,7 +342,7 @@ class Writeback:
             node.possible_names = None
             self._saved(saving, seen)
         elif not node.is_directory and seen.entry.metadata.get(IDENTITY) == node.entry.metadata[IDENTITY]:
-            self._saved(saving, seen)  # an earlier transaction without an answer has saved it
+            self._saved(saving, seen)  # an earlier transaction whose response was lost saved it
         elif node.is_directory or seen.entry.type == "directory" or node in self._journals:
             self._give_up(saving, error, f"another client created a {seen.entry.type} with the same name")
         else:  # the other machine's file stays in the history
@@ -367,7 +354,6 @@ class Writeback:
             self._saved(saving, Seen(entry, entry.revision))
 
     def _saved(self, saving: _Saving, seen: Seen) -> None:
-        """Take over the entry that the store has now."""
         node = saving.node
         if node.parent is not None:
             node.parent.names_revision = max(node.parent.names_revision, seen.revision)
@@ -378,11 +364,11 @@ class Writeback:
         self._finish(node)
 
     def has_unsaved(self) -> bool:
-        """Return True if there is a new file or directory that the store has neither taken nor refused."""
+        """Return True if any new file or directory is neither saved nor rejected."""
         return len(self._new) > len(self._refused)
 
     def keep_copies(self, why: str) -> list[Path | None]:
-        """Keep a copy of each new file on this machine, except refused ones, which have one. Returns their folders."""
+        """Write a local copy of each new file, except rejected ones, which have one. Return the copies' directories."""
         saved = ((node, self._tree.path(node)) for node in self._new if node.content and node not in self._refused)
         return [
             self._unsaved.keep(path, Copy(node.size, [(0, node.content.whole())]), why)
@@ -390,7 +376,7 @@ class Writeback:
         ]  # fmt: skip
 
     def renew_copies(self) -> None:
-        """Replace the copies of refused files that have changed since they were refused."""
+        """Replace the local copies of rejected files that have changed since their rejection."""
         for node, refused in self._refused.items():
             path = self._tree.path(node)
             if node.content is not None and path is not None:
@@ -399,8 +385,8 @@ class Writeback:
                 self._refused[node] = refused._replace(content_hash=content_hash, folder=folder)
 
     def _keep_refused(self, saving: _Saving, error: RaftfsError) -> tuple[int, Path | None]:
-        """Keep a copy of a refused file on this machine, unless the present one has the same bytes and reason. Returns
-        ``content_hash`` and ``folder`` of ``_Refused``."""
+        """Write a local copy of a rejected file, unless the existing copy has the same data and reason. Return the
+        ``content_hash`` and ``folder`` for ``_Rejection``."""
         before = self._refused.get(saving.node)
         content_hash = hash((saving.path, saving.data, str(error)))
         if before is not None and before.content_hash == content_hash:
@@ -411,8 +397,7 @@ class Writeback:
         return content_hash, folder
 
     def _refuse(self, saving: _Saving, error: RaftfsError) -> None:
-        """Note that the store has refused it. It is tried again after a pause, and this machine keeps a copy, as the
-        mount may end before."""
+        """Schedule a retry of a rejected file, and write a local copy in case the mount exits before then."""
         if saving.node in self._journals:
             self._give_up(saving, error, str(error))
             return
@@ -427,23 +412,22 @@ class Writeback:
             self._refused_in[node.parent] = now_s
 
     def _keep(self, saving: _Saving, why: str) -> Path | None:
-        """Keep a copy of a file on this machine. Returns its folder; None for a directory."""
+        """Write a local copy of a file, and return the copy's directory. Directories are not copied."""
         if saving.node.is_directory:
             return None
         return self._unsaved.keep(saving.path, Copy(len(saving.data), [(0, saving.data)]), why)
 
     def _give_up(self, saving: _Saving, error: RaftfsError, why: str) -> None:
-        """Give up a file or directory that can never be saved: keep a copy, detach the node, and let programs that have
-        it open get an error."""
+        """Drop an inode that can never be saved: write a local copy, detach it, and fail its open descriptors."""
         self._keep(saving, why)
         saving.node.lost_errno = errnos.number_of(error)
-        if why != _REMOVED and saving.node not in self._journals:  # else it would be deleted by now anyway
+        if why != _REMOVED and saving.node not in self._journals:  # otherwise it would have been deleted by now anyway
             self._dropped_in[paths.split(saving.path)[0]] = saving.node.lost_errno
         self._tree.detach(saving.node)
         self._finish(saving.node)
 
     def _finish(self, node: Node) -> None:
-        """Treat a node like any other from now on, as it is saved, removed or given up."""
+        """Remove an inode from the queue, after it was saved, deleted or discarded."""
         if (refused := self._refused.pop(node, None)) is not None:
             self._unsaved.forget(refused.folder)
         del self._new[node]
@@ -453,14 +437,12 @@ class Writeback:
 
 
 def _directories_above(node: Node) -> Iterator[Node]:
-    """Yield the directories above a node, from the nearest one up."""
     while node.parent is not None:
         node = node.parent
         yield node
 
 
 def _add_operations(asked: Transaction, saving: _Saving) -> None:
-    """Add the operations that make this file or directory."""
     entry = saving.node.entry
     metadata = with_changes(entry.metadata, saving.changes)
     if saving.node.is_directory:

@@ -1,8 +1,7 @@
-"""Nodes that the kernel still refers to, and that no program has used for a while: they wait in a temporary database,
-which has no name on the disk and takes 2 MiB of memory.
+"""Spills idle inodes that the kernel still references to an unnamed temporary database, which uses 2 MiB of memory.
 
-The mount could tell the kernel to forget them instead. But that would also undo what is mounted on such a file, and
-take the path from a program whose working directory it is."""
+Asking the kernel to forget them instead would detach any mount points and working directories among them.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +18,8 @@ log = logging.getLogger(__name__)
 
 
 class Shelved(NamedTuple):
-    """A node's record. ``parent``: the number of its directory, 0 if it has lost its name. ``entry``: as JSON.
-    The other fields are those of ``Node`` and its ``seen``."""
+    """The database row of an ``Inode``. ``parent`` is the node ID of its directory, or 0 if it was unlinked. ``entry``
+    (as JSON) and ``revision`` come from ``Inode.observed``."""
 
     number: int
     parent: int
@@ -54,14 +53,14 @@ class Shelved(NamedTuple):
 
 
 class Shelf:
-    """The database. It is made when the first node is put there."""
+    """A temporary database of idle inodes, created on the first ``put``."""
 
     def __init__(self) -> None:
         self._db: sqlite3.Connection | None = None
         self._has_failed = False
 
     def put(self, nodes: Sequence[Shelved]) -> bool:
-        """Keep these nodes. Returns False, and keeps none of them, if the disk has no room."""
+        """Store these inodes. Return False, and store none, if the write fails, as on a full disk."""
         try:
             if self._db is None:
                 self._db = _create()
@@ -78,11 +77,11 @@ class Shelf:
         return True
 
     def take(self, number: int) -> Shelved | None:
-        """Remove the node with this number and return it; None if it is not here."""
+        """Remove and return the inode with this node ID, if any."""
         return self._take("number = ?", number)
 
     def take_named(self, parent: int, name: str) -> Shelved | None:
-        """The same for the node of a name in a directory."""
+        """Remove and return the inode with this name in the directory ``parent``, if any."""
         return self._take("parent = ? AND name = ?", parent, name)
 
     def _take(self, where: str, *values: int | str) -> Shelved | None:

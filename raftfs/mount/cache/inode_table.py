@@ -1,8 +1,9 @@
-"""All files and directories that the kernel or this mount refers to, by number and by place.
+"""The table of all inodes that the kernel or the mount references.
 
-The tree has only those that programs have looked up or listed, so a name that is missing here may exist in the store.
-The kernel may keep its references for as long as it has memory. So the tree keeps only the nodes that were used last in
-memory; it puts others on the ``Shelf``, and takes them back when a request or a change of the store names them."""
+The table has only names that programs have looked up or listed, so a missing name may still exist in the store. The
+kernel may hold its references indefinitely, so the least recently used inodes are moved to an ``InodeSpillStore``, and
+restored when a request or a change in the store refers to them.
+"""
 
 from __future__ import annotations
 
@@ -22,41 +23,40 @@ from raftfs.mount.kernel.channel import Refusal
 from raftfs.mount.store_client import Seen
 
 _NEW_INODE: Final = 1 << 60
-"""Bit that inode numbers have if the mount has assigned them, so that they differ from the store's."""
+"""A bit that distinguishes the inode numbers that the mount assigns from the store's."""
 _SHELVED_AT_ONCE: Final = 500
 
 
 def _resolve(node: Node) -> Node:
-    """Return the node that stands for the same file now: itself, or the one it was merged into."""
+    """Return the inode into which ``node`` was merged, or ``node`` itself."""
     while node.merged_into is not None:
         node = node.merged_into
     return node
 
 
 class Tree:
-    """All nodes that the kernel or this mount refers to, from the mounted directory down."""
+    """The tree of known inodes below the mounted directory, indexed by node ID and by name."""
 
     def __init__(self, top: str, seen: Seen) -> None:
         self.top = top  # the path of the mounted directory in the store
-        self._depth = len(paths.components(top))  # number of names in ``top``
-        self._last_number = abi.ROOT  # the greatest number that a node has got
+        self._depth = len(paths.components(top))
+        self._last_number = abi.ROOT
         self.root = Node(abi.ROOT, None, "", seen)
         self.root.lookups = 1
-        # The mount knows all changes of the store up to this revision: it has made them, or the watch has reported
-        # them.
+        # All changes up to this revision are known: the mount made them, or the watch reported them.
         self.known = seen.revision
         self.root.changed_revision = self.known
-        # By each number that the kernel may use; the one that was used last is at the end.
+        # By every node ID that the kernel may use, least recently used first.
         self._nodes = OrderedDict({abi.ROOT: self.root})
         self.shelf = Shelf()
-        # Set when there are too many nodes in memory, until ``shelve`` has looked at some.
+        # Set when too many inodes are in memory; ``spill_idle`` clears it.
         self.crowded = asyncio.Event()
 
     def __repr__(self) -> str:
         return f"<Tree of {self.top}, {len(self._nodes)} numbers, changes known up to {self.known}>"
 
     def __getitem__(self, number: int) -> Node:
-        """Return the node that the kernel calls ``number``. Raises Refusal (ESTALE) if there is none."""
+        """Return the inode with this node ID, or raise FuseError (ESTALE)."""
         node = self._find_number(number)
         if node is None:
             raise Refusal(errno.ESTALE)
@@ -70,20 +70,20 @@ class Tree:
         return None if shelved is None else self._unshelve(shelved)
 
     def child(self, parent: Node, name: str) -> Node | None:
-        """Return the node of a name in a directory; None if it is not known."""
+        """Return the inode of a name in a directory, or None if it is not known."""
         if (node := parent.children.get(name)) is not None:
             return node
         shelved = self.shelf.take_named(parent.number, name)
         return None if shelved is None else self._unshelve(shelved)
 
     def refer(self, node: Node) -> None:
-        """Count a reference that the kernel gets."""
+        """Count a new reference that the kernel receives."""
         node.lookups += 1
         if node.number in self._nodes:
             self._nodes.move_to_end(node.number)
 
     def path(self, node: Node) -> str | None:
-        """Return the node's path in the store; None if it was removed or replaced."""
+        """Return the inode's path in the store, or None if the file was deleted or replaced."""
         names = []
         node = _resolve(node)
         while node.parent is not None:
@@ -94,11 +94,11 @@ class Tree:
         return paths.join(self.top, "/".join(reversed(names))) if names else self.top
 
     def names_to(self, path: str) -> list[str]:
-        """Return the names that lead from the mounted directory to ``path``, a path of the store inside it."""
+        """Return the components of a store path, relative to the mounted directory."""
         return paths.components(path)[self._depth :]
 
     def find(self, path: str) -> Node | None:
-        """Return the node at a path of the store; None if it is not known or not inside the mounted directory."""
+        """Return the inode at a store path, or None if it is unknown or outside the mounted directory."""
         if not paths.is_inside(path, self.top):
             return None
         node: Node | None = self.root
@@ -107,8 +107,7 @@ class Tree:
         return node
 
     def adopt(self, parent: Node, name: str, seen: Seen) -> Node:
-        """Return the node for an entry that the store has in a directory: the known one if it is the same file, else a
-        new one that takes its place."""
+        """Return the inode for a directory entry: the known one if it is the same file, else a new replacement."""
         parent = _resolve(parent)
         old, known = self.child(parent, name), min(self.known, parent.changed_revision)
         if old is not None and old.is_same_file(seen.entry):
@@ -118,8 +117,8 @@ class Tree:
         node.is_current = seen.revision >= known
         parent.gain_name(name)
         if old is not None:
-            # A PUT over HTTP or S3 leaves the inode number as it is. Programs that have the old bytes open, which count
-            # as another file (``IDENTITY``), must not see the same number for both.
+            # A PUT over HTTP or S3 keeps the inode number, but counts as another file (``IDENTITY_KEY``). Programs that
+            # have the old file open must not see the same number for both.
             if old.opened and old.inode == node.inode:
                 node.inode = _NEW_INODE | node.number
             self.detach(old)
@@ -127,7 +126,7 @@ class Tree:
         return node
 
     def adopt_listed(self, parent: Node, entry: Entry, revision: int) -> Node | None:
-        """Return the node for an entry of a list. None if something newer or something else is known under its name."""
+        """Return the inode for an entry of a listing, or None if a newer or different file is known under its name."""
         known = self.child(parent, entry.name)
         if known is not None and known.is_new:
             return known
@@ -136,8 +135,7 @@ class Tree:
         return self.adopt(parent, entry.name, Seen(entry, revision))
 
     def make(self, parent: Node, name: str, seen: Seen) -> Node:
-        """Add a file or directory that the store does not have yet. ``Writeback`` holds a reference to it until it is
-        saved or given up."""
+        """Add a file or directory that is not in the store yet, with one reference for ``Writeback``."""
         node = parent.children[name] = self._add(parent, name, seen)
         node.is_new, node.opened, node.inode = True, 1, _NEW_INODE | node.number
         parent.gain_name(name)
@@ -146,7 +144,7 @@ class Tree:
         return node
 
     def _add(self, parent: Node, name: str, seen: Seen) -> Node:
-        """Make a node with the next number. Its directory does not list it yet."""
+        """Create an inode with the next node ID, without adding it to its parent's children."""
         self._last_number += 1
         node = self._register(Node(self._last_number, parent, name, seen))
         node.is_current = seen.revision >= self.known
@@ -159,8 +157,7 @@ class Tree:
         return node
 
     def detach(self, node: Node) -> None:
-        """Remove a node from its directory, as the store has nothing or another file there. Programs that have it open
-        can still use it."""
+        """Unlink an inode that the store no longer has under its name. Open descriptors remain usable."""
         if node.merged_into is not None:
             self._unmerge(node)
             self._remove_unused(node)
@@ -172,12 +169,10 @@ class Tree:
             self._remove_unused(node)
 
     def move(self, node: Node, parent: Node, name: str, revision: int) -> None:
-        """Move a node to another place, and detach the node that is there.
-
-        That one may be the same file: a program here has looked it up at its new place before the watch reported the
-        move. Then both are merged."""
+        """Move an inode, and detach the one at the destination. Merge the two if they are the same file, which happens
+        when a program looks it up at the destination before the watch reports the move."""
         if (there := self.child(parent, name)) is not None and there is not node:
-            if there.is_new:  # when it is saved, it replaces the file that was moved there
+            if there.is_new:  # once saved, the new file replaces the moved one
                 self.detach(node)
                 return
             if there.inode != node.inode:
@@ -190,10 +185,8 @@ class Tree:
         self.put(node, parent, name, revision)
 
     def _merge(self, node: Node, other: Node) -> None:
-        """Let ``node`` stand for ``other``, which is the same file.
-
-        If both are open, ``other`` becomes a twin, which keeps what was written to it until that is saved. Else the
-        kernel's numbers for ``other`` lead to ``node`` from now on."""
+        """Merge ``other`` into ``node``, which is the same file. If both are open, ``other`` becomes an open duplicate
+        and retains its unsaved writes. Otherwise its node IDs become aliases of ``node``."""
         if other.parent is not None and other.parent.children.get(other.name) is other:
             del other.parent.children[other.name]
         other.parent, other.merged_into = None, node
@@ -213,14 +206,14 @@ class Tree:
         node.lookups, other.lookups = node.lookups + other.lookups, 0
 
     def _unmerge(self, node: Node) -> None:
-        """Separate a node from the one into which it was merged, and remove that one if nothing else refers to it."""
+        """Separate an inode from the one into which it was merged, and remove the latter if it is now unreferenced."""
         main, node.merged_into = node.merged_into, None
         if main is not None and node in main.twins:
             main.twins.remove(node)
             self._remove_unused(main)
 
     def put(self, node: Node, parent: Node, name: str, revision: int) -> None:
-        """Set a node's place. If another node is there, the caller moves or detaches that one."""
+        """Set an inode's parent and name. The caller must move or detach any other inode there."""
         if node.parent is not None and node.parent.children.get(node.name) is node:
             del node.parent.children[node.name]
         node.parent, node.name, node.moved_revision = parent, name, revision
@@ -228,8 +221,7 @@ class Tree:
         self._nodes[node.number] = parent.children[name] = node
 
     def directory(self, path: str) -> Node:
-        """Return the node of a directory inside the mounted one. Directories on the way there that are not known yet
-        are added; of these, only the path is known."""
+        """Return the inode of a directory, adding path-only placeholders for it and its ancestors where necessary."""
         node = self.root
         for name in self.names_to(path):
             below = self.child(node, name)
@@ -240,20 +232,20 @@ class Tree:
         return node
 
     def forget(self, number: int, lookups: int) -> None:
-        """Release references that the kernel has given back (FORGET)."""
+        """Release references that the kernel has returned with FORGET."""
         node = self._find_number(number)
         if node is not None:
             node.lookups -= lookups
             self._remove_unused(node)
 
     def close(self, node: Node) -> None:
-        """Release one reference of the mount (``Node.opened``)."""
+        """Release one of the mount's own references (``Inode.ref_count``)."""
         node.opened -= 1
         self._remove_unused(node)
 
     def _remove_unused(self, node: Node) -> None:
-        """Remove a node to which nothing refers any more, and then each directory above it of which the same is true. A
-        twin counts as a reference, as it has its path from this node."""
+        """Remove an unreferenced inode, and then each ancestor that becomes unreferenced. An open duplicate counts as a
+        reference, because it gets its path from this inode."""
         while node is not self.root and node.lookups <= 0 and not (node.opened or node.children or node.twins):
             for number in (node.number, *node.other_numbers):
                 if self._nodes.get(number) is node:
@@ -267,8 +259,8 @@ class Tree:
             node = parent
 
     def doubt(self, node: Node, revision: int) -> Iterator[Node]:
-        """Note that a node and all below it may have changed up to this revision, in ways that will not be reported.
-        Yields those in memory, for the caller to mark them as out of date."""
+        """Record that a subtree may have unreported changes up to ``revision``. Yield its in-memory inodes, which the
+        caller must mark as stale."""
         waiting = [node]
         while waiting:
             node = waiting.pop()
@@ -277,8 +269,7 @@ class Tree:
             yield node
 
     def shelve(self, busy: Container[int]) -> None:
-        """Take some of the nodes that were not used for the longest time out of memory. ``busy``: the numbers that
-        requests under way are about."""
+        """Evict a batch of the least recently used inodes from memory. ``busy``: the node IDs of requests in flight."""
         self.crowded.clear()
         oldest = list(islice(self._nodes.items(), _SHELVED_AT_ONCE))
         for number, _ in oldest:
@@ -294,8 +285,8 @@ class Tree:
             self.crowded.set()
 
     def _unshelve(self, shelved: Shelved) -> Node:
-        """Make a node again, and the directories above it. A node has lost its name if its directory is not known any
-        more, or has another node there."""
+        """Restore a spilled inode and its spilled ancestors. An inode counts as unlinked if its directory is no longer
+        known or has another inode under its name."""
         chain = [shelved]
         while (above := self.shelf.take(chain[-1].parent)) is not None:
             chain.append(above)
@@ -309,7 +300,7 @@ class Tree:
 
 
 def _is_idle(node: Node) -> bool:
-    """Return True if at most the kernel refers to a node, and it has nothing that the shelf would not keep."""
+    """Return True if only the kernel references the inode, if anything, and spilling it would lose no state."""
     if node.number == abi.ROOT or node.opened or node.children or node.is_changed or node.lost_errno:
         return False
     is_merged = node.twins or node.other_numbers or node.merged_into is not None

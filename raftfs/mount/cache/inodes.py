@@ -1,5 +1,4 @@
-"""A file or directory that the kernel refers to by number, and what this mount knows of it. This knowledge holds until
-the watch reports a change (``coherence``)."""
+"""Inodes: the mount's cached state of each file or directory, valid until the watch reports a change."""
 
 from __future__ import annotations
 
@@ -19,20 +18,19 @@ if TYPE_CHECKING:
     from raftfs.mount.content.file_content import Content
 
 IDENTITY: Final = "inode"
-"""Metadatum of files that a mount has made or changed in place. While its value stays the same, new bytes are a new
-version of the same file, and programs that have the file open read them. Without it, new bytes count as another file
-that was renamed over the old one, and these programs keep the old one."""
+"""The metadata key that a mount sets on files that it creates or modifies in place. While the value stays the same, new
+contents are a new version of the same file, and open descriptors see them. Otherwise new contents count as another file
+that was renamed over the old one, and open descriptors keep the old contents."""
 
-PATH_ONLY: Final = -1  # the revision of ``Seen`` for a directory of which only the path is known
+PATH_ONLY: Final = -1  # ``ObservedEntry.revision`` of a directory of which only the path is known
 
 
 def new_identity() -> str:
-    """Return a random value for ``IDENTITY``."""
     return str(secrets.randbits(52))
 
 
 def decode_name(name: bytes) -> str:
-    """Return a name from the kernel as text. Raises Refusal (ENAMETOOLONG, EILSEQ) if the store cannot hold it."""
+    """Decode a file name from the kernel. Raise FuseError (ENAMETOOLONG, EILSEQ) if the store cannot hold it."""
     if len(name) > limits.COMPONENT_BYTES_MAX:
         raise Refusal(errno.ENAMETOOLONG)
     try:
@@ -42,8 +40,8 @@ def decode_name(name: bytes) -> str:
 
 
 def kind_of(entry: Entry, mode: int | None) -> int:
-    """Return the file type bits of ``st_mode``. Files that were not made through a mount have no stored mode: they are
-    symbolic links if their content type says so, else regular files."""
+    """Return the file type bits of ``st_mode``. Files that were not created through a mount have no stored mode: they
+    are symbolic links if their content type says so, and regular files otherwise."""
     if entry.type == "directory":
         return stat.S_IFDIR
     kind = 0 if mode is None or stat.S_ISDIR(mode) else stat.S_IFMT(mode)
@@ -51,7 +49,7 @@ def kind_of(entry: Entry, mode: int | None) -> int:
 
 
 class Linked(NamedTuple):
-    """The thread that called ``link``, the inode number of its source, and a time of the event loop."""
+    """The inode number that the next ``stat`` shows to the thread that called ``link``, if before ``until_s``."""
 
     thread: int
     inode: int
@@ -59,10 +57,11 @@ class Linked(NamedTuple):
 
 
 class Node:
-    """A file or directory as the kernel and this mount know it (a "node" of FUSE, not a server).
+    """A file or directory as the kernel and the mount know it.
 
-    It stays in the tree while the kernel (``lookups``), the mount (``opened``), a child or a twin refers to it. All
-    revisions are those of the store."""
+    It stays in the ``InodeTable`` while the kernel (``lookup_count``), the mount (``ref_count``), a child or an open
+    duplicate references it. All revisions are the store's, and all ``_s`` times are event loop times.
+    """
 
     __slots__ = (
         "_cached_attributes",
@@ -101,69 +100,65 @@ class Node:
     )  # fmt: skip
 
     def __init__(self, number: int, parent: Node | None, name: str, seen: Seen) -> None:
-        # The kernel's name for it, never used again for another file.
+        # The kernel's ID for this inode; never reused.
         self.number = number
-        # Its place: ``parent.children[name]`` is this node, except while a rename over it is being finished. ``parent``
-        # is None for the mounted directory, and for a file that was removed or replaced, which programs may still use.
+        # ``parent.children[name]`` is this inode, except while a rename over it is being completed. ``parent`` is None
+        # for the mounted directory, and for a deleted or replaced file, which programs may still use.
         self.parent, self.name = parent, name
-        # The newest entry that the mount has of it. ``seen.revision`` never decreases.
+        # The newest known entry. Its revision never decreases.
         self.seen = seen
-        # ``st_ino`` for programs: the store's inode number, which renames leave as it is, or one of the mount's own.
+        # The store's inode number, which survives renames, or one that the mount has assigned.
         self.inode = number if seen.entry.inode is None else seen.entry.inode
-        # False if the store may have a newer entry than ``seen``.
+        # False if the store may have a newer entry than ``observed``.
         self.is_current = True
-        # True from when a program makes it with ``-o writeback`` until it is saved, removed or given up.
+        # True from its creation with ``-o writeback`` until it is saved, deleted or discarded.
         self.is_new = False
-        # The errno for programs that want it saved although the store has refused it for good; 0: not refused.
+        # The errno that saving reports after the store has permanently rejected the file; otherwise 0.
         self.lost_errno = 0
-        # The revision of its last move, which may be later than ``seen``; 0: this mount knows of none.
+        # The revision of its last known move, which may be later than ``observed``; otherwise 0.
         self.moved_revision = 0
-        # The known part of what a directory contains, by name.
+        # The known part of a directory's contents.
         self.children: dict[str, Node] = {}
-        # References of the kernel: one for each answer to a lookup, less those that it has given back (FORGET).
+        # The kernel's references: one per lookup reply, minus those returned with FORGET.
         self.lookups = 0
-        # When a program has last looked up its name, and the latest time at which the store had it under that name for
-        # certain. Both are times of the event loop.
+        # When a program last looked up its name, and the last time that the store certainly had it under that name.
         self.looked_up_s = 0.0
         self.named_s = float("-inf")
-        # When the kernel was last allowed to keep its name for a moment, and when another machine's rename has last
-        # made such a name wrong. ``has_kept_attributes``: the kernel may still have these.
+        # When the kernel was last allowed to cache its name, and when a remote rename last made a cached name stale.
         self.kept_s = self.misnamed_s = float("-inf")
         self.has_kept_attributes = False
-        # Its path before that rename, or before it was deleted; None: not known.
+        # Its path before that rename, or before it was deleted, if known.
         self.former_path: str | None = None
         # True if it was open when it left the mounted directory. Unlike a deleted file, it still exists in the store.
         self.is_moved_out = False
-        # Of a copy that ``link`` has just made: what the caller's next ``stat`` gets (``View.note_link``).
+        # For a copy that ``link`` has just created; see ``CachedView.note_link``.
         self.linked: Linked | None = None
-        # The node that stands for this file since both were found to be the same one (``Tree.move``). ``parent`` is
-        # None then.
+        # The inode that has represented this file since ``InodeTable.move`` merged them. ``parent`` is then None.
         self.merged_into: Node | None = None
-        # Other numbers that the kernel uses for it. Each belonged to a node that was merged into this one.
+        # The node IDs of inodes that were merged into this one, which the kernel may still use.
         self.other_numbers: list[int] = []
-        # Nodes that were merged into this one while both were open. Each keeps its own unsaved bytes.
+        # Inodes that were merged into this one while both were open. Each retains its own unsaved data.
         self.twins: list[Node] = []
-        # The thread that was last told ESTALE when it opened this file, which had lost its name; 0: none.
+        # The last thread that got ESTALE for opening this file after it was unlinked; otherwise 0.
         self.refused_thread = 0
-        # References of the mount: one for each open handle, one for ``content``, and one for each task that needs it.
-        # ``writers`` counts the handles that may write: 0 <= writers <= opened.
+        # The mount's references: one per open handle, one for ``content``, and one per task that needs the inode.
+        # ``writers`` counts the writable handles: 0 <= writers <= ref_count.
         self.opened = self.writers = 0
-        # The bytes of a file that is open or has unsaved changes; None for all others.
+        # Set only while the file is open or has unsaved changes.
         self.content: Content | None = None
-        # Changed metadata that the store does not have yet; they are saved with the next bytes.
+        # Metadata changes that will be saved with the next data.
         self.pending: Changes = {}
-        # Of a directory: when its names last changed, if that is later than its metadata say; else 0.
+        # For directories: when a name last changed, if that is later than the metadata says; otherwise 0.
         self.changed_ns = 0
-        # Of a directory: the revision of the last known change of its names. An older answer about a name in it may be
-        # wrong by now.
+        # For directories: the revision of the last known name change. Older responses about a name may be outdated.
         self.names_revision = 0
-        # Of a directory: no entry of it has changed after this revision, as far as the mount knows the changes.
+        # For directories: no child is known to have changed after this revision.
         self.changed_revision = 0
-        # Of a directory: a superset of its names in the store, so that any other name is free; None: not known.
+        # For directories: a superset of the names in the store, so any other name is free. None if unknown.
         self.possible_names: set[str] | None = None
-        # The ``contents_revision`` of the bytes that the kernel may have in its page cache; 0: none.
+        # The ``contents_revision`` of the data that the kernel may have in its page cache; otherwise 0.
         self.cached_revision = 0
-        # The result of ``attributes``, behind the entry and the pending changes from which it was read.
+        # The entry and pending changes from which ``attributes`` was last computed, and the result.
         self._cached_attributes: tuple[Entry | None, Changes, FileAttributes] = (None, {}, FileAttributes())
 
     def __repr__(self) -> str:
@@ -175,7 +170,7 @@ class Node:
 
     @property
     def placed_revision(self) -> int:
-        """The last revision at which it is known to have been at its place."""
+        """The last revision at which the file is known to have had this parent and name."""
         return max(self.seen.revision, self.moved_revision)
 
     @property
@@ -184,12 +179,12 @@ class Node:
 
     @property
     def metadata(self) -> dict[str, str]:
-        """The metadata with the changes that are not saved yet."""
+        """The metadata, including unsaved changes."""
         return with_changes(self.entry.metadata, self.pending)
 
     @property
     def attributes(self) -> FileAttributes:
-        """The mode, owner, times and device number in ``metadata``; None for each that they do not have."""
+        """The mode, owner, times and device number from ``metadata``; missing ones are None."""
         entry, pending, attributes = self._cached_attributes
         if entry is not self.entry or pending != self.pending:
             attributes = read_attributes(self.metadata)
@@ -203,16 +198,16 @@ class Node:
 
     @property
     def size(self) -> int:
-        """The length in bytes, with unsaved changes."""
+        """The length in bytes, including unsaved changes."""
         return self.entry.size if self.content is None else self.content.size
 
     @property
     def is_changed(self) -> bool:
-        """Return True if programs here have changed the file in a way that the store does not have yet."""
+        """Whether the file has local changes that the store does not have yet."""
         return self.is_new or bool(self.pending) or (self.content is not None and self.content.is_changed)
 
     def may_have(self, name: str) -> bool:
-        """Return False if it is certain that the store has nothing of this name in this directory."""
+        """Return False if the store certainly has no such name in this directory."""
         return self.possible_names is None or name in self.possible_names
 
     def gain_name(self, name: str) -> None:
@@ -226,12 +221,11 @@ class Node:
             self.possible_names.discard(name)
 
     def touch(self) -> None:
-        """Note that its bytes change now: the time is saved with them as mtime and ctime."""
+        """Set mtime and ctime to now; they are saved with the next data."""
         self.pending[MTIME] = self.pending[CTIME] = time_text(time.time_ns())
 
     def is_same_file(self, entry: Entry) -> bool:
-        """Return True if ``entry``, which the store has at this node's path now, is the same file or directory, perhaps
-        with new bytes; False if it is another one."""
+        """Return True if ``entry``, now at this inode's path, is the same file, possibly with new contents."""
         old = self.entry
         if self.seen.revision == PATH_ONLY:
             return entry.type == "directory"
@@ -243,10 +237,11 @@ class Node:
         return identity is not None and identity == entry.metadata.get(IDENTITY)
 
     def learn(self, seen: Seen, known: int) -> None:
-        """Take over an entry of the same file, unless a newer one is known.
+        """Update the inode from an entry of the same file, unless a newer one is known.
 
-        ``known``: the revision up to which the mount has applied the store's changes. An entry that is older may have
-        changed since. That change will not be reported again, so the entry does not count as current."""
+        An entry from before ``applied_revision`` does not count as current: it may have changed since, and the watch
+        will not report that change again.
+        """
         if seen.revision < self.seen.revision:
             return
         if self.seen.revision == PATH_ONLY and seen.entry.inode is not None:
@@ -259,8 +254,7 @@ class Node:
             self.content.refresh()
 
     def saved(self, seen: Seen, changes: Changes, known: int) -> None:
-        """Take over the entry that the store has after a save. Metadata that were changed again since ``changes`` were
-        sent stay pending. ``known``: as in ``learn``."""
+        """Apply the entry that a save returned. Metadata modified after ``changes`` was sent stays pending."""
         self.pending = {name: value for name, value in self.pending.items() if changes.get(name) != value}
         self.learn(seen, known)
         self.changed_ns = 0
@@ -268,5 +262,5 @@ class Node:
             self.parent.note_entry_changed(seen.revision)
 
     def note_entry_changed(self, revision: int) -> None:
-        """Note that an entry of this directory, or its name, has changed at this revision."""
+        """Record that a child of this directory was modified, added or removed at ``revision``."""
         self.changed_revision = max(self.changed_revision, revision)

@@ -1,6 +1,7 @@
-"""Applying the changes that the store reports, so that this mount forgets what is out of date.
+"""Invalidates cached inodes as the watch reports changes.
 
-The mount's own changes are reported, too. Their revision shows that what it knows is as new, so they are skipped."""
+The mount's own changes are reported too, and skipped because the cached entry already has their revision.
+"""
 
 from __future__ import annotations
 
@@ -15,23 +16,23 @@ from raftfs.mount.cache.kernel_names import note_moved
 from raftfs.mount.cache.view import View
 from raftfs.mount.kernel.channel import Refusal
 
-_PAUSE_S: Final = 1.0  # before the store is asked again for a file, after an error
+_PAUSE_S: Final = 1.0
 _KEEPS_NAMES: Final = frozenset({"modified", "metadata"})
-"""Changes of a file or directory itself. All others change which names exist, or what they lead to."""
+"""The kinds of change that leave all names pointing to the same files."""
 
 
 class Coherence:
-    """Follows the store's changes below the path that is mounted."""
+    """Watches the mounted path, and applies its changes to the ``InodeTable``."""
 
     def __init__(self, view: View) -> None:
         self._view, self._tree, self._freshness = view, view.tree, view.freshness
-        self._refreshing: dict[Node, asyncio.Task[None]] = {}  # for open files that are out of date
+        self._refreshing: dict[Node, asyncio.Task[None]] = {}  # for stale open files
 
     async def follow(self) -> None:
-        """Apply the store's changes until this is cancelled. Raises Pruned if the store does not keep all changes since
-        the last one that it reported.
+        """Apply the store's changes until cancelled. Raise Pruned if the store no longer has all unreported changes.
 
-        Changes before the first one are not reported, so at the beginning everything known counts as out of date."""
+        Changes from before the watch starts are not reported, so everything cached is first marked as stale.
+        """
         top = self._tree.top
         since = (await self._view.store.read_entry(top, is_directory=True)).revision
         self._mark_all_stale(self._tree.root, since)
@@ -69,7 +70,7 @@ class Coherence:
                 self._apply_names(change, event)
 
     def _apply_names(self, change: Change, event: WatchEvent) -> None:
-        """Apply a change after which a path leads to another file, or to none."""
+        """Apply a change that creates, deletes, renames or replaces a path."""
         moved = None
         if change.change == "renamed" and change.source is not None:
             moved = self._node_before(change.source, event)
@@ -77,7 +78,7 @@ class Coherence:
         self._note_name(change.path, event)
         there = self._node_before(change.path, event)
         if moved is not None:
-            # Programs that have the file open, or a file below the directory, keep it.
+            # Descriptors of the file, or of files below the directory, stay valid.
             parent, name = paths.split(change.path)
             note_moved(moved, change.source or change.path)
             self._tree.move(moved, self._tree.directory(parent), name, event.revision)
@@ -88,12 +89,12 @@ class Coherence:
                 self._mark_all_stale(there, event.revision)
 
     def _node_before(self, path: str, event: WatchEvent) -> Node | None:
-        """Return the node that was at a path before this event; None if there is none, or if it came there later."""
+        """Return the inode that was at ``path`` before this event, or None if there is none or it arrived later."""
         node = self._tree.find(path)
         return node if node is not None and not node.is_new and node.placed_revision < event.revision else None
 
     def _note_name(self, path: str, event: WatchEvent) -> None:
-        """Note that the directory above ``path`` has gained or lost this name."""
+        """Record that the parent directory of ``path`` has gained or lost that name."""
         above, name = paths.split(path)
         parent = self._tree.find(above)
         if parent is None:
@@ -104,11 +105,11 @@ class Coherence:
             self._view.top_changed()
         if parent.names_revision < event.revision:
             parent.names_revision = event.revision
-            if parent.entry.revision < event.revision:  # else its metadata have the time
+            if parent.entry.revision < event.revision:  # otherwise its metadata already has the time
                 parent.changed_ns = max(parent.changed_ns, event.time_ms * 10**6)
 
     def _mark_stale(self, node: Node) -> None:
-        """Mark a node as out of date. If it is open, ask for it at once, so that programs read the new version."""
+        """Mark an inode as stale. Refresh an open file immediately, so that programs read the new version."""
         if node.is_new:
             return
         for twin in node.twins:
@@ -119,9 +120,9 @@ class Coherence:
             task.add_done_callback(lambda _: self._refreshing.pop(node, None))
 
     async def _refresh(self, node: Node) -> None:
-        """Ask the store for an open file until the answer is current."""
+        """Refetch the entry of an open file until it is current."""
         while not node.is_current and node.content is not None:
-            await node.content.wait_for_save()  # the change may be a save of this mount whose answer is still to come
+            await node.content.wait_for_save()  # the change may be a local save whose response is still in flight
             try:
                 if not node.is_current and not await self._view.refresh(node):
                     return
@@ -129,7 +130,7 @@ class Coherence:
                 await asyncio.sleep(_PAUSE_S)
 
     def _mark_all_stale(self, top: Node, revision: int) -> None:
-        """Mark a node and all that is known below it as out of date, by changes up to this revision."""
+        """Mark an inode and its known descendants as stale because of changes up to ``revision``."""
         for node in self._tree.doubt(top, revision):
             self._mark_stale(node)
             if not node.is_new:

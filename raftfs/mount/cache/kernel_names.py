@@ -1,14 +1,13 @@
-"""Names that the kernel has kept, and what follows from that for a program's call.
+"""Handles system calls that arrive through a stale name in the kernel's dentry cache.
 
-For some milliseconds after a lookup, the kernel walks a path without asking. If another machine has just replaced or
-moved a file or directory on that path, the call comes to the old one. A ``stat`` may show that. But a program that
-opens a file, or does not find a name, has to get what the path leads to now. So it is told ESTALE, after which the
-kernel looks up the whole path again, once.
+For a few milliseconds after a lookup, the kernel resolves a path from its cache. If another machine has just replaced
+or moved a component, the call reaches the old file. That is acceptable for ``stat``, but an ``open`` or a failed lookup
+must reflect the current path. The mount replies ESTALE, and the kernel resolves the whole path again, once.
 
-The mount cannot tell such a call from one by the new name, a directory descriptor or the working directory. So it may
-answer ESTALE only where the kernel retries. It does not retry the lookup of a name that ``mkdir``, ``mknod``, ``link``,
-``symlink`` or ``bind`` is about to create. A failed lookup therefore gets ESTALE only if the name exists under the old
-path and ``/proc/TID/syscall`` shows none of these calls.
+The mount cannot distinguish such a call from one through the new name, a directory descriptor or the working directory,
+so it may reply ESTALE only where the kernel retries. The kernel does not retry the lookup of a name that ``mkdir``,
+``mknod``, ``link``, ``symlink`` or ``bind`` is about to create. A failed lookup therefore gets ESTALE only if the name
+exists under the old path and ``/proc/TID/syscall`` shows none of these calls.
 """
 
 from __future__ import annotations
@@ -24,15 +23,15 @@ from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.channel import Refusal
 
 _ASK_S: Final = 10.0
-"""For so long after a refusal, every lookup asks the store and the kernel keeps nothing. On a busy machine, the program
-may come back late; if it is refused once more, it gets the error."""
+"""For this long after an ESTALE, every lookup queries the store and the kernel caches nothing. On a busy machine the
+retry may come late, and a second ESTALE would reach the program."""
 _CALL_S: Final = 1.0
-"""From the lookup of a path to the request that uses it, at most. It includes the time for which names are kept."""
+"""The longest time from a path lookup to the request that uses it, including the time for which names are cached."""
 
 
 class Opening(NamedTuple):
-    """A thread that opens a file, with a call that began at ``began_s`` or before. ``is_kept``: the kernel may have
-    skipped the lookup. ``is_again``: it comes back after a refusal, and has not."""
+    """An ``open`` call that started no later than ``started_s``. ``may_be_cached``: the kernel may have skipped the
+    lookup. ``is_retry``: the call is a retry after ESTALE, for which the kernel repeats the lookup."""
 
     thread: int
     began_s: float
@@ -45,15 +44,15 @@ def _now_s() -> float:
 
 
 def note_moved(node: Node, source: str) -> None:
-    """Note that a node was renamed from the path ``source``, which the kernel may have kept."""
+    """Record that an inode was renamed from ``source``, a path that the kernel may have cached."""
     if (now_s := _now_s()) < node.kept_s + _CALL_S:
-        if node.kept_s > node.misnamed_s:  # else the kernel still has the name from before an earlier rename
+        if node.kept_s > node.misnamed_s:  # else the kernel has the name from before an earlier rename
             node.former_path = source
         node.misnamed_s = now_s
 
 
 def old_path(node: Node) -> str | None:
-    """Return the path by which the kernel may have come to a node, if that does not lead there any more."""
+    """Return the outdated cached path through which the kernel may have reached an inode, if any."""
     since_s, names = _now_s() - _CALL_S, []
     while node.parent is not None and node.misnamed_s < since_s:
         names.append(node.name)
@@ -64,20 +63,20 @@ def old_path(node: Node) -> str | None:
 
 
 class KeptNames:
-    """Refuses calls that may have come by an old name, each of them once."""
+    """Fails a call with ESTALE, once, if it may have used a stale cached name."""
 
     def __init__(self) -> None:
-        self.ask_until_s = float("-inf")  # until this time of the event loop, each lookup asks the store
-        self._refused: dict[int, float] = {}  # thread -> when
+        self.ask_until_s = float("-inf")  # until this loop time, every lookup queries the store
+        self._refused: dict[int, float] = {}  # thread -> time of its last ESTALE
 
     def check(self, node: Node, thread: int) -> None:
-        """Raise Refusal (ESTALE) if a thread may have come to a node by an old name."""
+        """Raise FuseError (ESTALE) if the thread may have reached the inode through a stale name."""
         if old_path(node) is not None and _now_s() > self._refused.get(thread, float("-inf")) + _CALL_S:
             raise self._refuse(thread)
 
     def opening(self, node: Node, thread: int) -> Opening:
-        """Return what is known of a call that opens a file. The kernel looks a name up just before, but neither one
-        that it has kept nor /proc/self/fd/N."""
+        """Describe the ``open`` call that a thread is in. The kernel looks up the name just before opening, unless the
+        name is cached or is /proc/self/fd/N."""
         now_s, refused_s = _now_s(), self._refused.pop(thread, None)
         is_again = refused_s is not None and node.looked_up_s >= refused_s
         is_kept = now_s < node.kept_s + _CALL_S and not is_again
@@ -85,11 +84,11 @@ class KeptNames:
         return Opening(thread, began_s, is_kept, refused_s is not None)
 
     def check_open(self, node: Node, opening: Opening, *, has_name: bool) -> None:
-        """Raise Refusal (ESTALE) unless a program may open a file of which the mount knows what it was when the call
-        began.
+        """Raise FuseError (ESTALE) unless the call may open the file, whose state at the start of the call is known.
 
-        One that has lost its name may be opened if the name led there at that time, as on a local disk. A thread that
-        comes back to it after a refusal has the file open already, and uses /proc/self/fd."""
+        As on a local disk, an unlinked file may be opened if it still had its name at that time. A thread that returns
+        to it after ESTALE already has the file open, and is using /proc/self/fd.
+        """
         if has_name:
             if opening.is_again or old_path(node) is None:
                 return

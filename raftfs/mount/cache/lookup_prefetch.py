@@ -1,5 +1,4 @@
-"""A program that looks up one unknown name of a directory after the other, as ``git status`` does, will ask for more of
-them: then the mount lists the directory, and knows them all."""
+"""Lists a directory ahead of time when a program looks up its uncached names one by one, as ``git status`` does."""
 
 from __future__ import annotations
 
@@ -11,14 +10,14 @@ from raftfs.mount.cache.inodes import Node
 from raftfs.mount.cache.validation import Freshness
 from raftfs.mount.store_client import LATER, Store
 
-_PAGE: Final = 1000  # entries
-_MISSES_MIN: Final = 4  # names that are asked for one by one before the first page
-_MISSES_MAX: Final = 256  # before each further page twice as many, as the pages before were of little use
+_PAGE: Final = 1000
+_MISSES_MIN: Final = 4  # cache misses before the first page is fetched
+_MISSES_MAX: Final = 256  # the threshold doubles per page: more misses show that it was of little use
 _DIRECTORIES_MAX: Final = 256
 
 
 class _Progress:
-    """How far a directory was listed ahead. ``misses``: since the last page; at ``patience``, the next one comes."""
+    """The prefetch state of one directory: its listing cursor, and its cache misses since the last page."""
 
     def __init__(self) -> None:
         self.misses, self.patience = 0, _MISSES_MIN
@@ -26,14 +25,14 @@ class _Progress:
 
 
 class Lookahead:
-    """Counts the names that had to be asked for, in the directories in which that has happened last."""
+    """Counts lookup cache misses in recently used directories, and prefetches their entries."""
 
     def __init__(self, store: Store, tree: Tree, freshness: Freshness) -> None:
         self._store, self._tree, self._freshness = store, tree, freshness
-        self._directories: dict[int, _Progress] = {}  # by number
+        self._directories: dict[int, _Progress] = {}  # by node ID
 
     def note_miss(self, directory: Node) -> None:
-        """Note that the store was asked for a name in this directory, and had it."""
+        """Record a lookup in this directory that missed the cache but found the name in the store."""
         progress = self._directories.pop(directory.number, _Progress())
         self._directories[directory.number] = progress
         progress.misses += 1
@@ -41,7 +40,7 @@ class Lookahead:
             del self._directories[next(iter(self._directories))]
 
     async def list_if_due(self, directory: Node) -> None:
-        """Add the next page of the directory to the tree if there were enough misses."""
+        """Cache the directory's next page of entries if it has had enough misses."""
         progress, path = self._directories.get(directory.number), self._tree.path(directory)
         if progress is None or progress.misses < progress.patience or path is None:
             return
@@ -51,7 +50,7 @@ class Lookahead:
             page = await self._store.read_names(path, _PAGE, cursor)
         except LATER:
             raise
-        except RaftfsError:  # the lookup itself finds out what is wrong
+        except RaftfsError:  # the lookup itself will report the error
             return
         progress.cursor = page.next
         if not await self._freshness.has_left(directory, path, page.revision):

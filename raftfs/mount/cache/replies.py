@@ -1,4 +1,4 @@
-"""Attributes and directory entries in the kernel's format."""
+"""Encodes attributes and directory entries for FUSE replies."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _STARTED_NS: Final = time.time_ns()  # shown for the cluster's root directory, w
 
 
 class Owner(NamedTuple):
-    """The owner and umask for files that have neither owner nor mode, as they were not made through a mount."""
+    """The default owner and umask for files that have none because they were not created through a mount."""
 
     uid: int
     gid: int
@@ -30,7 +30,7 @@ class Times(NamedTuple):
 
 
 def times(node: Node) -> Times:
-    """Return the times of a file. Reading a file does not change its atime."""
+    """Return a file's timestamps. Reading a file does not update its atime."""
     entry, kept = node.entry, node.attributes
     modified_ns, atime_ns = entry.modified_ms * 10**6 or _STARTED_NS, kept.atime_ns
     if atime_ns is None:
@@ -45,7 +45,6 @@ def times(node: Node) -> Times:
 
 
 def mode(node: Node, owner: Owner) -> int:
-    """Return ``st_mode``."""
     kept = node.attributes.mode
     if kept is not None:
         return node.kind | stat.S_IMODE(kept)
@@ -63,7 +62,7 @@ def gid(node: Node, owner: Owner) -> int:
 
 
 def attributes(node: Node, owner: Owner, *, may_write: bool) -> bytes:
-    """Return the structure with a file's attributes. ``may_write``: if False, no user has the right to write."""
+    """Encode a ``fuse_attr``. Without ``may_write``, all write permission bits are cleared."""
     shown = mode(node, owner) & (~0 if may_write else ~0o222)
     atime_ns, mtime_ns, ctime_ns = times(node)
     is_there = node.parent is not None or node.number == abi.ROOT
@@ -76,23 +75,21 @@ def attributes(node: Node, owner: Owner, *, may_write: bool) -> bytes:
 
 
 def with_inode(attributes: bytes, inode: int) -> bytes:
-    """Return the same attributes with another inode number."""
     return abi.ATTRIBUTES.pack(inode, *abi.ATTRIBUTES.unpack(attributes)[1:])
 
 
 def entry(node: Node, attributes: bytes, kept_s: float) -> bytes:
-    """Return the answer to a lookup. ``kept_s``: for so long, rounded up to its next tick, the kernel does not ask
-    again."""
+    """Encode a LOOKUP reply, which the kernel caches for ``ttl_s``, rounded up to its next tick."""
     seconds, rest_ns = divmod(int(kept_s * _SECOND_NS), _SECOND_NS)
     return abi.ENTRY_OUT.pack(node.number, 0, seconds, seconds, rest_ns, rest_ns) + attributes
 
 
 def kept_attributes(attributes: bytes, kept_s: float) -> bytes:
-    """Return the answer to GETATTR and SETATTR. ``kept_s``: as in ``entry``."""
+    """Encode a GETATTR or SETATTR reply, which the kernel caches for ``ttl_s``."""
     return abi.ATTRIBUTES_OUT.pack(*divmod(int(kept_s * _SECOND_NS), _SECOND_NS), 0) + attributes
 
 
 def directory_entry(number: int, name: bytes, following: int, kind: int) -> bytes:
-    """Return one entry of the answer to READDIR. ``following``: the offset of the next one."""
+    """Encode one entry of a READDIR reply."""
     head = abi.DIRECTORY_ENTRY.pack(number, following, len(name), stat.S_IFMT(kind) >> 12)
     return (head + name).ljust(-(-(len(head) + len(name)) // 8) * 8, b"\0")

@@ -1,7 +1,8 @@
-"""Stops a mount when the store was recovered or restored to an earlier state, or was replaced by another one.
+"""Stops a mount when the store is recovered or restored to an earlier state, or replaced by another store.
 
-Such a store assigns revision numbers again. The mount's caches and conditional saves compare these numbers, so it would
-serve old data as current, and save changes over versions that it has never seen."""
+Such a store reuses revision numbers. The mount's caches and conditional saves compare revisions, so it would serve old
+data as current, and overwrite versions that it has never seen.
+"""
 
 from __future__ import annotations
 
@@ -31,38 +32,38 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-_VERIFIED_S: Final = 1.0  # between two checks of the store's history by a busy mount; no recovery is that fast
+_VERIFIED_S: Final = 1.0  # no recovery completes within this time
 _OF_FILES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions")  # others may name revisions that a standby hides
 _is_verifying: Final = ContextVar("is_verifying", default=False)
 
 
 def _now_s() -> float:
-    """Return a time that also advances while the machine is suspended."""
+    """Return a monotonic time that also advances while the machine is suspended."""
     if sys.platform != "linux":
         return time.monotonic()
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class GuardedStore(Store):
-    """A store whose requests all raise Diverged from the moment at which its history differs from the one seen."""
+    """A client whose requests all raise Diverged once the store's history differs from the one it has observed."""
 
     def __init__(self, **connection: Any) -> None:
         super().__init__(**connection)
         self.on_diverged: Callable[[], None] = lambda: None
         self._diverged: Diverged | None = None
         self._position: Bookmark | None = None
-        # The greatest revision in any response about files. It may be ahead of ``_position``, which follows the watch.
+        # The highest revision in any response about files. It may be ahead of ``_position``, which follows the watch.
         self._newest = 0
         self._verified_s = float("-inf")
         self._verifying: asyncio.Task[None] | None = None
 
     @cached_property
     def _transport(self) -> Transport:
-        return _GuardedLinkedTransport(self)  # a program waits for each request, so it takes the shortest way
+        return _GuardedLinkedTransport(self)  # a program is blocked on each request, so latency matters most
 
     @cached_property
     def _downloads(self) -> Transport:
-        return _GuardedTransport(self)  # long reads of all mounts are spread over the members
+        return _GuardedTransport(self)
 
     async def close(self) -> None:
         if self._verifying is not None:
@@ -70,8 +71,8 @@ class GuardedStore(Store):
         await super().close()
 
     async def verify_history(self, within_s: float | None = None) -> None:
-        """Raise Diverged unless the store had the known history a moment ago. Raises the store's error if it cannot
-        tell, and DeadlineExceeded after ``within_s``."""
+        """Raise Diverged unless the store had the known history a moment ago. Raise the store's error if the check
+        fails, and DeadlineExceeded after ``within_s``."""
         if _is_verifying.get():
             return
         for _ in range(2):  # the first response may be from before this process was frozen
@@ -129,7 +130,7 @@ class GuardedStore(Store):
 
 
 class _GuardedTransport(Transport):
-    """Verifies the history before each attempt: a request that is retried during an outage may reach another store."""
+    """Verifies the history before each attempt, because a retry during an outage may reach a different store."""
 
     def __init__(self, store: GuardedStore) -> None:
         super().__init__(store.options)
@@ -142,7 +143,7 @@ class _GuardedTransport(Transport):
             return await consume(response)
 
         if request.timeout_s is None:
-            await self._store.verify_history()  # before an endpoint is chosen, as it may find that one is down
+            await self._store.verify_history()  # before an endpoint is chosen, since the check may find one down
         return await super().send(request, note)
 
     async def _attempt(

@@ -1,4 +1,4 @@
-"""The store's tree as programs see it: answered from memory while that is certain to be current, else by the store."""
+"""The store's tree as programs see it: served from the cache while that is known to be current, else from the store."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ from raftfs.mount.kernel.thread_status import is_creating
 from raftfs.mount.store_client import Seen, Store
 
 _NAMES_S: Final = 1.0
-"""With ``-o writeback``: for how long what is known of directories may be used without asking the store."""
+"""With ``-o writeback``: how long cached directory information may be used without validation."""
 _SILENT_S: Final = 2.0
-"""If the store is silent for so long, the mounted directory has the attributes that were known last."""
-_LINKED_S: Final = 10.0  # after ``link``, in which its caller may compare the inode numbers of both names
+"""After this long without a response, the mounted directory is shown with its last known attributes."""
+_LINKED_S: Final = 10.0  # how long after ``link`` its caller may compare the two inode numbers
 _TOP_S: Final = 600
-"""For how long the kernel keeps the attributes of the mounted directory, unless the mount tells it to drop them. So
-`umount` and `stat` work without a cluster, and without the process of a mount that has died."""
+"""How long the kernel caches the mounted directory's attributes, unless the mount invalidates them. This lets `umount`
+and `stat` work without a cluster, and after the mount process has died."""
 
 
 class View:
-    """Answers LOOKUP and GETATTR, and keeps ``Tree`` in line with the store."""
+    """Handles LOOKUP and GETATTR, and keeps the ``InodeTable`` consistent with the store."""
 
     def __init__(
         self,
@@ -51,34 +51,30 @@ class View:
         writes_back: bool = False,
         copies_links: bool = False,
     ) -> None:
-        # ``owner``: owner and modes of files that have none in their metadata.
         self.store, self.tree, self.owner, self.freshness = store, tree, owner, freshness
-        # True with ``-o writeback``, and with ``-o link=copy``.
         self.writes_back, self.copies_links = writes_back, copies_links
-        # ``_drop_bytes`` returns when the kernel has dropped its cached pages of a file. After ``_drop_attributes``,
-        # the kernel asks again for mode, size and times of the mounted directory.
+        # ``_invalidate_pages`` returns once the kernel has dropped a file's cached pages. ``_invalidate_attributes``
+        # makes the kernel request the mounted directory's attributes again.
         self._drop_bytes, self._drop_attributes = drop_bytes, drop_attributes
-        # The same, at once, for a number of a file that is being opened.
+        # Synchronously invalidates the attributes of a file that is being opened, by node ID.
         self._drop_kept = drop_kept
-        self._dropping: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()  # by number of the file
-        # The rights of the mount's token to change files.
+        self._dropping: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()  # by node ID
         self.rights = Rights(store, tree, lambda: drop_attributes(tree.root))
-        # True while the watch reports changes: only then may the kernel keep the mounted directory's attributes.
+        # The kernel may cache the mounted directory's attributes only while the watch is running.
         self.is_watching = False
         self.kept_names, self._lookahead = KeptNames(), Lookahead(store, tree, freshness)
-        # Directories in which programs here have changed names, and whose new mtime is not saved yet. The mount holds
-        # one reference to each (``Node.opened``).
+        # Directories with local name changes whose new mtime is not saved yet. Each counts in ``Inode.ref_count``.
         self.changed_directories: set[Node] = set()
 
     def path(self, node: Node) -> str:
-        """Return the node's path in the store. Raises Refusal (ESTALE) if it was removed or replaced."""
+        """Return the inode's path in the store. Raise FuseError (ESTALE) if the file was deleted or replaced."""
         path = self.tree.path(node)
         if path is None:
             raise Refusal(errno.ESTALE)
         return path
 
     def path_in(self, parent: Node, name: str) -> str:
-        """Return the path of a name in a directory. Raises Refusal (ENOENT) if the directory was removed."""
+        """Return the path of a name in a directory. Raise FuseError (ENOENT) if the directory was deleted."""
         above = self.tree.path(parent)
         if above is None:
             raise Refusal(errno.ENOENT)
@@ -87,10 +83,11 @@ class View:
     # Names
 
     def look_up(self, question: Question) -> Answer | Coroutine[Any, Any, Answer]:
-        """Answer LOOKUP.
+        """Handle LOOKUP.
 
-        A name that is known is answered from memory if that was current some milliseconds ago. An unknown name is
-        always asked for: a program may have heard of a new file a moment ago, and has to find it."""
+        A known name is served from the cache if that was validated within the last few milliseconds. An unknown name
+        goes to the store, because a program may have just learned of a new file and must find it.
+        """
         parent, name = self.tree[question.node], decode_name(question.body[:-1])
         node, now_s = self.tree.child(parent, name), asyncio.get_running_loop().time()
         is_fresh = self.freshness.is_fresh() and now_s > self.kept_names.ask_until_s
@@ -101,12 +98,12 @@ class View:
         return self._ask_entry(parent, name, now_s, question.pid)
 
     async def _ask_entry(self, parent: Node, name: str, since_s: float, thread: int) -> Answer:
-        """Answer LOOKUP after asking the store for its revision, or for the name if something has changed."""
+        """Handle LOOKUP by validating the cache, or by fetching the entry if something has changed."""
         if is_miss := self._current_child(parent, name) is None:
             await self._lookahead.list_if_due(parent)
         asked_s = since_s if since_s <= self.kept_names.ask_until_s else None
         is_checked = self._current_child(parent, name) is not None and await self.freshness.check(asked_s)
-        if is_checked and (known := self._current_child(parent, name)):  # it may have changed during the question
+        if is_checked and (known := self._current_child(parent, name)):  # it may have changed during validation
             return self._answer_found(known, since_s, self.freshness.asked_s)
         try:
             node = await self.find_node(parent, name)
@@ -119,8 +116,8 @@ class View:
         return self._answer_found(node, since_s, node.seen.asked_s, self.freshness.took_s)
 
     async def _exists_at_old_path(self, parent: Node, name: str) -> bool:
-        """Return True if a name that is missing in a directory exists below a path that led there a moment ago.
-        Otherwise ENOENT is right, however the program came to the directory."""
+        """Return True if a name that is missing from a directory exists below the directory's stale cached path.
+        Otherwise ENOENT is correct, however the program reached the directory."""
         if (above := old_path(parent)) is None:
             return False
         try:
@@ -134,27 +131,29 @@ class View:
         return node if node is not None and node.is_current else None
 
     def _answer_found(self, node: Node, since_s: float, named_s: float, hold_s: float = 0.0) -> bytes:
-        """Return the answer for a program that called at ``since_s``. At ``named_s``, the store had the node under this
-        name for certain. ``hold_s``: for so long the answer holds, even if others do not."""
+        """Return the LOOKUP reply for a call made at ``since_s``. The store certainly had the file under this name at
+        ``verified_s``. The reply is valid for at least ``ttl_s``, even if the rest of the cache is not."""
         node.looked_up_s, node.named_s = since_s, max(node.named_s, named_s)
         return self.entry(node, max(hold_s, self.freshness.left_s()))
 
     def entry(self, node: Node, hold_s: float = 0.0, attributes: bytes | None = None) -> bytes:
-        """Return the answer to a lookup, and count the reference that the kernel gets with it. ``hold_s``: for so long
-        the kernel may keep it, if the node is current. ``attributes``: the node's, if the caller has packed them."""
+        """Return a lookup reply, and count the reference that it gives the kernel. If the inode is current, the kernel
+        may cache the reply for ``ttl_s``. ``attributes``: the encoded attributes, if the caller already has them."""
         self.tree.refer(node)
         return replies.entry(node, attributes or self.pack_attributes(node), self._keep(node, hold_s))
 
     def top_changed(self, *, is_watching: bool = True) -> None:
-        """Have the kernel drop the attributes of the mounted directory that it keeps. ``is_watching``: later changes
-        will be reported here, too, so that the kernel may keep the new ones."""
+        """Invalidate the kernel's cached attributes of the mounted directory. ``is_watching``: later changes will be
+        reported too, so the kernel may cache the new attributes."""
         self.is_watching = is_watching
         self._drop_attributes(self.tree.root)
 
     def _keep(self, node: Node, hold_s: float) -> float:
-        """Return for how many seconds the kernel may use a node's name and attributes without asking, and note that it
-        does. Those of an open file it never keeps: its readers see at once what was synced. With ``-o writeback``,
-        changes of directories by others may be seen later."""
+        """Decide and record for how many seconds the kernel may cache an inode's name and attributes.
+
+        Open files are never cached, so that readers see synced data immediately. With ``-o writeback``, remote changes
+        to directories may become visible later.
+        """
         if node is self.tree.root and self.is_watching and node.is_current:
             return _TOP_S
         if self.writes_back and (node.is_directory or node.is_new):
@@ -168,7 +167,7 @@ class View:
         return hold_s
 
     async def find_node(self, parent: Node, name: str, *, is_directory: bool = False) -> Node:
-        """Ask the store for a name in a directory, and return its node. Raises Refusal (ENOENT) if there is none."""
+        """Fetch a name in a directory from the store, and return its inode or raise FuseError (ENOENT)."""
         while True:
             known, path = self.tree.child(parent, name), self.path_in(parent, name)
             above = paths.split(path)[0]
@@ -186,22 +185,21 @@ class View:
             is_known = known is not None and known.is_same_file(seen.entry)
             if not is_known and await self.freshness.has_left(parent, above, seen.revision):
                 continue
-            if seen.revision >= parent.names_revision:  # else the file may have been removed since
+            if seen.revision >= parent.names_revision:  # otherwise the file may have been deleted since
                 return await self.adopt(parent, name, seen)
 
     async def adopt(self, parent: Node, name: str, seen: Seen) -> Node:
-        """Return the node for an entry that was seen or made in a directory. If another file was known there, it is
-        detached."""
+        """Return the inode for an entry that was fetched or created, detaching any other file known under its name."""
         known = self.tree.child(parent, name)
         if known is not None and not known.is_same_file(seen.entry):
             await self.detach_unless_moved(known, self.tree.path(known))
         return self.tree.adopt(parent, name, seen)
 
     async def detach_unless_moved(self, node: Node, path: str | None) -> None:
-        """Remove a node from its directory, as the store does not have it at ``path`` any more.
+        """Detach an inode that the store no longer has at ``path``.
 
-        If it has moved, programs that have it open keep it at its new place. So wait first until the watch has reported
-        all changes."""
+        If the file was moved, open descriptors must follow it, so first wait for the watch to catch up.
+        """
         if node.opened or node.is_directory:
             await self.freshness.catch_up(is_patient=node.is_changed)
         elif node.parent is not None and path is not None:
@@ -210,20 +208,19 @@ class View:
             self.tree.detach(node)
 
     async def has_moved(self, parent: Node, path: str) -> bool:
-        """Return True if a directory that the store did not find at ``path`` is at another path now."""
+        """Return True if a directory that the store did not find at ``path`` is now at another path."""
         await self.freshness.catch_up()
         return self.tree.path(parent) not in (path, None)
 
     def names_changed(self, first: int, last: int, *parents: Node) -> None:
-        """Note that a program here has changed names in these directories, with the revisions from ``first`` to
-        ``last``."""
+        """Record a local change of names in these directories, which got the revisions ``first`` to ``last``."""
         self.freshness.note_own_change(first, last)
         for parent in parents:
             parent.names_revision = max(parent.names_revision, last)
             self.note_change(parent)
 
     def note_change(self, directory: Node) -> None:
-        """Note that names in a directory change now. Its new mtime is saved later (``Metadata.save_directories``)."""
+        """Set a directory's mtime to now. ``MetadataHandlers.save_directories`` saves it later."""
         directory.changed_ns = time.time_ns()
         if directory not in self.changed_directories:
             self.changed_directories.add(directory)
@@ -232,7 +229,6 @@ class View:
     # Attributes
 
     def get_attributes(self, question: Question) -> Answer | Coroutine[Any, Any, Answer]:
-        """Answer GETATTR."""
         node = self.tree[question.node]
         if (linked := node.linked) is not None and linked.thread == question.pid:
             node.linked = None
@@ -244,12 +240,12 @@ class View:
 
     def note_link(self, copy: Node, source: Node, thread: int) -> None:
         """Show a copy with the inode number of its source, once, to the thread that called ``link``. Programs such as
-        git compare both numbers to verify that call. All other calls see that these are two files."""
+        git compare the two numbers to verify the call. All other calls see two separate files."""
         copy.linked = Linked(thread, source.inode, asyncio.get_running_loop().time() + _LINKED_S)
 
     async def _ask_attributes(self, node: Node) -> Answer:
-        """Answer GETATTR after asking the store. For the mounted directory, the known attributes are given after a
-        short silence of the store: `umount` asks for them, and has to work without a cluster."""
+        """Handle GETATTR after querying the store. For the mounted directory, fall back to the cached attributes after
+        a short timeout, because `umount` requests them and must work without a cluster."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_SILENT_S if node is self.tree.root else None):
                 if not (node.is_current and await self.freshness.check() and node.is_current):
@@ -257,17 +253,17 @@ class View:
         return self.attributes(node, self.freshness.left_s())
 
     def attributes(self, node: Node, hold_s: float = 0.0) -> bytes:
-        """Return the answer to GETATTR and SETATTR. ``hold_s``: as in ``entry``."""
+        """Return a GETATTR or SETATTR reply. ``ttl_s``: as in ``lookup_reply``."""
         return replies.kept_attributes(self.pack_attributes(node), self._keep(node, hold_s))
 
     def pack_attributes(self, node: Node) -> bytes:
-        """Return the attributes, without the right to write where the mount's token has none."""
+        """Encode the attributes, without write permission bits where the mount's token cannot write."""
         path = None if self.rights.allows_all else self.tree.path(node)
         return replies.attributes(node, self.owner, may_write=path is None or self.rights.may_write(path))
 
     async def confirm(self, node: Node, since_s: float) -> bool:
-        """Return True if the file still has its name. After that, the mount knows every version that was closed before
-        ``since_s``, and the kernel has no pages of an older one."""
+        """Revalidate a file, and return True if it still has its name. Afterwards the mount knows every version that
+        was closed before ``since_s``, and the kernel has no pages of an older one."""
         is_checked = node.is_current and (node.seen.asked_s >= since_s or await self.freshness.check(since_s))
         if is_checked and node.is_current:
             await self.drop_old_bytes(node)
@@ -275,8 +271,8 @@ class View:
         return await self.refresh(node)
 
     async def fetch_small(self, node: Node) -> bytes | None:
-        """Ask the store for a small file that is not open, and return the bytes of the version that the node has then:
-        that confirms it with the same request. None if the store has something else there."""
+        """Fetch and revalidate a small, unopened file in one request. Return the data of the inode's version, or None
+        if the store has something else at its path."""
         if (path := self.tree.path(node)) is None or (found := await self.store.read_small(path)) is None:
             return None
         seen, data = found
@@ -287,8 +283,7 @@ class View:
         return data if node.seen is seen else None
 
     async def refresh(self, node: Node) -> bool:
-        """Ask the store for the node's path until the answer is about this node. Return False if the node has lost its
-        name."""
+        """Refetch an inode's entry, following any renames. Return False if the file no longer has a name."""
         while (path := self.tree.path(node)) is not None:
             try:
                 seen = await self.store.read_entry(path, is_directory=node.is_directory)
@@ -305,11 +300,12 @@ class View:
         return False
 
     async def drop_old_bytes(self, node: Node) -> None:
-        """Have the kernel drop its cached pages of an open file's earlier version, so that no program reads bytes of
-        two versions. A file that is not open needs none of this: the kernel drops old pages when it is opened.
+        """Invalidate the kernel's pages of an open file's previous version, so that no program reads a mixture of two
+        versions. Closed files need no invalidation: the kernel drops old pages on ``open``.
 
-        Callers take turns, so no notice is in flight when one returns. A late notice makes the kernel ignore the reply
-        to a concurrent GETATTR, and the read that needed it would end at the old size."""
+        Callers are serialized, so no notification is in flight when one returns. A late notification makes the kernel
+        ignore the reply to a concurrent GETATTR, and the read that needed it would stop at the old size.
+        """
         if not node.opened or node.is_directory:
             return
         if node.cached_revision != node.entry.contents_revision or node.number in self._dropping:
@@ -319,8 +315,7 @@ class View:
                     node.cached_revision = revision
 
     def drop_kept_attributes(self, node: Node) -> None:
-        """Have the kernel drop what it may have kept of a file that is being opened: it would read up to the old
-        size."""
+        """Invalidate a file's cached attributes on ``open``, or the kernel would read only up to the old size."""
         if node.has_kept_attributes:
             node.has_kept_attributes = False
             for number in (node.number, *node.other_numbers):

@@ -1,4 +1,4 @@
-"""The read cache: blocks of open files, with one memory limit for all of them."""
+"""The read cache: blocks of open files, under one memory limit for all files."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from collections import OrderedDict
 from collections.abc import Callable, Coroutine
 from typing import Any, ClassVar, Final
 
-BLOCK_BYTES: Final = 4 * 1024 * 1024  # the length of a chunk
-BLOCKS_MAX: Final = 64  # in the read cache, for all files together
+BLOCK_BYTES: Final = 4 * 1024 * 1024  # the chunk size
+BLOCKS_MAX: Final = 64  # for all files together
 _IDLE_S: Final = 2.0  # a block that was used more recently is not evicted for another file
 
 
 class Block:
-    """A block that is cached or being fetched. ``readers``: the reads that wait for it."""
+    """A block that is cached or being fetched. ``readers`` counts the reads that wait for it."""
 
     __slots__ = ("readers", "task", "used_s")
 
@@ -31,10 +31,10 @@ class Block:
 
 
 class Blocks:
-    """The cached blocks of one version of a file. Block N has the bytes from N * BLOCK_BYTES on."""
+    """The cached blocks of one file version. Block N starts at offset N * BLOCK_BYTES."""
 
     _all: ClassVar[OrderedDict[Block, tuple[Blocks, int]]] = OrderedDict()
-    """The blocks of all files, least recently used first, each with its file and number."""
+    """The blocks of all files, least recently used first, each with its cache and block number."""
 
     def __init__(self) -> None:
         self._own: OrderedDict[int, Block] = OrderedDict()  # least recently used first
@@ -46,10 +46,10 @@ class Blocks:
         return number in self._own
 
     def get(self, number: int, fetch: Callable[[int], Coroutine[Any, Any, bytes]], own_max: int) -> Block | None:
-        """Return a block, and start to fetch it if it is not cached. ``own_max``: the limit for this file.
+        """Return a block, and start fetching it if it is not cached. ``own_max``: the block limit for this file.
 
-        Returns None if the cache is full of blocks that are in use. Evicting these would make all readers fetch the
-        same blocks again and again."""
+        Return None if the cache is full of blocks in use: evicting them would make all readers thrash.
+        """
         if (block := self._own.get(number)) is not None and has_failed(block.task):
             self._evict(number)
             block = None
@@ -77,7 +77,7 @@ class Blocks:
         return True
 
     def _evict(self, number: int) -> None:
-        """Remove a block from the cache, and stop fetching it unless a read waits for it."""
+        """Remove a block from the cache, and cancel its fetch unless a read is waiting for it."""
         block = self._own.pop(number)
         del self._all[block]
         if not block.readers:
@@ -89,6 +89,5 @@ class Blocks:
 
 
 def has_failed(fetching: asyncio.Task[bytes]) -> bool:
-    """Return True if a task ended without its data. As a callback, it also marks the error as retrieved, which asyncio
-    would log otherwise."""
+    """Return True if a fetch failed or was cancelled. As a done callback, this keeps asyncio from logging the error."""
     return fetching.done() and (fetching.cancelled() or fetching.exception() is not None)

@@ -1,5 +1,4 @@
-"""The unsaved changes of a file by programs here, without the stored version over which they lie: so the same changes
-can be put over a newer version."""
+"""A file's unsaved changes, held separately from the stored version so that they can also be applied to a newer one."""
 
 from __future__ import annotations
 
@@ -12,15 +11,13 @@ from raftfs.client import Held, Slice
 from raftfs.mount.content.unlinked_data import SpillFile
 
 PIECE_BYTES_MAX: Final = 32 * 1024 * 1024
-"""The greatest length of one piece. A long file that is written in order fills one piece after the other, and full ones
-can be sent before the file is saved."""
+"""Sequential writes fill one extent after another, and full extents can be uploaded before the file is saved."""
 _NOWHERE: Final = 2**63
-"""A place behind the last byte of every file."""
 
 
 @dataclass(slots=True, eq=False)
 class Stored:
-    """Bytes of the stored version, at the same place."""
+    """A range of the stored version, at the same offset."""
 
     start: int
     stop: int
@@ -34,7 +31,7 @@ class Zeros:
 
 @dataclass(slots=True, eq=False)
 class Written:
-    """New bytes in memory. ``is_sent``: they are being sent ahead, and must not change."""
+    """New data in memory. It must not change once its upload has started (``is_uploading``)."""
 
     start: int
     data: bytearray
@@ -47,7 +44,7 @@ class Written:
 
 @dataclass(slots=True, eq=False)
 class Sent:
-    """New bytes that the store has already: those of an upload, or a part of another file. Always used as a whole."""
+    """New data that the store already has, as an upload or a slice of another file. It is never split."""
 
     start: int
     stop: int
@@ -56,7 +53,7 @@ class Sent:
 
 @dataclass(slots=True, eq=False)
 class Spilled:
-    """New bytes in a local temporary file, at the same offset."""
+    """New data in a local temporary file, at the same offset."""
 
     start: int
     stop: int
@@ -72,20 +69,21 @@ Piece: TypeAlias = Stored | New
 
 
 class Draft:
-    """New pieces, holes, a length, and appended bytes, which ``over`` puts over a version of the file.
+    """The unsaved writes, holes, truncation and appends of a file, which ``overlay`` applies to a stored version.
 
-    The draft does not know the version. Methods that need its length take it as ``stored``."""
+    The version itself is not known here; methods that need its length take ``stored_size``.
+    """
 
     def __init__(self, appended: bytearray | None = None) -> None:
-        # Bytes that go behind all others of the file when they are saved, as other machines may append, too.
+        # Placed at the end of the file only when it is saved, because other machines may append too.
         self.appended = bytearray() if appended is None else appended
-        # The length of all ``Written`` pieces together.
+        # The total length of all ``BufferedExtent`` objects.
         self.written_bytes = 0
-        # Sorted by ``start``, without overlaps; there may be gaps.
+        # Sorted by ``start`` and disjoint, possibly with gaps.
         self._pieces: list[New] = []
-        # Without the appended bytes, the file has at least this length. 0: as long as the version.
+        # The file's minimum length without appended data; 0 leaves the length to the stored version.
         self._end = 0
-        # No byte of the version from this place on is part of the file.
+        # The stored version is cut off at this offset.
         self._cut = _NOWHERE
 
     def __repr__(self) -> str:
@@ -93,7 +91,7 @@ class Draft:
 
     @property
     def has_changed_places(self) -> bool:
-        """Return True if there are changes other than appended bytes."""
+        """Whether there are changes other than appends."""
         return bool(self._pieces or self._end) or self._cut < _NOWHERE
 
     @property
@@ -102,20 +100,17 @@ class Draft:
 
     @property
     def pieces(self) -> int:
-        """The number of new pieces."""
         return len(self._pieces)
 
     def end(self, stored: int) -> int:
-        """Return the file's length without the appended bytes."""
         return max(self._end, min(stored, self._cut))
 
     def size(self, stored: int) -> int:
-        """Return the file's length."""
         return self.end(stored) + len(self.appended)
 
     def over(self, stored: int, start: int = 0, stop: int = _NOWHERE) -> Iterator[Piece]:
-        """Yield the file's bytes from ``start`` to ``stop``, without the appended ones, as pieces without gaps. The
-        first and the last new piece may reach beyond this range."""
+        """Yield contiguous extents that cover the file from ``start`` to ``stop``, excluding appended data. The first
+        and last new extent may reach beyond that range."""
         place, stop, shown = start, min(stop, self.end(stored)), min(stored, self._cut)
         for piece in self._within(start, stop):
             yield from _old_pieces(place, piece.start, shown)
@@ -124,20 +119,20 @@ class Draft:
         yield from _old_pieces(place, stop, shown)
 
     def has_sent(self, start: int, stop: int) -> bool:
-        """Return True if some of these bytes are only in the store, as an upload or a part of another file."""
+        """Return True if part of this range is in a ``RemoteExtent``, and therefore cannot be read locally."""
         return any(isinstance(piece, Sent) for piece in self._within(start, stop))
 
     def last_full(self) -> Written | None:
-        """Return the piece before the last one if it is long: the program writes behind it now, so it can be sent
-        ahead."""
+        """Return the second-to-last extent if it is long: the writer has moved on, so it can be uploaded early."""
         piece = self._pieces[-2] if len(self._pieces) > 1 else None
         return piece if isinstance(piece, Written) and len(piece.data) > PIECE_BYTES_MAX // 2 else None
 
     def write(self, start: int, data: bytes | bytearray | memoryview) -> None:
-        """Write bytes at a place.
+        """Write data at an offset.
 
-        For this and the following methods, the caller makes sure that no byte there is a sent one (``has_sent``), and
-        that appended bytes before that place are saved or have a place (``settle_appended``)."""
+        Here and in the following methods, the caller ensures that the range has no remote extent (``has_remote_data``),
+        and that any data appended before it was saved or given an offset (``pin_appended``).
+        """
         if not data:
             return
         number = self._take_out(start, start + len(data))
@@ -153,36 +148,35 @@ class Draft:
         self._end = max(self._end, start + len(data))
 
     def place(self, start: int, length: int, part: Held | Slice) -> None:
-        """Use a part that the store has already as the bytes of a place."""
+        """Fill a range with data that the store already has."""
         self._pieces.insert(self._take_out(start, start + length), Sent(start, start + length, part))
         self._end = max(self._end, start + length)
 
     def clear(self, start: int, stop: int) -> None:
-        """Replace bytes with zeros. The file does not get longer."""
+        """Replace a range with zeros, without extending the file."""
         if start < stop:
             self._pieces.insert(self._take_out(start, stop), Zeros(start, stop))
 
     def resize(self, stored: int, size: int) -> None:
-        """Cut the file, or make it longer with zeros."""
+        """Truncate the file, or extend it with zeros."""
         if size <= self.end(stored):
             self._take_out(size, _NOWHERE)
             self._cut = min(self._cut, size)
         self._end = size
 
     def settle_appended(self, stored: int) -> None:
-        """Give the appended bytes the place at the file's end, as no other machine can append any more."""
+        """Turn the appended data into a write at the end of the file, once no other machine can append to it."""
         appended, self.appended = self.appended, bytearray()
         self.write(self.end(stored), appended)
 
     def sent(self, piece: Written, upload: Held) -> None:
-        """Note that an upload has the bytes of this piece, and drop them from memory. Does nothing if the piece was
-        replaced meanwhile."""
+        """Replace an extent with its finished upload to free memory, unless it was overwritten meanwhile."""
         if piece in self._pieces:
             self.written_bytes -= len(piece.data)
             self._pieces[self._pieces.index(piece)] = Sent(piece.start, piece.stop, upload)
 
     def spill(self, file: SpillFile) -> None:
-        """Move the new bytes from memory to a temporary file. After an OSError, they are still in memory."""
+        """Move buffered data to a temporary file. After an OSError, the data is still in memory."""
         for piece in self._pieces:
             if isinstance(piece, Written):
                 file.write(piece.start, piece.data)
@@ -201,26 +195,25 @@ class Draft:
         self._pieces, self.written_bytes = pieces, 0
 
     def forget_sent(self) -> None:
-        """Drop all sent pieces, as the version has their bytes now."""
+        """Drop all remote extents, because the stored version now contains their data."""
         for piece in self._pieces:
             if isinstance(piece, Sent) and self._cut < piece.stop:
                 self._cut = piece.stop
         self._pieces = [piece for piece in self._pieces if not isinstance(piece, Sent)]
 
     def _within(self, start: int, stop: int) -> Iterator[New]:
-        """Yield the new pieces that have any of these bytes."""
         for number in range(self._find(start), len(self._pieces)):
             if self._pieces[number].start >= stop:
                 return
             yield self._pieces[number]
 
     def _find(self, start: int) -> int:
-        """Return the number of the first new piece that ends behind this place."""
+        """Return the index of the first new extent that ends after the offset ``start``."""
         number = bisect_right(self._pieces, start, key=lambda piece: piece.start)
         return number - 1 if number and self._pieces[number - 1].stop > start else number
 
     def _take_out(self, start: int, stop: int) -> int:
-        """Remove these bytes from all pieces. Return the number at which a piece for them can be inserted."""
+        """Remove a range from all extents, and return the index at which to insert an extent for it."""
         first = self._find(start)
         if start >= stop:
             return first
@@ -233,7 +226,7 @@ class Draft:
 
 
 def _old_pieces(start: int, stop: int, shown: int) -> Iterator[Piece]:
-    """Yield the pieces of a range without new bytes: those of the version before ``shown``, and zeros from there on."""
+    """Yield the extents of an unwritten range: the stored version up to ``stored_end``, and zeros after it."""
     if start < min(stop, shown):
         yield Stored(start, min(stop, shown))
     if max(start, shown) < stop:
@@ -241,12 +234,10 @@ def _old_pieces(start: int, stop: int, shown: int) -> Iterator[Piece]:
 
 
 def _count_written(pieces: list[New]) -> int:
-    """Return how many bytes of these pieces are in memory."""
     return sum(len(piece.data) for piece in pieces if isinstance(piece, Written))
 
 
 def _slice(piece: New, start: int, stop: int) -> New:
-    """Return the part of a piece from ``start`` to ``stop``."""
     if isinstance(piece, Zeros):
         return Zeros(start, stop)
     if isinstance(piece, Written):

@@ -1,8 +1,6 @@
-"""The bytes of an open file: read from the store, changed in memory, and saved when a program closes or syncs the
-file.
+"""The data of an open file: read from the store, modified in memory, and saved on ``close`` or ``fsync``.
 
-When the file gets a new version, only one invalidation of the kernel's pages is in flight at a time, because a late one
-would make the kernel ignore the new size. A hole is saved as repeated references to one part of zeros.
+A hole is saved as repeated references to one upload of zeros.
 """
 
 from __future__ import annotations
@@ -47,58 +45,52 @@ from raftfs.mount.store_client import LATER, Appending, Changes, Seen, Store, wi
 
 log = logging.getLogger(__name__)
 
-_SAVE_AFTER_S: Final = 5.0  # without a write, after which an open file is saved
+_SAVE_AFTER_S: Final = 5.0  # an open file is saved after this long without a write
 _PAGE_BYTES: Final = mmap.PAGESIZE
-_APPEND_S_MAX: Final = 0.5  # a save waits no longer for the second part of an append
-_PATIENCE_S: Final = 5.0  # for bytes of the store that belong into a copy on this machine
-_SENT_AT_ONCE: Final = 3  # pieces that are sent while the program goes on writing
-_PIECES_MAX: Final = limits.COMPOSE_PARTS_MAX // 4  # with more new pieces, the file is saved
-_ZEROS_MAX: Final = limits.COMPOSE_PARTS_MAX // 2  # parts of holes
-_ZEROS_BYTES_MAX: Final = 16 * limits.CHUNK_BYTES  # of one such part
+_APPEND_S_MAX: Final = 0.5  # how long a save waits for the second part of an append
+_PATIENCE_S: Final = 5.0  # for stored data that a local copy needs
+_SENT_AT_ONCE: Final = 3  # extents that are uploaded while the program continues to write
+_PIECES_MAX: Final = limits.COMPOSE_PARTS_MAX // 4  # more dirty extents than this trigger a save
+_ZEROS_MAX: Final = limits.COMPOSE_PARTS_MAX // 2  # parts per hole
+_ZEROS_BYTES_MAX: Final = 16 * limits.CHUNK_BYTES
 _WHOLE_BYTES_MAX: Final = PIECE_BYTES_MAX // 4
-"""Up to this length, a file is sent as a whole. Of longer ones, only the new pieces are sent."""
+"""Files up to this length are sent whole; for longer ones, only the new extents are sent."""
 
 HOLE_BYTES_MAX: Final = _ZEROS_MAX * _ZEROS_BYTES_MAX
-"""A file can be made longer by so many bytes at once, as a save names each part of a hole."""
+"""The most that a file can be extended by at once, because a save lists every part of a hole."""
 
-_GONE: Final = (NotFound, IsADirectory, NotADirectory)  # errors if the store has no file at a path
+_GONE: Final = (NotFound, IsADirectory, NotADirectory)
 
 
 class Content:
-    """An open file, for all programs of this machine: a version in the store, and a draft with the changes that are not
-    saved.
+    """The data of an open file, shared by all local programs: a stored version overlaid with ``DirtyExtents``.
 
-    The draft does not depend on the version. When the store gets a newer one, the same draft lies over that
-    (``refresh``)."""
+    When the store gets a newer version, ``refresh`` puts the same dirty extents on top of it.
+    """
 
     def __init__(self, store: Store, tree: Tree, freshness: Freshness, locks: Locks, node: Node) -> None:
         self._store, self._tree, self._freshness, self._locks, self._node = store, tree, freshness, locks, node
-        # Held by each change and each save, so that a save sends the file as it was at one moment.
+        # Held by every change and every save, so that a save sends a consistent state of the file.
         self._lock = asyncio.Lock()
-        # During a save, ``refresh`` leaves ``_version`` as it is.
         self._is_saving = False
-        # Pieces of the draft that are being sent ahead. For each, ``is_sent`` is True.
         self._sending: dict[Written, asyncio.Task[None]] = {}
-        # An append that was sent and may or may not be done; None: there is none. ``_draft.appended`` begins with its
-        # bytes. The next save sends the same request again.
+        # An append with an unknown outcome, which the next save resends. ``_dirty.appended`` starts with its data.
         self._appending: Appending | None = None
-        # True if a new version was sent and the store may or may not have it.
+        # True if a new version was sent with an unknown outcome.
         self._may_be_saved = False
-        # When a program has last changed the file (time of the event loop).
+        # When a program last changed the file (event loop time).
         self._changed_s = 0.0
-        # The thread that has last appended, and an event that is not set while the second part of its append may come.
+        # The thread that appended last. The event is clear while a second part of its append may follow.
         self._appender = 0
         self._append_is_whole = asyncio.Event()
         self._append_is_whole.set()
-        # The last reason in the log why the file cannot be saved yet.
+        # The last logged reason why the file cannot be saved yet.
         self.logged_error = ""
-        # The changes that the store does not have yet.
         self._draft = Draft()
-        # The version over which they lie. A save requires that the store still has this one.
+        # The version below the dirty extents. Saves are conditional on it.
         self._version = node.seen
-        # Reads the bytes of ``_version``: both have the same ``contents_revision``.
+        # Always has the same ``contents_revision`` as ``_version``.
         self._reading = Reading(store, node.seen)
-        # Has the ``Spilled`` pieces of the draft; None until the first one.
         self._spill_file: SpillFile | None = None
 
     def __repr__(self) -> str:
@@ -107,7 +99,7 @@ class Content:
 
     @property
     def size(self) -> int:
-        """The length in bytes, with unsaved changes."""
+        """The length in bytes, including unsaved changes."""
         return self._draft.size(self._version.entry.size)
 
     @property
@@ -116,39 +108,36 @@ class Content:
 
     @property
     def new_bytes(self) -> int:
-        """How many unsaved bytes are in memory."""
         return self._draft.written_bytes + len(self._draft.appended)
 
     def should_save(self, now_s: float) -> bool:
-        """Return True if unsaved bytes should be saved now although no program has closed or synced the file: appended
-        bytes at once, as programs on other machines may follow the file (`tail -f`), others after 5 seconds without a
-        write."""
+        """Return True if a background save is due: immediately for appends, because programs on other machines may
+        follow the file (`tail -f`), and otherwise after 5 seconds without a write."""
         return bool(self._draft.appended) or now_s - self._changed_s > _SAVE_AFTER_S
 
     def refresh(self) -> None:
-        """Put the changes over the newest version that the node knows. During a save, this is done at its end."""
+        """Rebase the changes onto the inode's newest version. During a save, this is deferred until the save ends."""
         if not self._is_saving:
             self._rebase()
 
     def _rebase(self) -> None:
-        """Take the node's newest version as the one below the draft."""
         if self._version.entry.contents_revision != self._node.entry.contents_revision:
             self._reading.close()
             self._reading = Reading(self._store, self._node.seen)
         self._version = self._node.seen
 
     def hold(self, contents_revision: int, data: bytes) -> None:
-        """Keep all bytes of a version, which were fetched already, if it is the one below the draft."""
+        """Cache the complete data of a version that was already fetched, if it is the current base version."""
         if contents_revision == self._version.entry.contents_revision:
             self._reading.hold(data)
 
     def prefetch(self) -> None:
-        """Begin to fetch a small file that a program is about to read."""
+        """Start fetching a small file that a program is about to read."""
         if not self.is_changed:
             self._reading.prefetch()
 
     async def read(self, start: int, size: int) -> bytes:
-        """Return bytes of the file with its unsaved changes, up to its end."""
+        """Read up to ``size`` bytes, including unsaved changes."""
         if not self.is_changed:
             return await self._read_version(start, start + size)
         async with self._lock:
@@ -172,7 +161,7 @@ class Content:
             return bytes(data)
 
     async def _read_version(self, start: int, stop: int) -> bytes:
-        """Return bytes of the stored version. Raises Refusal (ESTALE) if the store does not keep it any more."""
+        """Read a range of the stored version. Raise FuseError (ESTALE) if the store no longer has that version."""
         while True:
             reading = self._reading
             try:
@@ -182,8 +171,7 @@ class Content:
                     raise Refusal(errno.ESTALE) from None
 
     async def _renew_reading(self, reading: Reading) -> bool:
-        """Return True if a version that the history does not have any more is still the file's present one. Then
-        ``_reading`` reads it at the present revision."""
+        """Reopen ``_reader`` at the current revision if its pruned version is still current; else return False."""
         path = self._tree.path(self._node)
         if path is None:
             return False
@@ -198,10 +186,10 @@ class Content:
         return True
 
     async def write(self, start: int, data: bytes | memoryview, *, append: bool, thread: int = 0) -> None:
-        """Write bytes at ``start``. With ``append``, they go behind all bytes that the file has when it is saved, as
-        programs on other machines may append, too. ``thread``: the one that writes."""
+        """Write data at ``start``. With ``append``, it goes to wherever the file ends when it is saved, because other
+        machines may append too. ``thread``: the calling thread."""
         async with self._lock:
-            # Before the write, so that a file which cannot be saved does not grow in memory.
+            # Save before the write, so that a file that cannot be saved does not grow in memory.
             is_long = len(self._draft.appended) > PIECE_BYTES_MAX and self._append_is_whole.is_set()
             if is_long or self._draft.pieces > _PIECES_MAX:
                 await self._save()
@@ -218,13 +206,13 @@ class Content:
             self._touch()
 
     async def spill(self) -> None:
-        """Move the unsaved bytes of a deleted file from memory to the local disk, if it has enough free space."""
+        """Move a deleted file's unsaved data from memory to the local disk, if that has enough free space."""
         async with self._lock:
             with suppress(Refusal):
                 self._spill()
 
     def _spill(self) -> None:
-        """The same; raises Refusal (ENOSPC). Does nothing for a file that has a name. The caller holds ``_lock``."""
+        """Like ``spill``, but raise FuseError (ENOSPC). Skip files that have a name. The caller holds ``_lock``."""
         if self._node.is_new or self._tree.path(self._node) is not None:
             return
         self._draft.settle_appended(self._version.entry.size)
@@ -239,10 +227,11 @@ class Content:
             raise Refusal(errno.ENOSPC) from None
 
     def _note_append(self, start: int, stop: int, thread: int) -> None:
-        """Note whether a second part of this append may follow.
+        """Record whether a second part of this append may follow.
 
-        If an append begins within a page that the kernel does not have, the kernel writes it in two parts: up to the
-        end of that page, and the rest. A save between them could let another machine's bytes come between them, too."""
+        If an append starts inside an uncached page, the kernel writes it in two parts: up to the end of that page, and
+        the rest. A save between the parts could let another machine's data land between them.
+        """
         self._appender = thread
         if start % _PAGE_BYTES and not stop % _PAGE_BYTES:
             self._append_is_whole.clear()
@@ -250,13 +239,13 @@ class Content:
             self._append_is_whole.set()
 
     def end_append(self, thread: int | None = None) -> None:
-        """Note that no second part of an append by this thread will come. ``thread``: None for all threads."""
+        """Record that no second part of an append will come from this thread, or with None, from any thread."""
         if thread in (None, self._appender):
             self._append_is_whole.set()
 
     async def place(self, start: int, length: int, part: Slice) -> None:
-        """Put a part of a stored file there, without sending its bytes. Raises Refusal (EOPNOTSUPP) if this file has
-        lost its name and is not saved any more: then the kernel copies the bytes."""
+        """Fill a range with a slice of a stored file, without transferring the data. Raise FuseError (EOPNOTSUPP) if
+        this file was unlinked and is no longer saved; the kernel then copies the data itself."""
         async with self._lock:
             if self._tree.path(self._node) is None:
                 raise Refusal(errno.EOPNOTSUPP)
@@ -265,7 +254,7 @@ class Content:
             self._touch()
 
     async def resize(self, size: int, *, only_grow: bool = False) -> None:
-        """Cut the file, or make it longer with zeros. ``only_grow``: never cut it. Raises Refusal (EFBIG)."""
+        """Truncate the file (unless ``only_grow``), or extend it with zeros. May raise FuseError (EFBIG)."""
         async with self._lock:
             if size > min(self.size + HOLE_BYTES_MAX, limits.FILE_BYTES_MAX):
                 raise Refusal(errno.EFBIG)
@@ -277,7 +266,7 @@ class Content:
                 self._touch()
 
     async def clear(self, start: int, stop: int) -> None:
-        """Replace bytes with zeros. The length stays."""
+        """Replace a range with zeros, without changing the length."""
         async with self._lock:
             stop = min(stop, self.size)
             await self._prepare(start, stop)
@@ -286,50 +275,48 @@ class Content:
                 self._touch()
 
     async def _prepare(self, start: int, stop: int) -> None:
-        """Make bytes ready to be changed in their place. Appended bytes get their place in the file by a save; bytes
-        that were sent ahead can be read again after one."""
+        """Save the file if a range cannot yet be changed in place: appended data gets its offset only from a save, and
+        remote extents become readable only after one."""
         if self._draft.appended and stop > self._draft.end(self._version.entry.size):
             await self._save()
-            if self._draft.appended:  # the file has lost its name, so no other machine appends to it
+            if self._draft.appended:  # the file was unlinked, so no other machine appends to it
                 self._draft.settle_appended(self._version.entry.size)
         await self._save_sent(start, stop)
 
     async def _save_sent(self, start: int, stop: int) -> None:
-        """Save the file if some of these bytes were sent ahead: they are not in memory any more, and can be read from
-        the new version. Raises Refusal (ESTALE) if the file has lost its name before, as it cannot be saved then."""
+        """Save the file if the range includes remote extents, which are not in memory but can be read from the new
+        version. Raise FuseError (ESTALE) if the file was unlinked, because it cannot be saved then."""
         if self._draft.has_sent(start, stop):
             await self._save()
             if self._draft.has_sent(start, stop):
                 raise Refusal(errno.ESTALE)
 
     async def make_readable(self) -> None:
-        """Make all bytes readable for programs that have the file open, before it loses its name."""
+        """Keep all data readable through open descriptors after the file loses its name."""
         async with self._lock:
             await self._save_sent(0, self.size)
 
     def _touch(self) -> None:
-        """Note that a program has changed the file now."""
         self._node.touch()
         self._changed_s = asyncio.get_running_loop().time()
 
     async def wait_for_save(self) -> None:
-        """Wait until no save is under way."""
         async with self._lock:
             pass
 
     async def save(self) -> None:
-        """Save the file. On return, all bytes that were written are durable on a majority and visible to all machines.
-        A file without a name is not saved; it stays on this machine for the programs that have it open."""
+        """Save the file. On return, all written data is durable on a majority and visible to all machines. An unlinked
+        file is not saved; it stays local for the programs that have it open."""
         while True:
             async with self._lock:
                 left_s = self._changed_s + _APPEND_S_MAX - asyncio.get_running_loop().time()
-                if self._append_is_whole.is_set() or left_s <= 0:  # after this time, there is no second part
+                if self._append_is_whole.is_set() or left_s <= 0:  # after the timeout, no second part will come
                     return await self._save()
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._append_is_whole.wait(), left_s)
 
     async def _save(self) -> None:
-        """Save until nothing is left to save. The caller holds ``_lock``."""
+        """Save until the file is clean. The caller holds ``_lock``."""
         self._is_saving = True
         try:
             while self.is_changed and not self._node.is_new and (path := self._tree.path(self._node)) is not None:
@@ -339,10 +326,10 @@ class Content:
             self.refresh()
 
     async def _save_at(self, path: str) -> None:
-        """Try once to save the changes that have a place in the file, or else the appended bytes.
+        """Make one attempt to save the in-place changes, or if there are none, the appended data.
 
-        If the store has another version than ``_version``, take over that one: the caller tries again. Raises the
-        store's other errors."""
+        If the store's version differs from ``_version``, rebase onto it for the caller to retry. Raise other errors.
+        """
         node, places = self._node, self._draft.has_changed_places and self._appending is None
         changes = {IDENTITY: node.metadata.get(IDENTITY) or new_identity()} | node.pending
         if (node.attributes.mode or 0) & (stat.S_ISUID | stat.S_ISGID):  # the kernel decides which writes clear these
@@ -352,10 +339,10 @@ class Content:
         except (LeaseLost, UploadNotFound) as error:
             if isinstance(error, LeaseLost) or not self._may_be_saved:
                 raise
-            self._draft.forget_sent()  # a save without an answer has used these uploads: its version has their bytes
+            self._draft.forget_sent()  # a save whose response was lost has consumed these uploads
         except (PreconditionFailed, *_GONE):
             await self._look_again(path)
-        except InvalidRequest:  # the version may be shorter now, so that parts of it are missing
+        except InvalidRequest:  # the stored version may now be too short for the slices
             before = self._version.entry.revision
             await self._look_again(path)
             if self._version.entry.revision == before:
@@ -366,17 +353,17 @@ class Content:
             self._saved(Seen(entry, entry.revision), changes)
 
     def whole(self) -> bytes:
-        """Return all bytes of a file of which the store has none yet."""
+        """Return the complete data of a file that is not in the store yet."""
         return _join(self._draft.over(0))
 
     def saved(self, seen: Seen, changes: Changes) -> None:
-        """Note that the store has all changes, ``changes`` of the metadata among them."""
+        """Record that the store has all dirty extents, and the metadata ``changes``."""
         self._draft = Draft()
         self._saved(seen, changes)
 
     def _saved(self, seen: Seen, changes: Changes) -> None:
-        """Take over the version that was saved. If the kernel's cached pages were those of the version before, they are
-        right for this one, too, as programs wrote the new bytes through the kernel."""
+        """Rebase onto the version that was just saved. If the kernel's cached pages matched the previous version, they
+        match this one too, because programs wrote the new data through the kernel."""
         node = self._node
         if node.cached_revision == self._version.entry.contents_revision:
             node.cached_revision = seen.entry.contents_revision
@@ -385,8 +372,7 @@ class Content:
         self._rebase()
 
     async def copy(self, *, may_ask: bool = True) -> Copy:
-        """Return all that the file has now, to be kept on this machine. ``may_ask``: fetch bytes that only the store
-        has, if it answers soon."""
+        """Return the file's data for a local copy. ``may_fetch``: also try briefly to fetch the stored data."""
         pieces: list[tuple[int, bytes | bytearray]] = []
         missing, stored = 0, self._version.entry.size
         for piece in list(self._draft.over(stored)):
@@ -403,8 +389,7 @@ class Content:
         return Copy(self.size, [*pieces, (self._draft.end(stored), self._draft.appended)], missing)
 
     async def give_up(self) -> Copy:
-        """Drop all changes, and show programs what the store has. Returns the file with the changes, to be kept on this
-        machine."""
+        """Discard all changes, so that programs see the stored version. Return a copy of the file with the changes."""
         async with self._lock:
             copy = await self.copy()
             self._draft, self._appending = Draft(), None
@@ -413,10 +398,11 @@ class Content:
             return copy
 
     async def _look_again(self, path: str) -> None:
-        """Look for the reason why the store did not accept a save at this path.
+        """Handle a save that the store rejected because the file at ``path`` has changed.
 
-        If another machine has changed the file, put the changes over its new version. If another file or none is there,
-        wait for the watch: it reports whether this one was moved or removed."""
+        If another machine modified the file, rebase onto its new version. If the path has another file or none, wait
+        for the watch to report whether this file was moved or deleted.
+        """
         with suppress(*_GONE):
             seen = await self._store.read_entry(path)
             if self._node.is_same_file(seen.entry):
@@ -428,11 +414,11 @@ class Content:
             self._tree.detach(self._node)
 
     async def _append(self, path: str, changes: Changes) -> Entry:
-        """Add the appended bytes behind all that the file has, and return its new entry. The request requires the known
-        version, so no bytes of other machines are lost or come between these.
+        """Save the appended data, and return the file's new entry. The request is conditional on the known version, so
+        other machines' data is neither lost nor interleaved.
 
-        If the outcome of an earlier request is unknown, the same one is sent again. Its idempotency key keeps the store
-        from adding the bytes twice."""
+        A request with an unknown outcome is resent unchanged; its idempotency key prevents a duplicate append.
+        """
         asked, version = self._appending, self._version.entry
         if asked is None:
             asked = self._appending = await self._store.prepare_append(
@@ -455,8 +441,8 @@ class Content:
         })  # fmt: skip
 
     async def _replace(self, path: str, changes: Changes) -> Entry:
-        """Save the changes that have a place in the file as a new version, and return its entry. A short file is sent
-        as a whole; a longer one is composed of parts of the old version and new pieces."""
+        """Save the in-place changes as a new version, and return its entry. A short file is sent whole; a longer one is
+        composed of slices of the old version and new extents."""
         entry = self._version.entry
         options: dict[str, Any] = {
             "if_match": entry.revision, "content_type": entry.content_type or guess_type(path),
@@ -483,7 +469,6 @@ class Content:
         return entry
 
     async def _parts(self, path: str) -> list[Part]:
-        """Return the parts of which the store composes the new version."""
         parts: list[Part] = []
         for piece in list(self._draft.over(self._version.entry.size)):
             if isinstance(piece, Stored):
@@ -497,7 +482,7 @@ class Content:
         return parts
 
     async def _zeros(self, path: str, size: int) -> list[Part]:
-        """Return the parts of a hole: one upload of zeros, named as often as it is needed, and the rest."""
+        """Return the parts of a hole: one upload of zeros, repeated as often as needed, and the remainder."""
         if size < limits.CHUNK_BYTES:
             return [bytes(size)] if size else []
         chunks = -(-size // limits.CHUNK_BYTES // _ZEROS_MAX)
@@ -506,8 +491,7 @@ class Content:
         return [Held(await self._store.send_ahead(path, bytes(part)))] * whole + await self._zeros(path, rest)
 
     async def _send_full_piece(self) -> None:
-        """Begin to send a piece that is full while the program goes on writing. If too many are under way, wait for
-        one."""
+        """Start uploading a full extent in the background. If too many uploads are in flight, wait for one."""
         piece, path = self._draft.last_full(), self._tree.path(self._node)
         if piece is not None and path is not None:
             self._begin_to_send(path, piece)
@@ -515,13 +499,12 @@ class Content:
                 await asyncio.wait(self._sending.values(), return_when=asyncio.FIRST_COMPLETED)
 
     def _begin_to_send(self, path: str, piece: Written) -> None:
-        """Send a piece ahead, unless that was begun before."""
         if not piece.is_sent:
             piece.is_sent = True
             self._sending[piece] = asyncio.create_task(self._send(path, piece))
 
     async def _send(self, path: str, piece: Written) -> None:
-        """Send a piece ahead. After an error it stays in memory, and is sent with the next save."""
+        """Upload an extent ahead of the save. After an error it stays in memory, and is sent with the next save."""
         try:
             upload = await self._store.send_ahead(path, piece.data)
         except RaftfsError as error:
@@ -532,7 +515,7 @@ class Content:
             del self._sending[piece]
 
     def close(self) -> None:
-        """Stop all transfers. Unsaved bytes are lost."""
+        """Stop all transfers. Unsaved data is lost."""
         for sending in list(self._sending.values()):
             sending.cancel()
         self._reading.close()
@@ -541,7 +524,7 @@ class Content:
 
 
 def _join(pieces: Iterable[Piece]) -> bytes:
-    """Return the bytes of pieces that are all new or zeros."""
+    """Return the concatenated data of extents that are all local or zeros."""
     return b"".join(
         piece.data if isinstance(piece, Written | Spilled) else bytes(piece.stop - piece.start) for piece in pieces
     )

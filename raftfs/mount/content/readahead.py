@@ -1,4 +1,4 @@
-"""Reading one version of a file: sequential reads get readahead, and repeated random reads get cached blocks."""
+"""Reads one version of a file, with readahead for sequential reads and block caching for repeated random reads."""
 
 from __future__ import annotations
 
@@ -9,26 +9,24 @@ from typing import Final
 from raftfs.mount.content.block_cache import BLOCK_BYTES, BLOCKS_MAX, Blocks, has_failed
 from raftfs.mount.store_client import Seen, Store
 
-_AHEAD: Final = 3  # blocks of readahead
-_WINDOW: Final = _AHEAD + 3  # cached blocks of a file that is not cached as a whole
-_NEAR_BYTES: Final = 128 * 1024  # the least that is fetched: a request costs more than so many bytes
-_NEAR_READS: Final = 16  # after so many requests for random reads, a file that fits is cached as a whole
+_AHEAD: Final = 3
+_WINDOW: Final = _AHEAD + 3  # the cache limit for a file that is not cached whole
+_NEAR_BYTES: Final = 128 * 1024  # a request costs more than transferring this much
+_NEAR_READS: Final = 16  # after this many random fetches, a file that fits is cached whole
 
 
 class Reading:
-    """Fetches the bytes of one version. A new version gets a new ``Reading``."""
+    """Fetches the data of one file version. Each new version gets a new reader."""
 
     def __init__(self, store: Store, seen: Seen) -> None:
-        # ``seen``: the version.
         self._store, self.seen = store, seen
         self._blocks = Blocks()
-        # Where the last read ended. A read that begins there is sequential.
+        # Where the last read ended. A read that starts there is sequential.
         self._next = 0
-        # The offset and the bytes that were last fetched without the cache.
+        # The offset and data of the last fetch that bypassed the block cache.
         self._near = (0, b"")
-        # The number of such requests for random reads.
         self._near_reads = 0
-        # Fetches all of a small file, until the first read takes its result over.
+        # Fetches a whole small file; the first read takes the result.
         self._small: asyncio.Task[bytes] | None = None
         self._is_closed = False
 
@@ -36,7 +34,7 @@ class Reading:
         return f"<Reading of {self.seen.entry.path!r}, {len(self._blocks)} blocks in memory>"
 
     async def read(self, start: int, stop: int) -> bytes:
-        """Return bytes, up to the end of the version. Raises Pruned if the store does not keep it any more."""
+        """Read a range, up to the end of the version. Raise Pruned if the store no longer has the version."""
         stop = min(stop, self.seen.entry.size)
         if start >= stop:
             return b""
@@ -61,18 +59,18 @@ class Reading:
         return (await block.data())[start - number * BLOCK_BYTES : stop - number * BLOCK_BYTES]
 
     def hold(self, data: bytes) -> None:
-        """Take over all bytes of the version."""
+        """Cache the version's complete data, which the caller has already fetched."""
         self._near = 0, data
 
     def prefetch(self) -> None:
-        """Begin to fetch the file if it is small."""
+        """Start fetching the file if it is small."""
         size = self.seen.entry.size
         if 0 < size <= _NEAR_BYTES and self._small is None and self._near[1] == b"":
             self._small = asyncio.create_task(self._fetch(0, size))
             self._small.add_done_callback(has_failed)
 
     async def _read_near(self, start: int, stop: int, is_sequential: bool) -> bytes:
-        """Return bytes without the cache, and fetch little more than these."""
+        """Read a range without the block cache, fetching little more than that range."""
         if self._small is not None:
             small, self._small = self._small, None
             self._near = 0, await asyncio.shield(small)
@@ -91,7 +89,7 @@ class Reading:
         return await self._store.read_version(self.seen, start, min(stop, self.seen.entry.size))
 
     def close(self) -> None:
-        """Stop fetching and free the cached blocks. A read that is under way still gets its bytes."""
+        """Stop fetching and free the cached blocks. Reads in flight still complete."""
         self._is_closed = True
         self._blocks.clear()
         if self._small is not None:

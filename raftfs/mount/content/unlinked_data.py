@@ -9,8 +9,8 @@ import os
 import tempfile
 from typing import Final
 
-SPILL_BYTES: Final = 4 * 1024 * 1024  # of a deleted, open file in memory; more are moved to a temporary file
-_RESERVE_BYTES: Final = 256 * 1024 * 1024  # stay free on the local disk, for copies of unsaved files and other programs
+SPILL_BYTES: Final = 4 * 1024 * 1024  # a deleted, open file buffers this much before spilling to disk
+_RESERVE_BYTES: Final = 256 * 1024 * 1024  # left free for copies of unsaved files and for other programs
 
 
 def spill_directory() -> str:
@@ -19,8 +19,7 @@ def spill_directory() -> str:
 
 
 class SpillFile:
-    """A sparse temporary file without a name. Data has the same offset as in the file that it belongs to. All methods
-    raise OSError."""
+    """A sparse, unnamed temporary file that holds data at its original offsets. All methods may raise OSError."""
 
     def __init__(self) -> None:
         self._file = tempfile.TemporaryFile(buffering=0, dir=spill_directory())  # noqa: SIM115 - see ``close``
@@ -37,7 +36,7 @@ class SpillFile:
         return os.pread(self._file.fileno(), stop - start, start)
 
     def truncate(self, size: int) -> None:
-        """Free the disk space from this offset on."""
+        """Free the disk space from offset ``size`` on."""
         if size < os.fstat(self._file.fileno()).st_size:
             self._file.truncate(size)
 

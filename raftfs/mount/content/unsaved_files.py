@@ -1,8 +1,7 @@
-"""Files that the store has not taken. They stay in a folder of this machine, which other users cannot read, until a
-person has dealt with them.
+"""Local copies of files that could not be saved to the store, retained in a private directory for manual recovery.
 
-Each has a folder of its own with two files: one of the same name with its bytes, and ``about.json``, which says where
-it belongs and why it is not there."""
+Each copy is a subdirectory with the file's data, and an ``about.json`` with its store path and the reason.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +21,12 @@ log = logging.getLogger(__name__)
 
 _ABOUT: Final = "about.json"
 _BYTES: Final = "bytes"
-_SERVED: Final = "mounted-"  # prefix of the files that ``shown_to_umount`` locks
+_SERVED: Final = "mounted-"  # of the files that ``hold_running_lock`` locks
 _PAUSE_S: Final = 0.05
 
 
 class Copy(NamedTuple):
-    """The content of a file: its length, and bytes with their places. All others are zeros, except for
-    ``missing_bytes`` that only the store has."""
+    """A file's length and (offset, data) extents. Gaps are zeros, except ``missing_bytes`` that only the store has."""
 
     size: int
     pieces: list[tuple[int, bytes | bytearray]]
@@ -36,8 +34,8 @@ class Copy(NamedTuple):
 
 
 class Unsaved(NamedTuple):
-    """A file in the folder. ``path``: where it belongs in the store; ``mount``: the directory in which a program wrote
-    it; ``file``: its bytes. ``missing_bytes``: as in ``Copy``."""
+    """The record of a local copy. ``path``: its path in the store. ``mount``: the mount point through which it was
+    written. ``file``: the local file with its data. ``missing_bytes``: as in ``LocalCopy``."""
 
     path: str
     mount: str
@@ -47,20 +45,20 @@ class Unsaved(NamedTuple):
     file: Path
 
     def describe(self) -> str:
-        """Return one line for people."""
+        """Return a one-line message for the user."""
         missing = f", except for {self.missing_bytes} bytes that are only in the store" if self.missing_bytes else ""
         return f"{self.path} could not be saved: {self.why}. Its contents are in {self.file}{missing}"
 
 
 def default_folder() -> Path:
-    """Return the folder for unsaved files of this user's mounts."""
+    """Return the directory in which this user's mounts put unsaved files."""
     if state := os.environ.get("XDG_STATE_HOME"):
         return Path(state, "raftfs", "unsaved").absolute()
     return Path("/var/lib/raftfs-mount") if os.getuid() == 0 else Path.home() / ".local/state/raftfs/unsaved"
 
 
 def unsaved_in(folder: Path) -> Iterator[Unsaved]:
-    """Yield the unsaved files in a folder, the oldest first. Raises PermissionError for another user's folder."""
+    """Yield the unsaved files in a directory, oldest first. Raise PermissionError if it belongs to another user."""
     for about in sorted(folder.glob(f"*/{_ABOUT}")):
         fields = json.loads(about.read_bytes())
         yield Unsaved(**fields, file=_file(about.parent, fields["path"]))
@@ -68,10 +66,9 @@ def unsaved_in(folder: Path) -> Iterator[Unsaved]:
 
 @contextmanager
 def shown_to_umount(folder: Path, mount: Path) -> Iterator[None]:
-    """Hold a lock on a file that names the mount, while its process may have something to save. ``wait_for_end`` looks
-    for it."""
+    """Hold a lock on a file that names the mount point, for as long as the process may have unsaved data."""
     with ExitStack() as stack:
-        with suppress(OSError):  # a machine without a place for it
+        with suppress(OSError):  # the machine may have no writable location for it
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             file = stack.enter_context(tempfile.NamedTemporaryFile("w", prefix=_SERVED, dir=folder))
             fcntl.flock(file, fcntl.LOCK_EX)
@@ -81,8 +78,7 @@ def shown_to_umount(folder: Path, mount: Path) -> Iterator[None]:
 
 
 def wait_for_end(folder: Path, mount: Path, within_s: float) -> bool:
-    """Wait until the processes of this mount have saved everything and ended. Returns False if they have not within
-    this time."""
+    """Wait until the mount's processes have saved everything and exited. Return False on timeout."""
     deadline_s = time.monotonic() + within_s
     while any(_is_served(file, mount) for file in folder.glob(f"{_SERVED}*")):
         if time.monotonic() > deadline_s:
@@ -92,7 +88,7 @@ def wait_for_end(folder: Path, mount: Path, within_s: float) -> bool:
 
 
 def _is_served(file: Path, mount: Path) -> bool:
-    """Return True if the process that made this file still runs and belongs to the mount."""
+    """Return True if the lock file belongs to this mount point and its process is still running."""
     try:
         with file.open() as opened:
             if opened.read() != str(mount):
@@ -111,14 +107,13 @@ def _file(folder: Path, path: str) -> Path:
 
 
 class UnsavedFiles:
-    """The unsaved files of one mount."""
+    """Writes and deletes the local copies of one mount's unsaved files."""
 
     def __init__(self, folder: Path, mount: Path) -> None:
         self._folder, self._mount = folder, str(mount)
 
     def keep(self, path: str, copy: Copy, why: str) -> Path | None:
-        """Keep a copy of a file, and log where it is. Returns its folder for ``forget``; None if this machine cannot
-        keep it, either."""
+        """Write and log a local copy of a file. Return its directory for ``delete_copy``, or None on failure."""
         try:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             folder = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=self._folder))
@@ -141,6 +136,6 @@ class UnsavedFiles:
         return folder
 
     def forget(self, folder: Path | None) -> None:
-        """Delete a copy, as the file was saved later or a program has removed it."""
+        """Delete a copy after the file was saved after all, or deleted by a program."""
         if folder is not None:
             shutil.rmtree(folder, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""``-o link=copy``: ``link`` makes an atomic, exclusive copy in the store, which has no hard links."""
+"""``-o link=copy``: the store has no hard links, so ``link`` creates an atomic, exclusive copy."""
 
 from __future__ import annotations
 
@@ -24,31 +24,28 @@ from raftfs.mount.writeback import Writeback
 
 
 class _Copy(NamedTuple):
-    """A file that ``link`` has made, and the revision that it had then."""
+    """A file that ``link`` created, and its revision at that time."""
 
     node: Node
     revision: int
 
 
 class Links:
-    """Answers LINK."""
-
     def __init__(self, view: View, files: OpenFiles, writeback: Writeback, locks: Locks) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._files, self._writeback, self._locks = files, writeback, locks
-        # The last copy of each file that was open for writing, until that is closed.
+        # The latest copy of each file that is open for writing, until the file is closed.
         self._copies: WeakKeyDictionary[Content, _Copy] = WeakKeyDictionary()
 
     async def link(self, question: Question) -> Answer:
-        """Copy a file to a name that is free. Without the option, fail with EPERM, for which many programs have a
-        fallback."""
+        """Handle LINK with a copy. Without ``-o link=copy``, return EPERM, for which many programs have a fallback."""
         if not self._view.copies_links:
             raise Refusal(errno.EPERM)
         source, parent = self._tree[abi.LINK.unpack_from(question.body)[0]], self._tree[question.node]
         name = decode_name(abi.names(question.body, abi.LINK.size)[0])
         for node in (parent, source):
             self._view.kept_names.check(node, question.pid)
-        source.opened += 1  # so that it is followed if another machine renames it
+        source.opened += 1  # so that the inode follows a remote rename
         try:
             await self._files.save(source)
             await self._writeback.bring(parent)
@@ -65,7 +62,7 @@ class Links:
         return self._view.entry(node)
 
     async def _copy(self, source: Node, parent: Node, name: str, thread: int) -> TransactionResult:
-        """Copy the current version of a file. Raises AlreadyExists."""
+        """Copy the current version of a file. Raise AlreadyExists if the name is taken."""
         while (origin := self._tree.path(source)) is not None:
             above, path = self._tree.path(parent), self._view.path_in(parent, name)
             asked = Transaction()
@@ -84,11 +81,12 @@ class Links:
         raise Refusal(errno.ENOENT)
 
     async def replace_copy(self, node: Node) -> bool:
-        """Handle the deletion of a file that is open for writing and has an unchanged copy: rename it over the copy.
-        Returns False, and does nothing, for all other files.
+        """Instead of deleting a file that is open for writing and has an unchanged copy, rename it over the copy. For
+        any other file, do nothing and return False.
 
         Programs publish a temporary file with ``link`` and ``unlink``, and then write to their descriptor or rely on
-        its lock. With a plain deletion, these writes would be lost."""
+        its lock. An ordinary deletion would lose these writes.
+        """
         copy = self._copies.pop(node.content, None) if node.writers and node.content is not None else None
         if copy is None or copy.node.writers or copy.node.is_changed:
             return False

@@ -1,4 +1,4 @@
-"""Modes, owners, times and extended attributes, which the store keeps in a file's metadata."""
+"""Modes, owners, times and extended attributes, all of which are stored in a file's metadata."""
 
 from __future__ import annotations
 
@@ -22,19 +22,18 @@ from raftfs.mount.kernel.channel import Answer, Refusal
 from raftfs.mount.store_client import Changes, Seen
 from raftfs.mount.writeback import Writeback
 
-_QUIET_NS: Final = 3 * 10**9  # without a change of names, after which a directory's mtime is saved
-_RESERVED_BYTES, _RESERVED_KEYS = 512, 8  # of the metadata, for mode, owner, times and the like
+_QUIET_NS: Final = 3 * 10**9  # a directory's mtime is saved after this long without a name change
+_RESERVED_BYTES, _RESERVED_KEYS = 512, 8  # reserved in the metadata for mode, owner, times and the like
 
 
 class Metadata:
-    """The handlers for extended attributes, and the saving of changed metadata."""
+    """Handles requests for extended attributes, and saves changed metadata."""
 
     def __init__(self, view: View, writeback: Writeback) -> None:
         self._view, self._store, self._tree, self._writeback = view, view.store, view.tree, writeback
 
     async def change(self, node: Node, changes: Changes) -> None:
-        """Change a file's metadata, and its ctime. They are saved with the next bytes if a program has the file open
-        for writing, else now."""
+        """Change a file's metadata and ctime. Save them now, or with the next data if the file is open for writing."""
         await self._writeback.wait_for_save(node)
         kept: Changes = {CTIME: time_text(time.time_ns())}
         if MTIME not in node.metadata or node.changed_ns:
@@ -45,7 +44,7 @@ class Metadata:
             node.pending |= kept | changes
             node.changed_ns = 0
             return
-        node.opened += 1  # so that it is followed if another machine has just renamed it
+        node.opened += 1  # so that the inode follows a remote rename
         try:
             await self._save(node, kept | changes)
         finally:
@@ -53,23 +52,22 @@ class Metadata:
 
     @contextmanager
     def by_name(self, node: Node, thread: int) -> Iterator[None]:
-        """Surround a change of a file's attributes. Raises Refusal (ESTALE), once, if the kernel may have come to the
-        file by an old name. The kernel does not retry calls on a descriptor, so open files are exempt."""
+        """Guard an attribute change: raise FuseError (ESTALE), once, if the kernel may have reached the file through a
+        stale name. Open files are exempt, because the kernel does not retry calls on a descriptor."""
         is_by_name = node.content is None and not node.is_directory
         if is_by_name:
             self._view.kept_names.check(node, thread)
         yield
-        if is_by_name and self._tree.path(node) is None:  # the store had another file there, which is not changed yet
+        if is_by_name and self._tree.path(node) is None:  # the store has another file there, which is still unchanged
             self._view.kept_names.check(node, thread)
 
     async def save(self, node: Node) -> None:
-        """Save changed metadata that no new bytes have taken along."""
+        """Save pending metadata that was not saved along with data."""
         if node.pending and self._tree.path(node) is not None:
             await self._save(node, dict(node.pending))
 
     async def _save(self, node: Node, changes: Changes) -> None:
-        """Save changed metadata. For files, the store must have the version that is known here: so the kernel's cached
-        bytes are still those of the file."""
+        """Save metadata changes, for files only onto the known version, so that cached pages stay valid."""
         while (path := self._tree.path(node)) is not None:
             known = None if node.is_directory else node.entry.revision
             try:
@@ -79,23 +77,20 @@ class Metadata:
                 continue
             self._view.freshness.note_own_change(entry.revision, entry.revision)
             if node.cached_revision == node.entry.contents_revision:
-                node.cached_revision = (
-                    entry.contents_revision
-                )  # the bytes are the same, even if the store gives them a new revision
+                node.cached_revision = entry.contents_revision  # the data is unchanged, even if it gets a new revision
             node.saved(Seen(entry, entry.revision), changes, self._tree.known)
             return
-        node.pending |= changes  # it has lost its name; programs that have it open see them
+        node.pending |= changes  # the file was unlinked; open descriptors still see the changes
 
     async def save_directories(self, quiet_ns: int = _QUIET_NS) -> None:
-        """Save the mtime of directories in which programs here have changed names, when no name has changed for
-        ``quiet_ns``."""
+        """Save the mtime of locally changed directories in which no name has changed for ``quiet_ns``."""
         now_ns, changed = time.time_ns(), self._view.changed_directories
         resting = [node for node in changed if now_ns - node.changed_ns >= quiet_ns]
         changed.difference_update(resting)
         await asyncio.gather(*map(self._save_directory, resting))
 
     async def _save_directory(self, node: Node) -> None:
-        """Save a directory's mtime. Errors are ignored: no program waits for it, and nothing else is lost."""
+        """Save a directory's mtime. Errors are ignored: no program is waiting, and nothing else is lost."""
         try:
             if node.names_revision > node.entry.revision and self._tree.path(node) is not None:
                 changed_ns = node.changed_ns or time.time_ns()  # ctime has to differ from the stored one
@@ -138,8 +133,7 @@ class Metadata:
 
 
 def _sized(size: int, value: bytes) -> bytes:
-    """Return the answer to GETXATTR and LISTXATTR: the value, or only its length if the program asks with ``size`` 0.
-    Raises Refusal (ERANGE) if the program has less room."""
+    """Return the value for GETXATTR or LISTXATTR, or its length if the buffer ``size`` is 0. May raise ERANGE."""
     if not size:
         return abi.XATTR_OUT.pack(len(value), 0)
     if len(value) > size:

@@ -1,4 +1,4 @@
-"""Making, removing and moving files and directories. Each call of a program is one transaction of the store."""
+"""Creates, deletes and renames files and directories. Each system call is one transaction in the store."""
 
 from __future__ import annotations
 
@@ -32,33 +32,32 @@ from raftfs.mount.writeback import Writeback
 
 T = TypeVar("T")
 
-_NO_REPLACE, _EXCHANGE = 1, 2  # of renameat2
+_NO_REPLACE, _EXCHANGE = 1, 2  # flags of renameat2
 _UNEXPECTED: Final = (AlreadyExists, NotFound, NotADirectory, IsADirectory, PreconditionFailed)
-"""Errors of a rename if the store has other files or directories at the two paths than this mount knows."""
+"""The errors of a rename when the store's entries at the two paths differ from the cached ones."""
 
 
 class Names:
-    """The handlers for requests that change names."""
+    """Handles the requests that create, delete or rename files and directories."""
 
     def __init__(self, view: View, files: OpenFiles, writeback: Writeback, locks: Locks, links: Links) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._files, self._writeback, self._locks, self._links = files, writeback, locks, links
 
     def _directory(self, number: int, question: Question) -> Node:
-        """Return a directory in which a request changes a name. Raises Refusal (ESTALE), once, if the kernel may have
-        come there by an old name."""
+        """Return a request's directory. Raise FuseError (ESTALE), once, if it was possibly reached by a stale name."""
         directory = self._tree[number]
         self._view.kept_names.check(directory, question.pid)
         return directory
 
-    # Making
+    # Creating
 
     async def _make(
         self, question: Question, name: str, mode: int, data: bytes = b"", content_type: str | None = None,
         metadata: Mapping[str, str] | None = None, *, is_exclusive: bool = True,
     ) -> Node:  # fmt: skip
-        """Make a file of any type except a directory, and return its node. Raises AlreadyExists.
-        ``is_exclusive``: the program has to know that no other one has made it."""
+        """Create a file of any type except a directory, and return its inode. Raise AlreadyExists if the name is taken.
+        ``is_exclusive``: the caller must be certain that no other program created the file."""
         # The kernel does not retry ``bind`` after ESTALE.
         parent = self._tree[question.node] if stat.S_ISSOCK(mode) else self._directory(question.node, question)
         kept = {**(metadata or {}), IDENTITY: new_identity(), **self._new_metadata(question, parent, mode)}
@@ -86,11 +85,11 @@ class Names:
         return await self._view.adopt(parent, name, Seen(entry, entry.revision))
 
     def _is_protected(self, parent: Node, name: str) -> bool:
-        """Return True if a lock protects this name. ``Writeback`` would save a file there without the lease."""
+        """Return True if a lock covers this name. ``Writeback`` would save a file there without the lease."""
         return self._locks.lease(self._view.path_in(parent, name)) is not None
 
     async def _do_at_path(self, parent: Node, name: str, do: Callable[[str], Awaitable[T]]) -> T:
-        """Call ``do`` with the path of a name in a directory, and again if the directory has moved meanwhile."""
+        """Call ``operation`` with the path of a name in a directory, and retry if the directory has moved meanwhile."""
         while True:
             above = self._tree.path(parent)
             try:
@@ -100,8 +99,8 @@ class Names:
                     raise
 
     def _new_metadata(self, question: Question, parent: Node, mode: int) -> dict[str, str]:
-        """Return the metadata of a new file or directory. It belongs to the user and group of the calling process, but
-        a directory with the set-group-ID bit passes on its own group."""
+        """Return the metadata of a new file or directory. It belongs to the caller's user and group, but inherits the
+        group of a parent with the set-group-ID bit."""
         above, gid = replies.mode(parent, self._view.owner), question.gid
         if above & stat.S_ISGID:
             gid = replies.gid(parent, self._view.owner)
@@ -111,7 +110,7 @@ class Names:
         return {MODE: mode_text(mode), UID: str(question.uid), GID: str(gid), MTIME: now, CTIME: now}
 
     async def create(self, question: Question) -> Answer:
-        """Answer CREATE: make a file and open it. Without O_EXCL, a file that others have made meanwhile is opened."""
+        """Handle CREATE. Without O_EXCL, open the existing file if another client has created it meanwhile."""
         flags, mode, _, _ = abi.CREATE.unpack_from(question.body)
         name = decode_name(abi.names(question.body, abi.CREATE.size)[0])
         while True:
@@ -123,17 +122,17 @@ class Names:
             except AlreadyExists:
                 if flags & os.O_EXCL:
                     raise
-                with suppress(NotFound):  # it was removed again: make the file
+                with suppress(NotFound):  # it was deleted again, so retry creating it
                     return await self._open_existing(question, name, flags)
             else:
                 return self._view.entry(node) + self._files.open_node(node, flags)
 
     async def _open_existing(self, question: Question, name: str, flags: int) -> Answer:
-        """Open a file that others have made since the kernel looked for the name. Raises NotFound if it was removed
-        again.
+        """Open a file that another client created after the kernel's lookup. Raise NotFound if it was deleted again.
 
-        Only the kernel can tell whether a program that is not the owner may open the file. So it is told ESTALE then,
-        after which it looks the name up again."""
+        Only the kernel can check the access of a caller who is not the owner. Such a caller gets ESTALE, after which
+        the kernel repeats the lookup.
+        """
         parent = self._tree[question.node]
         try:
             node = await self._view.find_node(parent, name)
@@ -147,7 +146,7 @@ class Names:
         )
         if not stat.S_ISREG(mode) or question.uid != owner or mode & wanted != wanted:
             raise Refusal(errno.ESTALE)
-        node.opened += 1  # keeps the node in the tree until the kernel has a reference
+        node.opened += 1  # keeps the inode in the table until the kernel has a reference
         try:
             if flags & os.O_TRUNC:
                 await self._files.resize(node, 0, abi.SetFlag.KILL_PRIVILEGES)
@@ -187,7 +186,7 @@ class Names:
         await self._writeback.note_new_directory(node, done.revision)
         return self._view.entry(node)
 
-    # Removing
+    # Deleting
 
     async def unlink(self, question: Question) -> Answer:
         return await self._remove(question, Transaction.remove)
@@ -202,7 +201,7 @@ class Names:
             return b""
         await self._save_new(node)
         if node is not None and any(below.is_new for below in node.children.values()):
-            raise Refusal(errno.ENOTEMPTY)  # these files are not in the store, which would remove the directory
+            raise Refusal(errno.ENOTEMPTY)  # the store does not have these files, and would delete the directory
         if node is not None and node.content is not None:
             await node.content.make_readable()
 
@@ -221,8 +220,8 @@ class Names:
     async def _commit_on(
         self, asked: Transaction, node: Node | None, path: str, lease: HeldLease | None
     ) -> TransactionResult:
-        """Commit a transaction that deletes or renames what is known as ``node``. Raises NotFound if its directory has
-        left that path: another directory may be there now, with another file of the same name."""
+        """Commit a transaction that deletes or renames ``node``. Raise NotFound if its directory has left that path:
+        another directory may be there now, with another file of the same name."""
         parent = None if node is None else node.parent
         if node is not None and node.entry.revision and parent is not None and parent is not self._tree.root:
             checked = Transaction()
@@ -235,21 +234,21 @@ class Names:
         return await self._store.commit(asked, lease=lease)
 
     async def _save_new(self, *nodes: Node | None) -> None:
-        """Save these if they are new, and all new files in them, before the store removes or moves them."""
+        """Save these inodes if they are new, and any new files in them, before the store deletes or renames them."""
         for node in filter(None, nodes):
             await self._writeback.bring(node)
             if node.is_directory:
                 await self._writeback.try_to_save()
 
     async def _detach_removed(self, node: Node, path: str) -> None:
-        """Detach a node, as a program here has removed or replaced what the store had at this path. If the node is
-        open, wait for the watch first: it may have moved before, so that the program removed another file."""
+        """Detach an inode after a local program has deleted or replaced the file at ``path``. If the inode is open,
+        wait for the watch first: the file may have moved earlier, so that the program deleted a different one."""
         if node.content is not None:
             await self._view.detach_unless_moved(node, path)
         elif self._tree.path(node) == path:
             self._tree.detach(node)
 
-    # Moving
+    # Renaming
 
     async def rename(self, question: Question) -> Answer:
         return await self._move(question, abi.RENAME.unpack_from(question.body)[0], 0, abi.RENAME.size)
@@ -259,8 +258,7 @@ class Names:
         return await self._move(question, target, flags, abi.RENAME2.size)
 
     async def _move(self, question: Question, target: int, flags: int, names_at: int) -> Answer:
-        """Rename a file or directory, or exchange two. If the store has other things there than this mount knew, look
-        again and repeat it."""
+        """Rename a file or directory, or exchange two. If the cached entries were outdated, refetch them and retry."""
         if flags & ~(_NO_REPLACE | _EXCHANGE):
             raise Refusal(errno.EINVAL)
         old, new = map(decode_name, abi.names(question.body, names_at))
@@ -292,7 +290,7 @@ class Names:
                     raise
         self._view.names_changed(done.revision - len(asked.operations) + 1, done.revision, above, target_above)
         moved.misnamed_s = float("-inf")  # the watch may have reported it first, but the kernel knows the new name
-        if self._tree.known < done.revision:  # the watch will report changes by others under paths that are gone
+        if self._tree.known < done.revision:  # the watch will report remote changes under the old paths
             for top in filter(None, (moved, there if flags & _EXCHANGE else None)):
                 for node in self._tree.doubt(top, done.revision):
                     node.is_current = node.is_new
@@ -304,13 +302,13 @@ class Names:
             above.lose_name(old)
             if there is None or there.inode == moved.inode:
                 self._tree.move(moved, target_above, new, done.revision)
-            else:  # before any wait: a save that finds the file under its old path only would take it for removed
+            else:  # before any await: a save that sees only the old path would treat the file as deleted
                 self._tree.put(moved, target_above, new, done.revision)
                 await self._detach_removed(there, target_path)
         return b""
 
     async def _has_other_type(self, parent: Node, name: str, known: Node | None) -> bool:
-        """Return True if another machine has changed what a name stands for: a file, a directory or nothing."""
+        """Return True if another machine has changed whether a name is a file, a directory or absent."""
         await self._view.freshness.catch_up()
         try:
             now: Node | None = await self._view.find_node(parent, name)
@@ -322,8 +320,9 @@ class Names:
 def _rename_transaction(source: str, target: str, moved: Node, there: Node | None, flags: int) -> Transaction:
     """Return the transaction for a rename.
 
-    The store refuses it if there is something of another type at a path than the kernel was told. So a program never
-    replaces what it has not seen, least of all a directory with all that is in it."""
+    The store rejects it if a path has another type than the kernel was shown. A program therefore never replaces
+    something that it has not seen, least of all a directory with its contents.
+    """
     asked = Transaction()
     if flags & _NO_REPLACE and there is not None:
         raise Refusal(errno.EEXIST)

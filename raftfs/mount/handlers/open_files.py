@@ -36,15 +36,15 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 _NEW_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Unsaved bytes in memory, of all files together. Further writes wait until some are saved."""
+"""The limit on unsaved data in memory, for all files together. Further writes wait until some is saved."""
 _SET_ID: Final = stat.S_ISUID | stat.S_ISGID
-_KEEP_SIZE, _PUNCH_HOLE = 1, 2  # of fallocate
-_LOOKUPS_MAX: Final = 5  # of a file that others keep renaming while a program locks it
+_KEEP_SIZE, _PUNCH_HOLE = 1, 2  # flags of fallocate
+_LOOKUPS_MAX: Final = 5  # for a file that other clients keep renaming while a program locks it
 _LOCK_LOST: Final = "the lock that protected the write was lost"
 
 
 class OpenFiles:
-    """The handlers for requests about open files, and the saving of all of them."""
+    """Handles the requests on open files, and saves their changes."""
 
     def __init__(
         self, view: View, locks: Locks, metadata: Metadata, writeback: Writeback, unsaved: UnsavedFiles
@@ -52,14 +52,13 @@ class OpenFiles:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._locks, self._metadata, self._writeback = locks, metadata, writeback
         self._unsaved = unsaved
-        # All nodes that have a ``content``. Each ``content`` holds one reference to its node (``Node.opened``).
+        # All inodes that have a ``content``, which counts as one reference in ``Inode.ref_count``.
         self._nodes: set[Node] = set()
-        # The unsaved bytes in memory are at most these: those of the last count, and all bytes written since.
+        # An upper bound on the unsaved bytes in memory: the last count, plus everything written since.
         self._new_bytes = 0
-        # The numbers of further open files.
         self._handles = count(1)
         self._errors = WriteErrors()
-        # Open files that are known to have been deleted while their locks, if any, still held.
+        # Open files that are known to have been deleted while their locks, if any, were still held.
         self._deleted: set[Node] = set()
         self._wal_commits: dict[Node, sqlite_files.WalCommits] = {}
 
@@ -83,7 +82,7 @@ class OpenFiles:
         return self.open_node(node, flags)
 
     def open_node(self, node: Node, flags: int) -> bytes:
-        """Open a file. Returns the answer to OPEN, after which the kernel has a handle."""
+        """Open a file, and return the OPEN reply with its new handle."""
         content = self._content(node)
         self._view.drop_kept_attributes(node)
         node.opened += 1
@@ -98,7 +97,6 @@ class OpenFiles:
         return abi.OPEN_OUT.pack(handle, abi.KEEP_CACHE if is_known else 0, 0)
 
     def _content(self, node: Node) -> Content:
-        """Return the node's ``content``, which is made if the file was not open."""
         if node.content is None:
             node.content = Content(self._store, self._tree, self._view.freshness, self._locks, node)
             node.opened += 1
@@ -106,7 +104,7 @@ class OpenFiles:
         return node.content
 
     def _close_unused(self, node: Node) -> None:
-        """Drop the ``content`` of a file that is not open, unless it has changes that are still to be saved."""
+        """Drop the ``content`` of a closed file, unless it has changes that can still be saved."""
         if node.content is not None and not _is_open(node) and not (node.is_changed and self._tree.path(node)):
             node.content.close()
             node.content = None
@@ -116,7 +114,7 @@ class OpenFiles:
             self._tree.close(node)
 
     async def release(self, question: Question) -> Answer:
-        """Answer RELEASE: the last descriptor of a handle is closed."""
+        """Handle RELEASE, which is sent when the last descriptor of a handle is closed."""
         handle, flags, _, _ = abi.RELEASE.unpack_from(question.body)
         node = self._tree[question.node]
         try:
@@ -132,7 +130,7 @@ class OpenFiles:
             self._close_unused(node)
         return b""
 
-    # Bytes
+    # Reading and writing
 
     async def read(self, question: Question) -> Answer:
         _, start, size, *_ = abi.READ.unpack_from(question.body)
@@ -147,8 +145,8 @@ class OpenFiles:
         try:
             await self._prepare_change(node, max(start, node.size) + size)
         except Refusal as refusal:
-            node.cached_revision = 0  # the page cache has the rejected bytes
-            if how & abi.WRITE_OF_PAGES:  # the kernel names any handle through which the file is mapped
+            node.cached_revision = 0  # the page cache has the rejected data
+            if how & abi.WRITE_OF_PAGES:  # the kernel may name any handle through which the file is mapped
                 self._errors.fail_file(node, refusal.number)
             self._errors.fail_handle(handle, refusal.number)
             raise
@@ -169,8 +167,8 @@ class OpenFiles:
         return await commits.ends_at(stop, self._content(node).read)
 
     async def _make_room(self, node: Node, size: int) -> None:
-        """Wait until there is memory for new bytes, which slows down a program that writes faster than the store.
-        Raises Refusal (ENOSPC) if neither the store nor the local disk takes any."""
+        """Wait for write buffer space, which throttles a program that writes faster than the store. Raise FuseError
+        (ENOSPC) if neither the store nor the local disk accepts any data."""
         self._new_bytes += size
         if self._new_bytes <= _NEW_BYTES_MAX or self._count_new_bytes() + size <= _NEW_BYTES_MAX:
             return
@@ -181,8 +179,8 @@ class OpenFiles:
             raise Refusal(errno.ENOSPC)
 
     async def _evict_unsaveable(self) -> None:
-        """Free half of the write buffer from files that cannot be saved, the largest first, so that they do not block
-        other writers. Deleted files move to a temporary file; rejected changes are dropped and reported."""
+        """Free half of the write buffer from files that cannot be saved, largest first, so that they do not block other
+        writers. Deleted files spill to disk; rejected changes are discarded and reported."""
         excess = self._count_new_bytes() - _NEW_BYTES_MAX // 2
         held = [
             (node.content.new_bytes, node, node.content) for node in self._nodes if node.content and not node.is_new
@@ -195,8 +193,8 @@ class OpenFiles:
             excess -= size - content.new_bytes
 
     async def _prepare_change(self, node: Node, size: int) -> None:
-        """Make a file ready to be changed and to have ``size`` bytes: wait until ``Writeback`` is not sending it. A new
-        file that gets long is saved by itself. Raises Refusal (EIO) if the file is fenced."""
+        """Prepare to change a file that will have ``size`` bytes: wait until ``Writeback`` is not sending it, and save
+        a new file first if it gets too long for a batch. Raise FuseError (EIO) if the file is fenced."""
         if size > FILE_BYTES_MAX:
             await self._writeback.bring(node)
         await self._writeback.wait_for_save(node)
@@ -204,21 +202,20 @@ class OpenFiles:
             raise Refusal(errno.EIO)
 
     def _count_new_bytes(self) -> int:
-        """Count the unsaved bytes in memory."""
         self._new_bytes = sum(
             node.content.new_bytes for node in self._nodes if node.content and not self._writeback.is_refused(node)
         )
         return self._new_bytes
 
     def without_privileges(self, node: Node) -> Changes:
-        """Return the change of mode that removes the set-user-ID and set-group-ID bits: a program that another user has
-        changed must not run with its owner's rights."""
+        """Return the mode change that clears the set-user-ID and set-group-ID bits: a program that another user has
+        modified must not run with its owner's privileges."""
         mode = replies.mode(node, self._view.owner)
         return {} if node.is_directory or not mode & _SET_ID else {MODE: mode_text(mode & ~_SET_ID)}
 
     async def resize(self, node: Node, size: int, valid: int) -> None:
-        """Give a file a length. If a program did that to an open file, it is saved when that is closed or synced, else
-        now. ``valid``: the flags of SETATTR."""
+        """Set a file's length. Through a descriptor, the change is saved on ``close`` or ``fsync``; by path, it is
+        saved now. ``valid``: the flags of SETATTR."""
         if node.is_directory:
             raise Refusal(errno.EISDIR)
         node.opened += 1
@@ -234,18 +231,15 @@ class OpenFiles:
             self._close_unused(node)
 
     async def fill(self, node: Node, data: bytes) -> None:
-        """Write the first bytes of a new file."""
         await self._content(node).write(0, data, append=False)
 
     async def read_all(self, node: Node) -> bytes:
-        """Return all bytes of a symbolic link."""
         try:
             return await self._content(node).read(0, node.size)
         finally:
             self._close_unused(node)
 
     async def allocate(self, question: Question) -> Answer:
-        """Answer FALLOCATE."""
         _, start, length, how, _ = abi.ALLOCATE.unpack_from(question.body)
         node = self._tree[question.node]
         await self._prepare_change(node, start + length)
@@ -259,8 +253,8 @@ class OpenFiles:
         return b""
 
     async def copy(self, question: Question) -> Answer:
-        """Answer COPY_FILE_RANGE, which `cp` uses: the store composes the file with a part of the other one. Raises
-        Refusal (EOPNOTSUPP) for less than a chunk: the kernel copies the bytes then."""
+        """Handle COPY_FILE_RANGE, which `cp` uses, with a server-side copy. Raise FuseError (EOPNOTSUPP) for less than
+        a chunk; the kernel then copies the data itself."""
         _, start, target, _, place, length, _ = abi.COPY.unpack_from(question.body)
         source, node = self._tree[question.node], self._tree[target]
         await self.save(source)
@@ -276,7 +270,7 @@ class OpenFiles:
     # Saving
 
     async def flush(self, question: Question) -> Answer:
-        """Answer FLUSH: a program has closed one of its descriptors of the file."""
+        """Handle FLUSH, which is sent whenever a program closes a descriptor."""
         handle, _, _, owner = abi.FLUSH.unpack_from(question.body)
         node = self._tree[question.node]
         if node.content is not None:
@@ -292,10 +286,9 @@ class OpenFiles:
         return b""
 
     async def sync(self, question: Question) -> Answer:
-        """Answer FSYNC."""
         node = self._tree[question.node]
         if node.content is not None:
-            node.content.end_append()  # the kernel lets no thread write the file during this request
+            node.content.end_append()  # the kernel blocks all writes to the file during this request
         handle = int.from_bytes(question.body[:8], "little")
         try:
             await self.save(node)
@@ -304,7 +297,7 @@ class OpenFiles:
         return b""
 
     async def save(self, node: Node) -> None:
-        """Return when all changes of a file by programs here are durable and visible to all machines."""
+        """Make all local changes to a file durable and visible to all machines."""
         await self._writeback.bring(node)
         if node.lost_errno:
             raise Refusal(node.lost_errno)
@@ -316,8 +309,8 @@ class OpenFiles:
         await self._metadata.save(node)
 
     async def _save_changes(self, node: Node) -> None:
-        """Save a file's bytes, or drop them and raise Refusal (EIO) if they can never be saved. This leaves the page
-        cache alone, so it can be called during a write, which holds a page lock."""
+        """Save a file's data, or discard it and raise FuseError (EIO) if it can never be saved. This does not touch the
+        page cache, so it can be called during a write, which holds a page lock."""
         try:
             if self._locks.is_fenced(node):
                 raise LeaseLost(_LOCK_LOST, outcome="not_applied")
@@ -335,8 +328,8 @@ class OpenFiles:
             raise Refusal(errno.EIO) from None
 
     async def _save_or_drop(self, node: Node) -> None:
-        """Save the files that a lock on this one protects, before closing it releases the lock. Changes that cannot be
-        saved now are dropped: later, they could overwrite those of the lock's next holder."""
+        """Save the files that a lock on this file covers, before closing releases the lock. Changes that cannot be
+        saved now are discarded, because a later save could overwrite the changes of the next lock holder."""
         for each in (*sqlite_files.protected_by(node), node):
             try:
                 await self.save(each)
@@ -345,21 +338,21 @@ class OpenFiles:
                 await self._view.drop_old_bytes(each)
 
     async def _give_up(self, node: Node, error: Exception) -> None:
-        """Drop the changes of a file, as the store rejects them, and keep its bytes on this machine. Programs that have
-        it open for writing get an error from now on."""
+        """Discard a file's rejected changes, write a local copy, and make its writable handles report an error."""
         if node.content is not None and node.is_changed:
             self._errors.fail_file(node, error.number if isinstance(error, Refusal) else errnos.number_of(error))
             path = self._tree.path(node) or node.entry.path
             has_bytes, copy = node.content.is_changed, await node.content.give_up()
-            if has_bytes and not node.lost_errno:  # else ``Writeback`` has kept a copy
+            if has_bytes and not node.lost_errno:  # otherwise ``Writeback`` has written a copy
                 self._unsaved.keep(path, copy, str(error))
 
     async def _try_to_save(self, node: Node, *, is_last: bool = False) -> None:
-        """Save a file, but raise no error, so that other files are saved, too.
+        """Save a file without raising, so that one failure does not stop other saves.
 
-        If the store refuses the changes for good and no program can be told (``is_last``: none at all), they are kept
-        on this machine. Else they are tried again later."""
-        if node.is_new:  # ``Writeback`` does that
+        Permanently rejected changes go to a local copy if the file is closed or ``is_final`` is set, since no program
+        can receive the error then. Other failures are retried later.
+        """
+        if node.is_new:  # ``Writeback`` saves new files
             return
         try:
             await self.save(node)
@@ -371,19 +364,18 @@ class OpenFiles:
                 log.warning("%s cannot be saved yet: %s", node.entry.path, error)
 
     async def save_all(self, *, is_last: bool = False) -> None:
-        """Try to save all open files. ``is_last``: as in ``_try_to_save``."""
+        """Try to save all open files. ``is_final``: as in ``_try_to_save``."""
         await asyncio.gather(*(self._try_to_save(node, is_last=is_last) for node in list(self._nodes)))
 
     def has_unsaved(self) -> bool:
-        """Return True if a file has bytes that can be saved and are not, except new files, which ``Writeback`` has."""
+        """Return True if any file has unsaved data that can still be saved. New files are left to ``Writeback``."""
         return any(
             node.content is not None and node.content.is_changed and not node.is_new and self._tree.path(node)
             for node in self._nodes
         )
 
     async def keep_copies(self, why: str) -> list[Path | None]:
-        """Keep a copy of each unsaved file on this machine, except new ones, which ``Writeback`` has. Returns their
-        folders."""
+        """Write a local copy of each unsaved file that ``Writeback`` does not own; return the copies' directories."""
         changed = [
             (node.content, path) for node in self._nodes
             if node.content and not node.is_new and (path := self._tree.path(node))
@@ -394,8 +386,7 @@ class OpenFiles:
         ]  # fmt: skip
 
     async def save_unsynced(self) -> None:
-        """Save open files that programs have written and neither closed nor synced (``Content.should_save``), and
-        closed files that could not be saved before."""
+        """Save the open files that are due (``FileContent.should_save``), and retry failed saves of closed files."""
         now_s = asyncio.get_running_loop().time()
         for node in list(self._nodes):
             self._close_unused(node)
@@ -419,8 +410,7 @@ class OpenFiles:
         return await self._lock(question, wait=True)
 
     async def _lock(self, question: Question, *, wait: bool) -> Answer:
-        """Take or release a lock. The file is saved first, as the lock's next holder has to read what was written under
-        it."""
+        """Acquire or release a lock. Save the file first: the next holder must read what was written under the lock."""
         node = self._tree[question.node]
         await asyncio.shield(self._save_locked(node, is_unlock(question)))  # continues if the program is killed
         if locked := await self._identified(node, lambda: self._locks.set(node, question, wait=wait)):
@@ -433,14 +423,14 @@ class OpenFiles:
         return b""
 
     async def _save_locked(self, node: Node, unlocks: bool) -> None:
-        """Save a file before its locks change. SQLite cannot handle a failed unlock of the WAL index, and no other
-        machine gets that lock next, so an error waits for the next call there."""
+        """Save a file before its locks change. Errors are deferred to the next call when the WAL index is unlocked:
+        SQLite cannot handle a failure there, and no other machine gets that lock next."""
         for other in sqlite_files.protected_by(node) if unlocks else ():
             await (self._try_to_save(other) if sqlite_files.is_wal_index(node) else self.save(other))
         await self.save(node)
 
     async def _identified(self, node: Node, request: Callable[[], Awaitable[T]]) -> T:
-        """Send a request about locks, for which the store needs the file's inode number and current path."""
+        """Send a lock request, first fetching the file's inode number and current path if necessary."""
         if node.entry.inode is None:
             await self._view.refresh(node)
         for _ in range(_LOOKUPS_MAX):
@@ -452,7 +442,7 @@ class OpenFiles:
 
 
 def _is_open(node: Node) -> bool:
-    """Return True if there is a reference besides that of ``content``."""
+    """Return True if the inode has a reference besides that of its ``content``."""
     return node.opened > 1
 
 

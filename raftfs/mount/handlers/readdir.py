@@ -1,4 +1,4 @@
-"""Reading a directory: all its entries are those of one revision, however long a program takes."""
+"""Directory listings. All entries of a listing come from one revision, however slowly the program reads."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from raftfs.mount.cache.view import View
 from raftfs.mount.kernel.channel import Refusal
 from raftfs.mount.store_client import Seen
 
-_FIRST_PAGE: Final = 1000  # entries
+_FIRST_PAGE: Final = 1000
 _PAGE: Final = 2000
 _DOTS: Final = 2  # the entries ``.`` and ``..``
 _ENTRY_BYTES: Final = len(replies.directory_entry(0, b"", 0, 0))
-_NO_NODE: Final = bytes(128)  # instead of the answer to a lookup: the kernel looks the name up when it is needed
+_NO_NODE: Final = bytes(128)  # in place of a lookup reply: the kernel looks up the name when needed
 
 
 class _Name(NamedTuple):
-    """An entry of a directory for the kernel. ``entry``: the store's; None for ``.`` and ``..``."""
+    """A directory entry for the kernel. ``entry`` is the store's entry, or None for ``.`` and ``..``."""
 
     name: bytes
     kind: int
@@ -34,9 +34,7 @@ class _Name(NamedTuple):
 
 
 class OpenDirectory:
-    """A directory that a program has opened, read from the store in pages.
-
-    ``.`` has the offset 0, ``..`` has 1, and the first entry of the store has 2."""
+    """An open directory, read from the store in pages. Offsets 0 and 1 are ``.`` and ``..``; stored entries follow."""
 
     def __init__(self, view: View, node: Node) -> None:
         self._view, self._store, self._tree, self._node = view, view.store, view.tree, node
@@ -47,20 +45,20 @@ class OpenDirectory:
         self._tree.close(self._node)
 
     def _begin(self) -> None:
-        self._entries: list[Entry] = []  # the present page
-        self._first = _DOTS  # the offset of its first entry
-        self._cursor: str | None = None  # where the store continues after this page
-        self._revision = 0  # of which all pages are
-        self._path = ""  # of the directory at that revision
-        self._is_whole = False  # this page is the last one
+        self._entries: list[Entry] = []  # the current page
+        self._first = _DOTS
+        self._cursor: str | None = None  # where the listing continues after this page
+        self._revision = 0  # shared by all pages
+        self._path = ""  # the directory's path at that revision
+        self._is_whole = False
 
     async def read(self, offset: int, size: int) -> bytes:
-        """Answer READDIR: the entries from ``offset`` on, as many as fit into ``size`` bytes."""
+        """Handle READDIR: return as many entries from ``offset`` on as fit into ``size`` bytes."""
         return b"".join(_pack(named, after) for after, named in await self._fitting(offset, size, 0))
 
     async def read_plus(self, offset: int, size: int) -> bytes:
-        """Answer READDIRPLUS: the same, each with the answer to a lookup. These count from the moment at which all are
-        ready, so that a program can ask the kernel for them."""
+        """Handle READDIRPLUS: like ``read``, with a lookup reply for each entry. Their cache time starts when all are
+        ready, so that the program can still get them from the kernel."""
         begun_s = asyncio.get_running_loop().time()
         names = await self._fitting(offset, size, len(_NO_NODE))
         found: dict[int, tuple[Node, Seen, bytes]] = {}
@@ -80,10 +78,10 @@ class OpenDirectory:
         return b"".join(answer)
 
     async def _fitting(self, offset: int, room: int, more: int) -> list[tuple[int, _Name]]:
-        """Return entries from ``offset`` on, each behind the offset of the next one: as many as fit into ``room`` bytes
-        if each takes ``more`` besides its name."""
+        """Return (next offset, entry) pairs from ``offset`` on: as many as fit into ``capacity`` bytes if each needs
+        ``extra_bytes`` more than in READDIR."""
         if offset < self._first:
-            self._begin()  # the program went back to the beginning
+            self._begin()  # the program has rewound the directory
         found: list[tuple[int, _Name]] = []
         while True:
             while offset - self._first >= len(self._entries) and not self._is_whole:
@@ -96,7 +94,7 @@ class OpenDirectory:
             found.append((offset := offset + 1, named))
 
     def _entry_at(self, offset: int) -> _Name | None:
-        """Return the entry at an offset of the present page; None behind its end."""
+        """Return the entry at an offset in the current page, or None past its end."""
         if offset < _DOTS:
             above = self._node.parent
             node = self._node if offset == 0 or above is None else above
@@ -109,7 +107,6 @@ class OpenDirectory:
         return _Name(entry.name.encode(), kind, entry.inode or offset, entry)
 
     async def _fetch(self) -> None:
-        """Fetch the next page."""
         if self._tree.path(self._node) is None:
             raise Refusal(errno.ENOENT)
         if self._node.is_new:
@@ -124,7 +121,7 @@ class OpenDirectory:
             self._entries = [*page.entries, *self._unsaved({entry.name for entry in page.entries})]
 
     async def _first_page(self) -> EntryList:
-        """Fetch the first page, and follow the directory if another machine has just renamed it."""
+        """Fetch the first page, following the directory if another machine has just renamed it."""
         while (path := self._tree.path(self._node)) is not None:
             try:
                 page = await self._store.read_names(path, _FIRST_PAGE)
@@ -138,7 +135,7 @@ class OpenDirectory:
         raise Refusal(errno.ENOENT)
 
     def _unsaved(self, there: Collection[str] = ()) -> list[Entry]:
-        """Return entries for new files that the store has not taken, except for names that are ``there``."""
+        """Return entries for new files that are not in the store yet, except for the names in ``exclude``."""
         return [
             node.entry.model_copy(update={"name": name}) for name, node in self._node.children.items()
             if node.is_new and name not in there

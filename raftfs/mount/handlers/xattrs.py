@@ -1,5 +1,5 @@
-"""Extended attributes: ``user.NAME`` is the metadatum NAME of the file. A value that is not printable text is kept in
-base64. A name that cannot be a metadata key as it is gets the prefix ``xattr:``."""
+"""Extended attributes: ``user.NAME`` maps to the file's metadata key NAME. Values that are not printable text are
+stored in base64, and names that are not usable as keys get the prefix ``xattr:``."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ from raftfs.mount.store_client import Changes
 
 _PREFIX: Final = b"user."
 _NEVER_SET: Final = (b"security.capability", b"trusted.", _PREFIX)
-"""For names with these prefixes, a missing attribute is ENODATA. For others it is EOPNOTSUPP, after which programs do
-not ask again: `ls -l` would ask for ``security.selinux`` of each file."""
-_ENCODED: Final = "0s"  # marks base64, as for getfattr and setfattr
+"""For these prefixes, a missing attribute is ENODATA. For others it is EOPNOTSUPP, after which programs stop asking:
+`ls -l` would otherwise request ``security.selinux`` for every file."""
+_ENCODED: Final = "0s"  # as in getfattr and setfattr
 _OWN: Final = frozenset({ATIME, CTIME, DEVICE, GID, IDENTITY, MODE, MTIME, UID})
 _ESCAPED: Final = "xattr:"
-"""Prefix of the keys for names that are in ``_OWN``, are not UTF-8, or have a colon. Other keys with a colon belong to
-other interfaces (``s3:``), and programs must neither see nor change them."""
-_UNSAFE: Final = re.compile("[%\udc80-\udcff]")  # percent-encoded in such keys: "%", and bytes that are not UTF-8
+"""The key prefix for names that are in ``_RESERVED_KEYS``, are not UTF-8, or contain a colon. Other keys with a colon
+belong to other interfaces (``s3:``), and programs must neither see nor change them."""
+_UNSAFE: Final = re.compile("[%\udc80-\udcff]")  # percent-encoded in escaped keys: "%" and invalid UTF-8
 _NAME_BYTES_MAX: Final = 255  # XATTR_NAME_MAX of Linux
-_CREATE, _REPLACE = 1, 2  # of setxattr
+_CREATE, _REPLACE = 1, 2
 
 
 def get(metadata: Mapping[str, str], name: bytes) -> bytes:
-    """Return the value of an attribute. Raises Refusal (ENODATA, EOPNOTSUPP)."""
+    """Return the value of an attribute, or raise FuseError (ENODATA, EOPNOTSUPP)."""
     value = metadata.get(_key(name, errno.ENODATA if name.startswith(_NEVER_SET) else errno.EOPNOTSUPP))
     if value is None:
         raise Refusal(errno.ENODATA)
@@ -44,12 +44,12 @@ def get(metadata: Mapping[str, str], name: bytes) -> bytes:
 
 
 def names(metadata: Mapping[str, str]) -> bytes:
-    """Return the names of all attributes, each with a NUL behind it."""
+    """Return the names of all attributes, each terminated by a NUL."""
     return b"".join(name + b"\0" for name in map(_name, metadata) if name is not None)
 
 
 def changes(metadata: Mapping[str, str], name: bytes, value: bytes, flags: int) -> Changes:
-    """Return the change of metadata that sets an attribute. Raises Refusal (EEXIST, ENODATA, EOPNOTSUPP)."""
+    """Return the metadata change that sets an attribute, or raise FuseError (EEXIST, ENODATA, EOPNOTSUPP)."""
     key = _key(name, errno.EOPNOTSUPP)
     if flags & _CREATE and key in metadata:
         raise Refusal(errno.EEXIST)
@@ -64,7 +64,7 @@ def changes(metadata: Mapping[str, str], name: bytes, value: bytes, flags: int) 
 
 
 def removal(metadata: Mapping[str, str], name: bytes) -> Changes:
-    """Return the change of metadata that removes an attribute. Raises Refusal (ENODATA)."""
+    """Return the metadata change that removes an attribute, or raise FuseError (ENODATA)."""
     key = _key(name, errno.ENODATA)
     if key not in metadata:
         raise Refusal(errno.ENODATA)
@@ -72,7 +72,7 @@ def removal(metadata: Mapping[str, str], name: bytes) -> Changes:
 
 
 def _key(name: bytes, refusal: int) -> str:
-    """Return the metadatum for an attribute. Raises Refusal with the number ``refusal`` if it cannot be one."""
+    """Return the metadata key for an attribute name. Raise FuseError (``error_code``) for names outside ``user.``."""
     if not name.startswith(_PREFIX):
         raise Refusal(refusal)
     if name == _PREFIX:
@@ -84,8 +84,8 @@ def _key(name: bytes, refusal: int) -> str:
 
 
 def _name(key: str) -> bytes | None:
-    """Return the attribute for a metadata key. None for keys that programs see as mode, owner or times, for those of
-    other interfaces, and for those that Linux does not allow as names."""
+    """Return the attribute name for a metadata key. Return None for the keys of mode, owner and times, for those of
+    other interfaces, and for names that Linux does not allow."""
     rest = unquote_to_bytes(key.removeprefix(_ESCAPED)) if key.startswith(_ESCAPED) else key.encode()
     name = _PREFIX + rest
     is_allowed = rest and b"\0" not in rest and len(name) <= _NAME_BYTES_MAX

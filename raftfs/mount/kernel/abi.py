@@ -1,6 +1,4 @@
-"""The protocol between the kernel and a file system in user space: the numbers and structures of ``linux/fuse.h``.
-
-Version 7.31 (Linux 5.4). Newer kernels speak it, too."""
+"""The constants and structures of ``linux/fuse.h``, protocol version 7.31 (Linux 5.4). Newer kernels support it too."""
 
 from __future__ import annotations
 
@@ -11,14 +9,13 @@ from typing import Final, NamedTuple
 MAJOR: Final = 7
 MINOR: Final = 31
 ROOT: Final = 1
-"""The number of the mounted directory."""
 
 IN_HEADER: Final = Struct("<IIQQIIII")  # length, opcode, unique, node, uid, gid, pid, padding
 OUT_HEADER: Final = Struct("<IiQ")  # length, error, unique
 INIT: Final = Struct("<IIII")  # major, minor, readahead, flags
 INIT_OUT: Final = Struct("<IIIIHHIIHHI28x")  # and background, congestion, write size, granularity, pages, alignment
 ATTRIBUTES: Final = Struct("<3Q3q10I")
-ENTRY_OUT: Final = Struct("<4Q2I")  # node, generation, valid for, attributes valid for (s); both in ns
+ENTRY_OUT: Final = Struct("<4Q2I")  # node ID, generation, entry and attribute TTLs (seconds), their nanoseconds
 ATTRIBUTES_OUT: Final = Struct("<QII")
 SET_ATTRIBUTES: Final = Struct("<2I3Q3q8I")
 OPEN: Final = Struct("<II")
@@ -26,7 +23,7 @@ OPEN_OUT: Final = Struct("<QII")
 CREATE: Final = Struct("<IIII")  # flags, mode, umask, open flags
 MAKE_NODE: Final = Struct("<IIII")  # mode, device, umask, padding
 MAKE_DIRECTORY: Final = Struct("<II")  # mode, umask
-LINK: Final = Struct("<Q")  # the node of the existing file
+LINK: Final = Struct("<Q")  # the node ID of the existing file
 RENAME: Final = Struct("<Q")
 RENAME2: Final = Struct("<QII")
 READ: Final = Struct("<QQIIQII")  # handle, offset, size, read flags, lock owner, open flags, padding
@@ -46,7 +43,7 @@ COPY: Final = Struct("<7Q")  # handle, offset; node, handle, offset; length, fla
 LOCK: Final = Struct("<QQQQIIII")  # handle, owner, start, end, type, pid, flags, padding
 LOCK_OUT: Final = Struct("<QQII")
 INTERRUPT: Final = Struct("<Q")
-DIRECTORY_ENTRY: Final = Struct("<QQII")  # node, offset of the next one, length of the name, type
+DIRECTORY_ENTRY: Final = Struct("<QQII")  # inode number, next offset, name length, type
 INVALIDATE_NODE: Final = Struct("<Qqq")
 
 
@@ -93,7 +90,7 @@ class Opcode(IntEnum):
 
 
 class InitFlag(IntFlag):
-    """Features that the kernel offers and the mount accepts in the answer to INIT."""
+    """Features that the kernel offers and the mount accepts in its INIT reply."""
 
     ASYNC_READ = 1 << 0
     POSIX_LOCKS = 1 << 1
@@ -107,7 +104,7 @@ class InitFlag(IntFlag):
 
 
 class SetFlag(IntFlag):
-    """Which fields of SET_ATTRIBUTES are to be set."""
+    """The fields that a SETATTR request changes."""
 
     MODE = 1 << 0
     UID = 1 << 1
@@ -123,22 +120,22 @@ class SetFlag(IntFlag):
 
 WRITE_OF_PAGES: Final = 1 << 0
 WRITE_KILLS_PRIVILEGES: Final = 1 << 2
-"""Flags of WRITE. The first one: these are pages of a mapped file, which have their place even if the file was opened
-with O_APPEND. The second one: remove the set-user-ID and set-group-ID bits, as another user writes."""
+"""Flags of WRITE. The first marks pages of a mapped file, which keep their offset even with O_APPEND. The second
+requests clearing the set-user-ID and set-group-ID bits, because another user is writing."""
 
 COPIED_BYTES_MAX: Final = 2**32 - 4096
-"""The most that COPY may do at once, as WRITE_OUT has 32 bits for the length. Programs ask again for the rest."""
+"""The limit for one COPY_FILE_RANGE, because WRITE_OUT has a 32-bit length. Programs repeat the call for the rest."""
 
 KEEP_CACHE: Final = 1 << 1
 """Flag of OPEN_OUT: the kernel's cached pages of the file are up to date."""
 
 INVALIDATE_NODE_CODE: Final = 2
-"""Code of the notice that tells the kernel to drop what it has of a file."""
+"""The code of the notification that invalidates the kernel's cache for an inode."""
 
 
 class Question(NamedTuple):
-    """A request of the kernel. ``unique``: its number, which the answer repeats. ``node``: the number of the file or
-    directory. ``uid``, ``gid``, ``pid``: those of the calling thread."""
+    """A request from the kernel. ``unique``: the request ID, which the reply repeats. ``node_id``: the file or
+    directory. ``uid``, ``gid``, ``pid``: the calling thread."""
 
     opcode: int
     unique: int
@@ -160,13 +157,12 @@ class SetAttributes(NamedTuple):
 
 
 def question(buffer: memoryview, length: int) -> Question:
-    """Return the request in the first ``length`` bytes of a buffer."""
     _, opcode, unique, node, uid, gid, pid, _ = IN_HEADER.unpack_from(buffer)
     return Question(opcode, unique, node, uid, gid, pid, bytes(buffer[IN_HEADER.size : length]))
 
 
 def set_attributes(body: bytes) -> SetAttributes:
-    """Return the body of SETATTR. Only the fields that ``valid`` names count."""
+    """Parse the body of SETATTR. Only the fields that ``valid`` selects are meaningful."""
     (
         valid, _, _, size, _, atime, mtime, _, atime_ns, mtime_ns, _, mode, _, uid, gid, _,
     ) = SET_ATTRIBUTES.unpack_from(body)  # fmt: skip
@@ -174,5 +170,5 @@ def set_attributes(body: bytes) -> SetAttributes:
 
 
 def names(body: bytes, start: int = 0) -> list[bytes]:
-    """Return the strings behind a structure of ``start`` bytes. Each ends with a NUL."""
+    """Return the NUL-terminated strings that follow a structure of ``start`` bytes."""
     return body[start:].split(b"\0")[:-1]

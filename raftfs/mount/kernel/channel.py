@@ -1,6 +1,7 @@
-"""Reading the kernel's requests on the event loop, and writing an answer to each when its handler is done.
+"""Reads FUSE requests on the event loop, and writes each reply when its handler finishes.
 
-Most requests are answered from memory, in the same turn of the loop. If a handler has to wait, it becomes a task."""
+Most requests are served from memory within the same loop iteration. A handler that has to wait becomes a task.
+"""
 
 from __future__ import annotations
 
@@ -20,18 +21,16 @@ log = logging.getLogger(__name__)
 
 WRITE_BYTES_MAX: Final = 1024 * 1024
 _PAGE_BYTES: Final = 4096
-_QUESTIONS_A_TURN: Final = 32  # requests that are read before the loop does other work
-_PATIENCE_S: Final = 0.2  # between two searches for programs that were killed while they waited
+_QUESTIONS_A_TURN: Final = 32
+_PATIENCE_S: Final = 0.2
 _CANCELLED: Final = frozenset({
     Opcode.LOOKUP, Opcode.GETATTR, Opcode.READ, Opcode.READLINK, Opcode.OPEN, Opcode.CREATE, Opcode.OPENDIR,
     Opcode.READDIR, Opcode.READDIRPLUS, Opcode.STATFS, Opcode.GETLK,
 })  # fmt: skip
-"""Requests that are cancelled when the program that waits was killed. All others are done to their end."""
+"""Requests that are cancelled when the calling program is killed. All others run to completion."""
 _LOCKING: Final = frozenset({Opcode.SETLK, Opcode.SETLKW})
-"""Requests that are cancelled, too, but end only when it is known whether the program has the lock. The killed program
-does not wait for that."""
+"""Also cancelled, but these finish only once the lock's outcome is known. The killed program does not wait for that."""
 _UNANSWERED: Final = frozenset({Opcode.FORGET, Opcode.BATCH_FORGET, Opcode.INTERRUPT})
-"""Requests to which the kernel expects no answer."""
 _FLAGS: Final = (
     abi.InitFlag.ASYNC_READ | abi.InitFlag.BIG_WRITES | abi.InitFlag.DO_READDIRPLUS | abi.InitFlag.PARALLEL_DIROPS
     | abi.InitFlag.MAX_PAGES | abi.InitFlag.CACHE_SYMLINKS | abi.InitFlag.POSIX_LOCKS | abi.InitFlag.FLOCK_LOCKS
@@ -43,7 +42,7 @@ Handler: TypeAlias = Callable[[Question], Answer | Coroutine[Any, Any, Answer]]
 
 
 class Refusal(Exception):
-    """The answer to a request that fails. ``number``: the errno for the program."""
+    """Raised by a handler to fail its request with an errno."""
 
     def __init__(self, number: int) -> None:
         super().__init__(errno.errorcode.get(number, str(number)))
@@ -51,23 +50,20 @@ class Refusal(Exception):
 
 
 class Channel:
-    """The connection to the kernel. ``handlers``: opcode -> function that answers such requests. ``explain``: returns
-    the errno for an error of a handler."""
+    """The FUSE request loop. ``handlers`` maps opcodes to handlers; ``to_errno`` maps their exceptions to errnos."""
 
     def __init__(self, descriptor: int, handlers: Mapping[int, Handler], explain: Callable[[Exception], int]) -> None:
         self._descriptor, self._handlers, self._explain = descriptor, handlers, explain
-        # Holds one request at a time: the longest write, and its header.
+        # Holds one request at a time: the largest write and its header.
         self._buffer = bytearray(WRITE_BYTES_MAX + _PAGE_BYTES)
         self._view = memoryview(self._buffer)
-        # Requests whose handler waits, by ``unique``. ``pid`` is 0 if the request was answered because its program
-        # died.
+        # Requests whose handler is waiting, by ``unique``. ``pid`` is 0 once a killed caller has received its reply.
         self._running: dict[int, tuple[Question, asyncio.Task[None]]] = {}
         self._loop = asyncio.get_running_loop()
-        # Answers the requests of programs that were killed.
         self._dropping = self._loop.create_task(self._drop_dead_waiters(), name="mount-signals")
-        # Writing a notice may block until the kernel has answers to some requests, so a thread does that.
+        # Writing a notification can block until the kernel has replies to some requests, so it needs a thread.
         self._notices = ThreadPoolExecutor(1, "mount-notices")
-        # Done when the directory was unmounted; an OSError if the connection broke.
+        # Resolves when the directory is unmounted, or fails with an OSError if the connection breaks.
         self.ended: asyncio.Future[None] = self._loop.create_future()
         self._loop.add_reader(descriptor, self._read)
 
@@ -78,7 +74,6 @@ class Channel:
         self._handlers = handlers
 
     def _read(self) -> None:
-        """Read the requests that have come."""
         for _ in range(_QUESTIONS_A_TURN):
             try:
                 length = os.readv(self._descriptor, [self._buffer])
@@ -92,7 +87,7 @@ class Channel:
             self._handle(abi.question(self._view, length))
 
     def _end(self, error: OSError) -> None:
-        """Read no more: the directory was unmounted (ENODEV), or the connection broke."""
+        """Stop reading, because the directory was unmounted (ENODEV) or the connection broke."""
         self._loop.remove_reader(self._descriptor)
         if not self.ended.done():
             if error.errno == errno.ENODEV:
@@ -101,7 +96,7 @@ class Channel:
                 self.ended.set_exception(error)
 
     def _handle(self, question: Question) -> None:
-        """Call the handler of a request. If it has to wait, a task goes on with it."""
+        """Call a request's handler, and continue it in a task if it has to wait."""
         if question.opcode == Opcode.INIT:
             self._answer_init(question)
             return
@@ -124,15 +119,14 @@ class Channel:
             self._running[question.unique] = question, task
 
     def _interrupt(self, unique: int) -> None:
-        """Handle a signal to a program that waits. Only waiting for a lock ends by that, as few programs expect EINTR
-        from other calls on files."""
+        """Handle a signal to a blocked program. Only lock waits are interrupted: few programs expect EINTR
+        elsewhere."""
         waiting = self._running.get(unique)
         if waiting is not None and waiting[0].opcode == Opcode.SETLKW:
             waiting[1].cancel()
 
     async def _drop_dead_waiters(self) -> None:
-        """Answer the requests of programs that were killed, as these end only then. A request that changes something is
-        done all the same."""
+        """Reply to the requests of killed programs, which cannot exit before. Modifying requests still complete."""
         seen: set[int] = set()
         while True:
             await asyncio.sleep(_PATIENCE_S)
@@ -140,14 +134,13 @@ class Channel:
                 question, task = self._running[unique]
                 if question.pid and is_dying(question.pid):
                     if question.opcode not in _CANCELLED:
-                        self._refuse(question, errno.EINTR)  # the kernel ignores the later answer
+                        self._refuse(question, errno.EINTR)  # the kernel ignores the later reply
                         self._running[unique] = question._replace(pid=0), task
                     if question.opcode in _CANCELLED or question.opcode in _LOCKING:
                         task.cancel()
             seen = set(self._running)
 
     async def _answer_later(self, question: Question, answer: Coroutine[Any, Any, Answer]) -> None:
-        """Answer a request when its handler is done."""
         try:
             self._answer(question, await answer)
         except asyncio.CancelledError:
@@ -158,7 +151,7 @@ class Channel:
             self._running.pop(question.unique, None)
 
     def _answer_init(self, question: Question) -> None:
-        """Answer INIT: agree with the kernel on the version and the features."""
+        """Negotiate the protocol version and features."""
         major, minor, readahead, flags = abi.INIT.unpack_from(question.body)
         if (major, minor) < (abi.MAJOR, abi.MINOR):
             log.error(
@@ -181,7 +174,6 @@ class Channel:
             self._write(abi.OUT_HEADER.pack(abi.OUT_HEADER.size + len(answer), 0, question.unique), answer)
 
     def _fail(self, question: Question, error: Exception) -> None:
-        """Answer a request with the errno for an error."""
         self._refuse(question, error.number if isinstance(error, Refusal) else self._explain(error))
 
     def _refuse(self, question: Question, number: int) -> None:
@@ -196,20 +188,19 @@ class Channel:
                 raise
 
     def drop_bytes(self, node: int) -> Future[None]:
-        """Tell the kernel to drop its cached pages of a file. The result is done when it has; that may need answers to
-        reads of the file, which it waits for."""
+        """Ask the kernel to drop a file's cached pages. The future resolves when it has done so, which may first
+        require replies to reads of that file."""
         return self._notices.submit(self._notify, abi.INVALIDATE_NODE.pack(node, 0, 0))
 
     def drop_attributes(self, node: int) -> Future[None]:
-        """Tell the kernel to drop the mode, size and times of a file, but not its pages."""
+        """Ask the kernel to drop a file's cached attributes, but not its pages."""
         return self._notices.submit(self._notify, abi.INVALIDATE_NODE.pack(node, -1, 0))
 
     def drop_attributes_now(self, node: int) -> None:
-        """The same for a file that a program is opening, before the answer: for that, the kernel waits for nothing."""
+        """Invalidate attributes synchronously, before the reply to an OPEN. The kernel does not block on this."""
         self._notify(abi.INVALIDATE_NODE.pack(node, -1, 0))
 
     def under_way(self) -> list[Question]:
-        """Return the requests whose handlers wait."""
         return [question for question, _ in self._running.values()]
 
     def _notify(self, body: bytes) -> None:
@@ -217,12 +208,12 @@ class Channel:
         try:
             os.writev(self._descriptor, [head, body])
         except OSError as error:
-            # The kernel has nothing of that file, or the directory is unmounted, for which newer ones say EINVAL.
+            # The kernel has nothing cached for the file, or the directory is unmounted (EINVAL on newer kernels).
             if error.errno not in (errno.ENOENT, errno.ENODEV, errno.EBADF, errno.EINVAL):
                 log.warning("the kernel rejected a FUSE notification: %s", error)
 
     async def close(self) -> None:
-        """Cancel all handlers and answer their requests."""
+        """Cancel all handlers and fail their requests."""
         self._loop.remove_reader(self._descriptor)
         tasks = [self._dropping, *(task for _, task in self._running.values())]
         for task in tasks:

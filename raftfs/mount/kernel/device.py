@@ -1,8 +1,7 @@
-"""Mounting and unmounting a directory with ``fusermount3`` of libfuse, which works for every user.
+"""Mounts and unmounts a directory with libfuse's ``fusermount3``, which works for any user.
 
-A mount stays when its process dies, and every call there fails with ENOTCONN until it is unmounted or mounted again. If
-it ended with the process, programs would silently use the underlying local directory. Therefore the ``auto_unmount``
-option of ``fusermount3`` is not used.
+When its process dies, a mount stays in place and every call fails with ENOTCONN until it is unmounted or remounted. The
+``auto_unmount`` option is not used, because programs would then silently use the underlying local directory.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _TYPE: Final = "fuse.raftfs"
 
 
 def helper() -> str:
-    """Return the path of ``fusermount3``. Raises ConfigError if this machine cannot mount."""
+    """Return the path of ``fusermount3``. Raise ConfigError if this machine cannot mount."""
     if not Path("/dev/fuse").exists():
         raise ConfigError("/dev/fuse does not exist: load the kernel module with `modprobe fuse`")
     found = shutil.which(_HELPER)
@@ -40,13 +39,12 @@ def helper() -> str:
 
 
 class Device:
-    """The connection to the kernel while a directory is mounted. ``descriptor``: the open file of /dev/fuse."""
+    """A mounted directory and its open /dev/fuse ``descriptor``."""
 
     def __init__(self, directory: Path, options: Sequence[str]) -> None:
-        """Mount the directory. A mount there whose process has died is replaced. Raises ConfigError with the reason
-        that fusermount3 gives."""
+        """Mount the directory, replacing any dead mount there. Raise ConfigError with the reason from fusermount3."""
         self.directory = directory
-        beneath, place = None, os.path.realpath(directory)  # later, this would need answers of this very process
+        beneath, place = None, os.path.realpath(directory)  # later, this would need replies from this very process
         while beneath is None and _is_dead(place):
             log.warning("%s is a stale mount of a process that has died: remounting it", directory)
             beneath = _mount_beneath(directory, options) if os.geteuid() == 0 else None
@@ -58,26 +56,25 @@ class Device:
         self.guard = Guard(directory, _mounted_at(place)[1])
 
     def unmount(self) -> None:
-        """Unmount the directory. Programs keep the files that they have open there until they close them."""
+        """Unmount the directory lazily: files that are open there remain usable until they are closed."""
         self.guard.close()
         _unmount(self.directory)
         self._is_mounted = False
 
     def was_unmounted(self) -> None:
-        """Note that the directory is not mounted any more, so that ``close`` does not unmount what another process may
-        have mounted there since."""
+        """Record an external unmount, so that ``close`` does not unmount another process's newer mount."""
         self.guard.close()
         self._is_mounted = False
 
     def close(self) -> None:
-        """End the connection. The kernel answers all requests that still wait with an error."""
+        """Close the connection. The kernel fails all outstanding requests."""
         if self._is_mounted:
             self.unmount()
         os.close(self.descriptor)
 
 
 def _mount(directory: Path, options: Sequence[str]) -> int:
-    """Mount a directory and return the descriptor of /dev/fuse. Raises ConfigError."""
+    """Mount a directory and return the /dev/fuse descriptor, or raise ConfigError."""
     ours, theirs = socket.socketpair()
     with ours, theirs:
         done = subprocess.run(
@@ -94,8 +91,8 @@ def _mount(directory: Path, options: Sequence[str]) -> int:
 
 
 def _mount_beneath(directory: Path, options: Sequence[str]) -> int | None:
-    """Mount beneath a dead mount, so that no program gets into the local directory meanwhile. Returns the descriptor of
-    /dev/fuse; None if this system cannot do that."""
+    """Mount beneath a dead mount, so that the local directory is never exposed. Return the /dev/fuse descriptor, or
+    None if the system does not support this."""
     aside = Path(tempfile.mkdtemp(prefix="raftfs-mount-"))
     try:
         descriptor = _mount(aside, options)
@@ -110,34 +107,32 @@ def _mount_beneath(directory: Path, options: Sequence[str]) -> int | None:
         return descriptor
     finally:
         with suppress(OSError):
-            aside.rmdir()  # never with its content: if the store is still mounted there, that would delete its files
+            aside.rmdir()  # never recursively: if the store were still mounted there, that would delete its files
 
 
 def _unmount(directory: Path) -> str | None:
-    """Unmount a directory. Returns the reason if that failed, else None."""
+    """Unmount a directory. Return None on success, or the reason for the failure."""
     done = subprocess.run([helper(), "-u", "-z", "--", str(directory)], capture_output=True, check=False)
     return _reason(done.stderr) if done.returncode else None
 
 
 def _reason(said: bytes) -> str:
-    """Return the reason for a failure in the output of fusermount3."""
     return said.decode(errors="replace").strip().removeprefix(f"{_HELPER}: ") or f"{_HELPER} reported no reason"
 
 
 def _is_dead(place: str) -> bool:
-    """Return True if a mount of raftfs is there whose process has died."""
+    """Return True if ``real_path`` is a raftfs mount whose process has died."""
     if _mounted_at(place)[0] != _TYPE:
         return False
     try:
-        os.statvfs(place)  # the kernel always asks the mount's process for this
+        os.statvfs(place)  # the kernel never serves this from its cache
     except OSError as error:
         return error.errno == errno.ENOTCONN
     return False
 
 
 def _mounted_at(place: str) -> tuple[str, int]:
-    """Return the type and the minor device number of the file system that is mounted at a real path: of several, the
-    one on top."""
+    """Return the type and minor device number of the topmost file system that is mounted at ``real_path``."""
     found, wanted = ("", 0), os.fsencode(place)
     for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
         before, _, behind = line.partition(b" - ")

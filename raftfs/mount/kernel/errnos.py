@@ -1,4 +1,4 @@
-"""The ``errno`` that a program gets for an error of the store."""
+"""Maps errors of the store to the ``errno`` that programs receive."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _NUMBERS: tuple[tuple[type[Exception], int], ...] = (
     (errors.DirectoryNotEmpty, errno.ENOTEMPTY),
     (errors.Unauthorized, errno.EACCES),
     (errors.Forbidden, errno.EACCES),
-    (errors.ConfigError, errno.EACCES),  # a token or certificate that cannot be read any more
+    (errors.ConfigError, errno.EACCES),  # a token or certificate that is no longer readable
     (errors.QuotaExceeded, errno.EDQUOT),
     (errors.StorageFull, errno.ENOSPC),
     (errors.TooLarge, errno.EFBIG),
@@ -28,7 +28,7 @@ _NUMBERS: tuple[tuple[type[Exception], int], ...] = (
     (errors.InvalidPath, errno.ENAMETOOLONG),
     (errors.InvalidRequest, errno.EINVAL),
     (errors.Diverged, errno.ESTALE),
-    (errors.Conflict, errno.EINVAL),  # a directory into itself
+    (errors.Conflict, errno.EINVAL),  # renaming a directory into itself
     (errors.DeadlineExceeded, errno.ETIMEDOUT),
     (errors.Unavailable, errno.EIO),
     (errors.UnknownOutcome, errno.EIO),
@@ -36,8 +36,7 @@ _NUMBERS: tuple[tuple[type[Exception], int], ...] = (
 
 
 def number_of(error: Exception) -> int:
-    """Return the errno for an error. Errors of the cluster, the network or this machine's configuration are logged,
-    too."""
+    """Return the errno for an error, and log it if it concerns the cluster, the network or the local configuration."""
     for kind, number in _NUMBERS:
         if isinstance(error, kind):
             if number in (errno.EIO, errno.ETIMEDOUT, errno.ENOSPC) or isinstance(error, errors.ConfigError):

@@ -1,8 +1,8 @@
-"""A small process that asks the kernel about a mount, which the mount's own process must not do.
+"""A small process that calls ``stat`` on the mount point, which the mount's own process must never do.
 
-A thread that asks the kernel about its own mount ends only when the mount answers. If the mount's process were killed
-meanwhile, there would be no answer: the process would never end, and programs would wait forever instead of getting an
-error."""
+A thread that accesses its own mount cannot exit until the mount replies. If the process were killed meanwhile, no reply
+would come: the process would never exit, and programs would hang instead of getting an error.
+"""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-# The input ends when the process of the mount dies. Then the kernel is told to answer all requests with an error.
+# Standard input closes when the mount process dies. The script then aborts the connection, which fails all requests.
 _SCRIPT: Final = 'while read -r _; do test -d "$1"; done; echo 1 > "/sys/fs/fuse/connections/$2/abort"'
 
 
 class Guard:
-    """Looks at the mounted ``directory`` on request. ``connection``: the kernel's number for the mount."""
+    """Stats the mounted ``directory`` on request. ``connection``: the kernel's FUSE connection number."""
 
     def __init__(self, directory: Path, connection: int) -> None:
         self._process = subprocess.Popen(
@@ -29,13 +29,13 @@ class Guard:
         os.set_blocking(self._input.fileno(), False)
 
     def look(self) -> None:
-        """Let the kernel ask for the directory's attributes, which it keeps then. Can be called from any thread."""
-        with suppress(BlockingIOError, BrokenPipeError, ValueError):  # the process is busy with such requests, or ended
+        """Make the kernel request and cache the directory's attributes. Safe to call from any thread."""
+        with suppress(BlockingIOError, BrokenPipeError, ValueError):  # the process is busy or has exited
             os.write(self._input.fileno(), b"\n")
 
     def close(self) -> None:
-        """End the process, and wait for its end. This has to come before the unmounting: another mount may get the same
-        number then."""
+        """Kill the process and wait for it. Call this before unmounting, which frees the connection number for
+        reuse."""
         self._process.kill()
         self._process.wait()
         self._input.close()

@@ -1,7 +1,8 @@
-"""Replacing a dead mount without a moment in which programs see the local directory (Linux 6.5 and newer, as root).
+"""Replaces a dead mount without ever exposing the local directory (as root, on Linux 6.5 and later).
 
-``fusermount3`` can only mount on top of a directory, and not on that of a dead mount. So it mounts elsewhere, that
-mount is moved beneath the dead one, and the dead one is unmounted."""
+``fusermount3`` can only mount on top of a directory, and not on a dead mount. It therefore mounts elsewhere; the new
+mount is moved beneath the dead one, which is then unmounted.
+"""
 
 from __future__ import annotations
 
@@ -10,14 +11,14 @@ import os
 from pathlib import Path
 from typing import Final
 
-_OPEN_TREE, _MOVE_MOUNT = 428, 429  # system calls by number, as C libraries from before 2023 do not have them
-_HERE: Final = -100  # AT_FDCWD
+_OPEN_TREE, _MOVE_MOUNT = 428, 429  # system call numbers; C libraries before 2023 lack the wrappers
+_HERE: Final = -100
 _CLONE: Final = 1
 _EMPTY_PATH, _BENEATH = 0x4, 0x200
 
 
 def move_beneath(mounted: Path, target: Path) -> None:
-    """Mount the file system of ``mounted`` a second time, beneath the one at ``target``. Raises OSError."""
+    """Mount the file system at ``mounted`` a second time, beneath the one at ``target``, or raise OSError."""
     tree = _call(_OPEN_TREE, _HERE, os.fsencode(mounted), _CLONE | os.O_CLOEXEC)
     try:
         _call(_MOVE_MOUNT, tree, b"", _HERE, os.fsencode(target), _EMPTY_PATH | _BENEATH)
@@ -26,7 +27,6 @@ def move_beneath(mounted: Path, target: Path) -> None:
 
 
 def _call(number: int, *arguments: int | bytes) -> int:
-    """Make a system call and return its result. Raises OSError."""
     system = ctypes.CDLL(None, use_errno=True)
     done = system.syscall(ctypes.c_long(number), *arguments)
     if done < 0:

@@ -1,8 +1,8 @@
-"""Where a lock is decided: in this mount while the store has delegated the file's locks to it, else in the store.
+"""Lock delegations: the mount grants a file's locks locally while it holds the delegation; otherwise the store does.
 
-The mount asks for a delegation with a file's first lock, and gives it back, with the locks that programs have then,
-when another client asks or no program has for two seconds. From the moment at which it begins to give one back, it
-decides nothing under it any more, whatever becomes of the request.
+The mount requests a delegation with a file's first lock. It returns the delegation, with the locks that programs hold,
+when another client requests a lock or after two idle seconds. Once it starts returning a delegation, it grants nothing
+more under it, whatever the outcome of that request.
 
 After a recall, the mount requests no delegation of that file for ten seconds, since another client is using it too.
 """
@@ -25,12 +25,12 @@ from raftfs.mount.store_client import LATER
 
 log = logging.getLogger(__name__)
 
-_ASK_S: Final = 0.05  # between two questions for recalls
-_ASK_S_MAX: Final = 1.0  # the same if the mount knows of no delegation, but may have one
+_ASK_S: Final = 0.05
+_ASK_S_MAX: Final = 1.0  # if the mount knows of no delegation but may have one
 
 
 class LockStore(Protocol):
-    """The store's requests about locks, as ``Store`` explains them."""
+    """The store's lock requests; ``MountClient`` documents them."""
 
     async def lock(self, target: Target, lease: HeldLease, asked: Lock) -> int | None: ...
     async def delegate(self, target: Target, lease: HeldLease, number: int) -> int | None: ...
@@ -39,36 +39,36 @@ class LockStore(Protocol):
 
 
 class _File:
-    """The locks of this mount on one file."""
+    """The mount's locks on one file, and its delegation."""
 
     def __init__(self, target: Target) -> None:
         self.target = target
-        # Held during each request about the file. ``users``: the calls that hold it or wait for it.
+        # Held during each request for the file. ``users`` counts the calls that hold it or wait for it.
         self.turn, self.users = asyncio.Lock(), 0
-        # All that programs were told they have, wherever it was decided.
+        # All locks that were granted to programs, whether locally or by the store.
         self.locks: list[Lock] = []
-        # The number of the delegation; 0: there is none. With ``is_ending``, the store may have got it back.
+        # The delegation's number, or 0. With ``is_returning``, the store may already have it back.
         self.number, self.is_ending = 0, False
-        # When a program has last asked (time of the event loop).
+        # When a program last requested a lock (event loop time).
         self.used_s = 0.0
 
 
 class Delegations:
-    """The locks under one lease. ``idle_s``: a delegation is given back after so long without a lock. ``shared_s``: for
-    so long, the mount asks for no delegation of a file that another client has asked for."""
+    """The locks and delegations under one lease. ``idle_s``: a delegation is returned after this long without a lock
+    request. ``shared_s``: how long no delegation is requested for a file that another client wants to lock."""
 
     def __init__(self, store: LockStore, lease: HeldLease, *, idle_s: float = 2.0, shared_s: float = 10.0) -> None:
         self._store, self.lease, self._idle_s, self._shared_s = store, lease, idle_s, shared_s
         self._files: dict[str | int, _File] = {}
         self._numbers = count(1)
-        # The numbers of the delegations that the mount has, or is asking for.
+        # The numbers of the delegations that the mount holds or is requesting.
         self._known: set[int] = set()
-        # True after a request for a delegation had an unknown outcome: the store may carry it out at any time.
+        # True after a delegation request had an unknown outcome: the store may still apply it at any time.
         self._may_have_others = False
-        # Target.key -> until when no delegation is asked for; in the order of these times.
+        # LockTarget.key -> the time until which no delegation is requested, in ascending order.
         self._shared: dict[str | int, float] = {}
         self._serving: asyncio.Task[None] | None = None
-        # True when the store has said that the lease is over, which its renewal may find out later.
+        # True once the store has reported that the lease has ended, which its renewal may notice only later.
         self._is_over = False
 
     def __repr__(self) -> str:
@@ -76,16 +76,16 @@ class Delegations:
 
     @property
     def is_lost(self) -> bool:
-        """True if the lease, and with it all locks, may have ended."""
+        """Whether the lease, and with it all locks, may have ended."""
         return self._is_over or self.lease.lost
 
     def decided_here(self, target: Target) -> list[Lock] | None:
-        """Return all locks on a file if this mount decides them; None if the store has to be asked."""
+        """Return all locks on a file if the mount holds its delegation, or None if only the store knows them."""
         file = self._files.get(target.key)
         return file.locks if file is not None and file.number and not (file.is_ending or self.is_lost) else None
 
     def note_lost(self) -> None:
-        """Note that the store has rejected a request because the lease has ended."""
+        """Record that the store has rejected a request because the lease has ended."""
         self._is_over = True
 
     def locks_of(self, target: Target, owner: int) -> list[Lock]:
@@ -94,8 +94,8 @@ class Delegations:
         return [] if file is None else [lock for lock in file.locks if lock.owner == owner]
 
     async def lock(self, target: Target, asked: Lock, *, may_delegate: bool = True) -> int | None:
-        """Take or release a lock. Returns the revision that the store had then, if it was asked and tells it. Raises
-        LeaseHeld if another owner has a lock there, LeaseLost, and the store's errors."""
+        """Acquire or release a lock. Return the store's revision if a request was sent and reported it. Raise LeaseHeld
+        if another owner has a conflicting lock, LeaseLost, or another error of the store."""
         async with self._turn(target) as file:
             after, revision = with_lock(file.locks, asked), None
             file.used_s = asyncio.get_running_loop().time()
@@ -144,8 +144,8 @@ class Delegations:
         self._shared[target.key] = asyncio.get_running_loop().time() + self._shared_s
 
     async def _take(self, target: Target, file: _File) -> int | None:
-        """Ask for the delegation, and return the store's revision; None if it is refused, as it also is by an older
-        store and without the right to write."""
+        """Request a file's delegation, and return the store's revision. Return None if the request is rejected, which
+        includes older servers and missing write permission."""
         self._known.add(number := next(self._numbers))
         try:
             revision = await self._store.delegate(target, self.lease, number)
@@ -173,7 +173,7 @@ class Delegations:
         file.number, file.is_ending = 0, False
 
     async def _serve(self) -> None:
-        """Give delegations back when they are recalled or idle, for as long as there may be some."""
+        """Return recalled and idle delegations, for as long as the mount may hold any."""
         try:
             while (self._known or self._may_have_others) and not self.is_lost:
                 await asyncio.sleep(_ASK_S if self._known else _ASK_S_MAX)

@@ -1,11 +1,12 @@
 """``flock`` on directories across machines.
 
-Linux decides locks on a FUSE directory by itself and never tells the mount. It does ask the mount to open the
-directory, so the mount acts then: it takes the directory's *token*, a lock of the store. While another machine has the
-token, a helper process holds the local ``flock``, so that programs here find the directory locked.
+Linux handles locks on a FUSE directory itself, without notifying the mount. The mount does see the directory being
+opened, and then acquires the directory's *token*, a lock in the store. While another machine has the token, a helper
+process holds the local ``flock``, so that local programs find the directory locked.
 
-Programs that list a directory open it with O_DIRECTORY or O_NONBLOCK. They take no token, or every listing would be a
-write. See docs/design/mount.md."""
+Programs that list a directory open it with O_DIRECTORY or O_NONBLOCK. They acquire no token, or every listing would be
+a write. See docs/design/mount.md.
+"""
 
 from __future__ import annotations
 
@@ -29,9 +30,9 @@ from raftfs.mount.store_client import LATER
 
 log = logging.getLogger(__name__)
 
-_POLL_S: Final = 0.5  # between attempts to get a token, and between checks whether another machine wants it
-_TOKEN_WAIT_S: Final = 2.0  # ``open`` waits no longer for the store; then the directory counts as locked
-_RECENT_MAX: Final = 8  # a directory that is opened again within so many others is worth a delegation
+_POLL_S: Final = 0.5  # between attempts to get a token, and between checks for waiting machines
+_TOKEN_WAIT_S: Final = 2.0  # how long ``open`` waits for the store before the directory counts as locked
+_RECENT_MAX: Final = 8  # a directory that is reopened within this many opens is worth a delegation
 _TOKEN: Final = Lock(0, "write", 0, 1)
 _WANTED: Final = Lock(0, "read", 1, 2)  # held by machines that wait for the token
 _BLOCKER: Final = """
@@ -45,7 +46,7 @@ if os.fstat(directory).st_ino == int(sys.argv[2]):
 
 
 class DirectoryLocks:
-    """The directories that programs have opened in a way that may lead to ``flock``."""
+    """Manages the locks of directories that were opened in a way that may lead to ``flock``."""
 
     def __init__(self, view: View, locks: Locks, mount_point: Path) -> None:
         self._view, self._locks, self._mount_point = view, locks, mount_point.absolute()
@@ -55,7 +56,7 @@ class DirectoryLocks:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def opened(self, node: Node, handle: int, flags: int) -> None:
-        """Return when a ``flock`` through this handle can only succeed while this machine has the token."""
+        """Wait until a ``flock`` through this handle can succeed only while this machine has the token."""
         if flags & (os.O_DIRECTORY | os.O_NONBLOCK) or self._view.store.past is not None:
             return
         if (directory := self._open.get(node)) is None:
@@ -88,26 +89,27 @@ class DirectoryLocks:
             directory.ready.set()
 
     async def close(self) -> None:
-        """End all helper processes. The tokens end with the mount's lease."""
+        """Stop all helper processes. The tokens expire with the mount's lease."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
 
 class _Directory:
-    """One open directory. While ``ready`` is set, this machine has the token or the helper holds the local lock."""
+    """The lock on one open directory. While ``ready`` is set, this machine has the token or the helper has the
+    flock."""
 
     def __init__(self, view: View, locks: Locks, mount_point: Path, node: Node) -> None:
         self._view, self._locks, self._mount_point, self._node = view, locks, mount_point, node
         self.handles, self.may_delegate = 0, False
         self.ready, self.unused = asyncio.Event(), asyncio.Event()
-        # The lease under which the store may have locks of this machine on the directory, and their target.
+        # The lease under which this machine may hold locks on the directory, and their target.
         self._asked: tuple[Delegations, Target] | None = None
         self._has_token = False
         self._blocker: asyncio.subprocess.Process | None = None
 
     async def serve(self) -> None:
-        """Take turns with other machines until the last handle is closed."""
+        """Pass the token between machines until the last handle is closed."""
         try:
             while self.handles:
                 self.unused.clear()
@@ -142,8 +144,8 @@ class _Directory:
         await self._unblock()
 
     async def _ask_for_token(self) -> bool:
-        """Return True if programs here may lock the directory. They also may if the store grants this mount no locks at
-        all, as with a read-only token: the lock is local then."""
+        """Return True if local programs may lock the directory. That includes the case that the store grants this mount
+        no locks at all, as with a read-only access token: the lock is then local."""
         try:
             under = await self._locks.own_lease()
             if self._asked is None or self._asked[0] is not under:
@@ -168,7 +170,7 @@ class _Directory:
         return True
 
     async def _pass_token_if_wanted(self) -> None:
-        """Give the token up if another machine waits for it and no program here holds the lock."""
+        """Release the token if another machine is waiting for it and no local program holds the lock."""
         assert self._asked is not None
         under, target = self._asked
         with suppress(RaftfsError):
@@ -176,7 +178,7 @@ class _Directory:
             if any(lock.overlaps(_WANTED) and not is_here for lock, is_here in locks) and await self._block():
                 self._has_token = False
                 await under.lock(target, _TOKEN._replace(kind="none"))
-                await self._pause(_POLL_S)  # the other machine asks within this time
+                await self._pause(_POLL_S)  # the other machine polls within this time
 
     async def _release(self) -> None:
         asked, self._asked, self._has_token = self._asked, None, False
@@ -191,8 +193,8 @@ class _Directory:
                 return
 
     async def _block(self) -> bool:
-        """Have the helper hold the local lock. Returns False if it cannot, as a program here holds it. The mount's own
-        process must not open its files (see ``guard``)."""
+        """Have the helper process take the local lock. Return False if it cannot because a local program holds the
+        lock. The mount process must not open its own files (see ``helper_process``)."""
         if self._blocker is not None:
             return True
         if (path := self._view.tree.path(self._node)) is None:

@@ -1,9 +1,9 @@
-"""``flock`` and ``fcntl`` locks, which hold between machines. They are locks of the store, under one lease of this
-mount; ``delegations`` says which of them are decided here.
+"""Cluster-wide ``flock`` and ``fcntl`` locks. They are locks in the store, held under one lease per mount;
+``delegations`` determines which of them are granted locally.
 
-If the mount is cut off for longer than the lease lasts, its locks are free and other machines may change the files. A
-file on which a program held a lock at that time is *fenced*: nothing on this machine can change or lock it until the
-descriptors through which the lock was taken are closed. See docs/design/mount.md.
+If the mount is partitioned for longer than the lease lasts, its locks are released and other machines may change the
+files. A file on which a program held a lock at that time is *fenced*: nothing on this machine can change or lock it
+until the descriptors through which the lock was taken are closed. See docs/design/mount.md.
 
 A process loses its ``fcntl`` locks when it closes any descriptor of the file. ``flock`` and ``F_OFD_SETLK`` locks last
 until the open file's last descriptor is closed. The kernel reports that as the release of a handle, so every open file
@@ -39,18 +39,17 @@ log = logging.getLogger(__name__)
 
 _LEASE_S: Final = 15.0
 _FORMAT_CHECK_S: Final = 10.0  # between checks whether an upgraded cluster can lock by inode
-_PAUSE_S_MIN, _PAUSE_S_MAX = 0.01, 0.3  # between requests for a lock that another owner has
+_PAUSE_S_MIN, _PAUSE_S_MAX = 0.01, 0.3  # while another owner holds the lock
 _END: Final = 2**63 - 2
-"""Behind the last byte of every file. ``flock`` locks this one byte, which stands for the whole file."""
+"""An offset past the end of every file. ``flock`` locks this one byte, which represents the whole file."""
 
 _KINDS: Final[dict[int, LockType]] = {fcntl.F_RDLCK: "read", fcntl.F_WRLCK: "write", fcntl.F_UNLCK: "none"}
-_FLOCK: Final = 1  # flag of a request that comes from ``flock``
+_FLOCK: Final = 1  # marks a request that comes from ``flock``
 
 
 class _Asked(NamedTuple):
-    """A program's request for a lock on the bytes from ``start`` to ``stop``. ``handle``: the open file through which
-    it asks. ``owner``: the kernel's number for the owner of the lock, which is a process or the open file itself.
-    ``kind``: F_RDLCK, F_WRLCK or F_UNLCK."""
+    """A program's lock call for the bytes [start, stop) through the open file ``handle``. ``owner``: the kernel's ID
+    for the lock owner, which is a process or the open file itself. ``kind``: F_RDLCK, F_WRLCK or F_UNLCK."""
 
     handle: int
     owner: int
@@ -65,32 +64,28 @@ class _Asked(NamedTuple):
 
 
 class Locked(NamedTuple):
-    """A new lock. The request for it began at ``asked_s`` (time of the event loop). ``revision``: the one that the
-    store had when it gave the lock; None: not known."""
+    """A newly granted lock: when it was requested (loop time), and the store's revision at the grant, if known."""
 
     asked_s: float
     revision: int | None
 
 
 class _Holder:
-    """An owner that may have locks on one file."""
-
     def __init__(self) -> None:
-        # Held during each request for this owner, so that the store gets them in order.
+        # Held during each request for this owner, so that the store receives them in order.
         self.turn = asyncio.Lock()
-        # The lease under which it has the locks, with its delegations; None before the first lock.
+        # The lease of its locks, with its delegations; None before the first lock.
         self.under: Delegations | None = None
-        # The open files through which it has asked for locks.
+        # The open files through which it has requested locks.
         self.handles: set[int] = set()
-        # The id of the process that asked last.
+        # The ID of the process that made the last request.
         self.process = 0
-        # ``may_have``: the store may have locks of this owner, as it was asked for one. ``is_over``: the file was
-        # closed; later requests need a new ``_Holder``.
+        # ``may_hold``: a lock was requested, so the store may have one. ``is_closed``: later calls need a new holder.
         self.may_have = self.is_over = False
 
 
 class _File:
-    """The owners that may have locks on a file."""
+    """A file and the owners that may hold locks on it."""
 
     def __init__(self, identity: int, target: Target) -> None:
         self.identity, self.target = identity, target
@@ -100,7 +95,7 @@ class _File:
         self.is_fence_logged = False
 
     def held_under(self, owner: int) -> Delegations | None:
-        """Return the lease under which an owner holds locks, or believes so; None if it holds none."""
+        """Return the lease under which an owner holds locks, or believes that it does; None if it holds none."""
         under = self.holders[owner].under if owner in self.holders else None
         return under if under is not None and under.locks_of(self.target, owner) else None
 
@@ -108,7 +103,7 @@ class _File:
         return (under := self.held_under(owner)) is not None and under.is_lost
 
     def is_fenced(self) -> bool:
-        """Return True if an owner has lost its locks. The first time, log what to do about it."""
+        """Return True if an owner has lost its locks, and log the remedy the first time."""
         processes = [str(holder.process) for owner, holder in self.holders.items() if self.has_lost(owner)]
         if processes and not self.is_fence_logged:
             log.warning(
@@ -120,34 +115,32 @@ class _File:
 
 
 class Locks:
-    """The locks of all programs that use this mount."""
+    """Manages the file locks of all programs that use this mount, and the lease under which they are held."""
 
     def __init__(self, view: View) -> None:
         self._store, self._tree, self._rights = view.store, view.tree, view.rights
         self._name = f".mount-{secrets.token_hex(8)}"
         self._holder = f"{socket.gethostname()}, mount {os.getpid()}"
-        # The lease for new locks; None before the first one. A lost one is replaced when it is needed.
+        # The lease for new locks; None before the first lock. A lost lease is replaced on demand.
         self._lease: AsyncLease | None = None
         self._delegations: Delegations | None = None  # of this lease
-        # Held while a lease is taken.
         self._taking = asyncio.Lock()
-        # Whether the cluster can lock by inode, and when it was last found that it cannot.
+        # Whether the cluster can lock by inode, and when that was last checked.
         self._by_inode, self._format_checked_s = False, float("-inf")
-        # Files with at least one holder, by ``_identity`` and by each of their ``paths``.
+        # Files with at least one holder, by ``_file_key`` and by each of their ``paths``.
         self._files: dict[int, _File] = {}
         self._by_path: dict[str, set[_File]] = {}
-        # Requests for locks that are under way.
         self._asking: set[asyncio.Task[Locked | None]] = set()
-        # Tasks that release all locks of an owner on a file, and the identity of that file.
+        # Tasks that release all of an owner's locks on a file, each with the file's key.
         self._releasing: dict[asyncio.Task[None], int] = {}
-        # The WAL index about which the log has last warned.
+        # The WAL index that the last warning was about.
         self._logged_wal_index = ""
 
     def __repr__(self) -> str:
         return f"<Locks on {len(self._files)} files, under {self._lease}>"
 
     async def target(self, node: Node) -> Target:
-        """Return what the store has to lock for a file or directory."""
+        """Return the target that identifies a file or directory in lock requests."""
         now_s = asyncio.get_running_loop().time()
         if not self._by_inode and now_s > self._format_checked_s + _FORMAT_CHECK_S:
             self._by_inode = (await self._store.bookmark()).timeline is not None  # both came with format 5
@@ -162,7 +155,7 @@ class Locks:
         return Target(path or entry.path, entry.inode, revision)
 
     async def get(self, node: Node, question: Question) -> bytes:
-        """Answer GETLK: a lock that is in the way, or F_UNLCK if there is none."""
+        """Handle GETLK: report a conflicting lock, or F_UNLCK if there is none."""
         asked, target = _parse_request(question), await self.target(node)
         self._refuse_fenced(node)
         locks, file = await self.listing(target), self._files.get(_identity(node))
@@ -176,7 +169,7 @@ class Locks:
         return abi.LOCK_OUT.pack(0, 0, fcntl.F_UNLCK, 0)
 
     async def listing(self, target: Target) -> list[tuple[Lock, bool]]:
-        """Return the locks on a file by position, each with whether a program of this mount has it."""
+        """Return the locks on a file by offset, each with whether it is held through this mount."""
         if self._delegations is not None and (locks := self._delegations.decided_here(target)) is not None:
             return [(lock, True) for lock in sorted(locks, key=lambda lock: lock.start)]
         return [
@@ -198,19 +191,21 @@ class Locks:
         return is_used
 
     async def set(self, node: Node, question: Question, *, wait: bool) -> Locked | None:
-        """Take or release a lock. ``wait``: until no other owner has one there. Returns a new lock before which other
-        machines may have written the file; None if there is none, or if the owner had one all the time and this mount
-        has decided all locks since.
+        """Acquire or release a lock; with ``wait``, block until there is no conflict. Return a grant if other machines
+        may have written the file before it. Return None for an unlock, or if the owner held a lock throughout and all
+        locks since were granted locally.
 
-        Raises Refusal: EAGAIN if another owner has a lock, ENOLCK if the file is fenced. A signal interrupts only the
-        wait between two requests: during a request, it would not be known whether the program has the lock."""
+        Raise FuseError: EAGAIN if another owner has a conflicting lock, ENOLCK if the file is fenced. A signal
+        interrupts only the wait between two requests: during a request, it would be unknown whether the program has the
+        lock.
+        """
         asked, pause_s = _parse_request(question), _PAUSE_S_MIN
         while True:
             ending = [task for task, closed in self._releasing.items() if closed == _identity(node)]
             try:
                 return await self._complete(self._request(node, asked))
             except (LeaseHeld, Refusal) as error:
-                if ending:  # the lock in the way may be one that is being released, as its file was closed
+                if ending:  # the conflicting lock may belong to a closed file and be about to be released
                     await asyncio.wait(ending)
                 elif isinstance(error, Refusal):
                     raise
@@ -221,8 +216,7 @@ class Locks:
                     pause_s = min(2 * pause_s, _PAUSE_S_MAX)
 
     async def _complete(self, work: Coroutine[Any, Any, Locked | None]) -> Locked | None:
-        """Wait until the work is done, even if this is cancelled meanwhile. Raises CancelledError only if the work has
-        failed."""
+        """Run ``work`` to completion even if cancelled meanwhile. Raise CancelledError only if the work also failed."""
         task = asyncio.create_task(work)
         self._asking.add(task)
         task.add_done_callback(self._asking.discard)
@@ -237,7 +231,7 @@ class Locks:
         return task.result()
 
     async def _request(self, node: Node, asked: _Asked) -> Locked | None:
-        """Send one request of a program. Raises LeaseHeld if another owner has a lock there."""
+        """Make one attempt at a program's lock call. Raise LeaseHeld if another owner has a conflicting lock."""
         target, identity = await self.target(node), _identity(node)
         file = self._files.setdefault(identity, _File(identity, target))
         if target.key == file.target.key:
@@ -246,7 +240,7 @@ class Locks:
         self._by_path.setdefault(target.path, set()).add(file)
         holder = file.holders.setdefault(asked.owner, _Holder())
         async with holder.turn:
-            if holder.is_over:  # the file was closed while this waited for its turn
+            if holder.is_over:  # the file was closed while this call waited for the mutex
                 return await self._request(node, asked)
             if not file.has_lost(asked.owner):
                 holder.handles.add(asked.handle)
@@ -258,7 +252,7 @@ class Locks:
                     self._forget(file, asked.owner, holder)
 
     async def _send(self, node: Node, file: _File, holder: _Holder, asked: _Asked) -> Locked | None:
-        """Have the request decided, under the lease of the owner's other locks on this file."""
+        """Submit a lock call under the lease of the owner's other locks on this file."""
         unlocks, held = asked.kind == fcntl.F_UNLCK, file.held_under(asked.owner) is not None
         if not held and holder.under is not None and holder.under.is_lost:
             holder.may_have = False
@@ -284,8 +278,8 @@ class Locks:
         return None if unlocks or (goes_on and revision is None) else Locked(asked_s, revision)
 
     async def _attach_alone(self, node: Node, under: Delegations, target: Target, lock: Lock) -> None:
-        """Release a new lock on a WAL index and raise LeaseHeld if another machine has one, too. SQLite has asked with
-        GETLK before, but the other machine may have come since."""
+        """Release a new lock on a WAL index and raise LeaseHeld if another machine also holds one. SQLite checks with
+        GETLK first, but the other machine may have locked it since."""
         if self._is_wal_used_elsewhere(node, lock, await self.listing(target)):
             await under.lock(target, lock._replace(kind="none"))
             raise LeaseHeld(f"{target.path} is in use on another machine")
@@ -297,35 +291,35 @@ class Locks:
     # Closing
 
     def process_holds(self, node: Node, number: int) -> bool:
-        """Return True if ``flushed`` would release a lock."""
+        """Return True if ``on_flush`` would release a lock."""
         file = self._files.get(_identity(node))
         return file is not None and file.held_under(_owner(number)) is not None
 
     def handle_holds(self, node: Node, handle: int) -> bool:
-        """Return True if ``closed`` would release a lock."""
+        """Return True if ``on_release`` would release a lock."""
         file = self._files.get(_identity(node))
         return file is not None and any(file.held_under(owner) for owner in _owners_through(file, handle))
 
     async def flushed(self, node: Node, number: int) -> None:
-        """Release all locks of a process on a file, as it has closed one of its descriptors of the file."""
+        """Release all of a process's locks on a file, because it has closed one of its descriptors of the file."""
         file = self._files.get(_identity(node))
         if file is not None and _owner(number) in file.holders:
             await self._release(file, [_owner(number)])
 
     async def closed(self, node: Node, handle: int) -> None:
-        """Release the locks that belong to an open file, as its last descriptor is closed."""
+        """Release the locks that belong to an open file, because its last descriptor was closed."""
         if (file := self._files.get(_identity(node))) is None:
             return
         owners = _owners_through(file, handle)
         for owner in owners:
             holder = file.holders[owner]
             holder.handles.remove(handle)
-            if not holder.handles and file.has_lost(owner):  # at once: the program may be opening the file again
+            if not holder.handles and file.has_lost(owner):  # now, since the program may be reopening the file
                 self._forget(file, owner, holder)
         await self._release(file, [owner for owner in owners if owner in file.holders])
 
     async def _release(self, file: _File, owners: list[int]) -> None:
-        """Return when the store has no more locks of these owners on the file."""
+        """Release these owners' locks on the file, and wait until the store has done so."""
         tasks = [asyncio.create_task(self._release_owner(file, owner, file.holders[owner])) for owner in owners]
         for task in tasks:
             self._releasing[task] = file.identity
@@ -334,9 +328,9 @@ class Locks:
             await asyncio.shield(task)
 
     async def _release_owner(self, file: _File, owner: int, holder: _Holder) -> None:
-        """Release all locks of one owner on the file. Tries again until the store has answered or the lease is lost. An
+        """Release all of one owner's locks on the file, retrying until the store responds or the lease is lost. An
         owner that has lost its locks keeps the file fenced for as long as it has a handle."""
-        async with holder.turn:  # after requests that are still under way for this owner
+        async with holder.turn:  # after any requests in flight for this owner
             while not holder.is_over and holder.may_have and holder.under is not None and not holder.under.is_lost:
                 try:
                     await holder.under.lock(file.target, Lock(owner, "none", 0, _END + 1))
@@ -350,7 +344,6 @@ class Locks:
                 self._forget(file, owner, holder)
 
     def _forget(self, file: _File, owner: int, holder: _Holder) -> None:
-        """Remove an owner that has no more locks on the file."""
         holder.is_over = True
         if file.holders.get(owner) is not holder:
             return
@@ -365,8 +358,8 @@ class Locks:
     # Fencing
 
     def _protecting(self, *changed: str) -> list[_File]:
-        """Return the locked files whose locks protect these paths: a file that is there now or was when it was locked,
-        and the database to which a file of SQLite belongs."""
+        """Return the locked files whose locks cover these paths: a file that is at such a path or was when it was
+        locked, and the database to which an SQLite auxiliary file belongs."""
         if not self._files:
             return []
         found: list[_File] = []
@@ -383,33 +376,33 @@ class Locks:
         return [*([own] if own else []), *self._protecting(self._tree.path(node) or node.entry.path)]
 
     def is_protected(self, node: Node) -> bool:
-        """Return True if a program here holds a lock that protects this file."""
+        """Return True if a local program holds a lock that covers this file."""
         return _weakest(self._protecting_node(node)) is not None
 
     async def verify(self, node: Node) -> None:
-        """Ask the store whether the locks that protect this file still hold. Raises LeaseLost."""
+        """Check with the store that the locks covering this file are still held, or raise LeaseLost."""
         if (under := _weakest(self._protecting_node(node))) is not None:
             await self._store.lease_renew(under.lease.name, under.lease.token, ttl_s=_LEASE_S)
 
     def is_fenced(self, node: Node) -> bool:
-        """Return True if this file must not be changed, because a lock that protects it was lost."""
+        """Return True if this file must not be changed, because a lock that covers it was lost."""
         return any(file.is_fenced() for file in self._protecting_node(node))
 
     def note_lost(self, node: Node) -> None:
-        """Note that the store has rejected a change of this file because of its lease. After a suspend, the mount's own
-        clock may not show that."""
+        """Record that the store rejected a change to this file because of its lease. After a suspend, the local clock
+        may not show that the lease has expired."""
         if (under := _weakest(self._protecting_node(node))) is not None:
             under.note_lost()
 
     def lease(self, *changed: str) -> HeldLease | None:
-        """Return the lease that a change of these paths has to name, as programs here hold locks that protect them;
-        None if they hold none. If a lease is lost, it is that one, so that the change fails."""
+        """Return the lease on which a change to these paths must be conditional, or None if no local lock covers them.
+        A lost lease takes precedence, so that the change fails."""
         under = _weakest(self._protecting(*changed))
         return None if under is None else under.lease
 
     def lease_of_journal(self, path: str) -> HeldLease | None:
-        """Return the lease if this is the path of SQLite's journal, and a program here has a write lock on its database
-        that this mount has decided: then no other machine looks for the journal without a recall."""
+        """Return the lease if ``path`` is an SQLite journal whose database is write-locked under a delegation. No other
+        machine can then look for the journal without a recall."""
         if not path.endswith(sqlite_files.JOURNAL) or (under := _weakest(self._protecting(path))) is None:
             return None
         database = self._tree.find(sqlite_files.database_of(path))
@@ -420,14 +413,13 @@ class Locks:
     # The lease
 
     def _lease_name(self) -> str:
-        """Return a path that this mount may change. Raises Refusal (EACCES) if there is none."""
+        """Return a lease name under a path that the mount may write, or raise FuseError (EACCES)."""
         if not (places := self._rights.places()):
             raise Refusal(errno.EACCES)
         return paths.join(places[0], self._name)
 
     async def own_lease(self) -> Delegations:
-        """Return the lease for new locks, with its delegations. It is taken when it is first needed, and again when it
-        was lost."""
+        """Return the lease for new locks, with its delegations. Acquire it on first use, and after it was lost."""
         async with self._taking:
             if self._delegations is None or self._delegations.is_lost:
                 lease = self._store.lease(self._lease_name(), ttl_s=_LEASE_S, holder=self._holder)
@@ -436,7 +428,7 @@ class Locks:
             return self._delegations
 
     def stop(self) -> None:
-        """Cancel all requests for locks, as the mount is about to give its lease back."""
+        """Cancel all lock requests, because the mount is about to release its lease."""
         for file in list(self._files.values()):
             for owner, holder in list(file.holders.items()):
                 self._forget(file, owner, holder)
@@ -446,14 +438,14 @@ class Locks:
             task.cancel()
 
     async def close(self) -> None:
-        """Give the lease back, with which all locks end."""
+        """Release the lease, and with it all locks."""
         if self._lease is not None:
             with suppress(RaftfsError):
                 await self._lease.__aexit__(None, None, None)
 
 
 def _identity(node: Node) -> int:
-    """Return a number that all nodes of one file share."""
+    """Return a key that is equal for all ``Inode`` objects of one file."""
     return -node.number if node.entry.inode is None else node.entry.inode
 
 
@@ -462,7 +454,7 @@ def _owners_through(file: _File, handle: int) -> list[int]:
 
 
 def _weakest(files: list[_File]) -> Delegations | None:
-    """Return a lease under which locks on these files are held, a lost one if there is any."""
+    """Return a lease under which locks on these files are held, preferring a lost one."""
     found = (under for file in files for owner in file.holders if (under := file.held_under(owner)) is not None)
     return min(found, key=lambda under: not under.is_lost, default=None)
 
@@ -472,12 +464,12 @@ def is_unlock(question: Question) -> bool:
 
 
 def _parse_request(question: Question) -> _Asked:
-    """Read a request for a lock. ``stop`` is behind the last byte."""
+    """Parse a lock request; ``stop`` is exclusive."""
     handle, owner, first, last, kind, process, flags, _ = abi.LOCK.unpack_from(question.body)
     start, stop = (_END, _END + 1) if flags & _FLOCK else (first, min(last, _END - 1) + 1)
     return _Asked(handle, _owner(owner), start, stop, kind, process)
 
 
 def _owner(number: int) -> int:
-    """Return the kernel's number for an owner without its 64th bit, which the store's numbers do not have."""
+    """Return the kernel's lock owner ID without its top bit, because the store's IDs have only 63 bits."""
     return number & (2**63 - 1)

@@ -16,7 +16,7 @@ from raftfs.mount.lock_table import Lock
 JOURNAL: Final = "-journal"
 _WAL: Final = "-wal"
 _WAL_INDEX: Final = "-shm"
-_SUFFIX: Final = re.compile(r"-(journal|wal|shm|mj[0-9A-F]{9})\Z")  # the last one: the journal of several databases
+_SUFFIX: Final = re.compile(r"-(journal|wal|shm|mj[0-9A-F]{9})\Z")  # "mj": the journal of several databases
 _IN_USE_BYTE: Final = 128
 _WAL_HEADER: Final = Struct(">I4xI20x")  # magic number, page size
 _WAL_MAGIC: Final = (0x377F0682, 0x377F0683)
@@ -24,7 +24,7 @@ _FRAME_HEADER: Final = Struct(">4xIQ8x")  # pages in the database if this frame 
 
 
 def database_of(path: str) -> str:
-    """Return the path of the database to which a file belongs; for other files, their own path."""
+    """Return the path of the database to which an SQLite auxiliary file belongs, or any other path unchanged."""
     return _SUFFIX.sub("", path)
 
 
@@ -43,7 +43,7 @@ def is_wal_attachment(node: Node, lock: Lock) -> bool:
 
 
 def protected_by(node: Node) -> list[Node]:
-    """Return the other open files that a lock on this one protects, in the order in which they have to be saved."""
+    """Return the other open files that a lock on this file covers, in the order in which they must be saved."""
     if node.parent is None:
         return []
     database = node.name.removesuffix(_WAL_INDEX)
@@ -52,7 +52,7 @@ def protected_by(node: Node) -> list[Node]:
 
 
 class WalCommits:
-    """Recognizes the writes that commit a transaction in one write-ahead log. Below ``synchronous=FULL``, no ``fsync``
+    """Detects the writes that commit a transaction in one write-ahead log. Below ``synchronous=FULL``, no ``fsync``
     follows them, so they are the last calls through which SQLite can learn that the commit was not saved."""
 
     def __init__(self) -> None:
