@@ -1,4 +1,4 @@
-"""A cluster of one node, and two mounts of it, each a process: programs on two machines see no more."""
+"""A single-node cluster and two mount processes, which behave like mounts on two machines."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _numbers = itertools.count(1)
 
 
 class Place(NamedTuple):
-    """A new directory of the store, at both mounts, and in the store itself."""
+    """One new directory, as seen through two mounts (``here``, ``there``) and through a client (``fs``, ``path``)."""
 
     here: Path
     there: Path
@@ -31,7 +31,7 @@ class Place(NamedTuple):
 
 
 def let_kept_end() -> None:
-    """Wait until no kernel has names or attributes from before: docs/how-to/mount.md says for how long it may."""
+    """Wait until the kernel's cached names and attributes have expired; docs/how-to/mount.md gives the limit."""
     time.sleep(0.1)
 
 
@@ -51,7 +51,7 @@ def wait_until_mounted(directory: Path, process: subprocess.Popen[bytes]) -> Non
 
 
 def _is_served(directory: Path) -> bool:
-    """Not by a process that has died."""
+    """Return True if the directory is mounted by a live process."""
     try:
         return os.path.ismount(directory) and bool(os.statvfs(directory))
     except OSError:
@@ -59,10 +59,10 @@ def _is_served(directory: Path) -> bool:
 
 
 class Mounted:
-    """``raftfs mount`` as a process."""
+    """A running ``raftfs mount`` process."""
 
     def __init__(self, directory: Path, source: str, *options: str, inside: Sequence[str] = ()) -> None:
-        """``inside``: what to write before the command."""
+        """``inside``: a prefix for the command, such as ``nsenter``."""
         self.directory = directory
         directory.mkdir()
         command = ["-m", "raftfs_cli", "mount", "--foreground", source, str(directory), *options]
@@ -82,10 +82,10 @@ class Mounted:
 
 @pytest.fixture(scope="session")
 def store() -> Iterator[Client]:
-    """Not in this process: a program that waits for a page of a mapped file holds up all threads of it."""
+    """A cluster in a separate process: a page fault on a mapped file would block all threads of this one."""
     check_can_mount()
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
-        while fs.cluster_status().format != FORMAT_VERSION:  # it begins with the first one
+        while fs.cluster_status().format != FORMAT_VERSION:  # it starts with the oldest format
             pass
         yield fs
 
@@ -116,7 +116,7 @@ def late_mount(store: Client, tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 @pytest.fixture
 def late_place(store: Client, mounts: tuple[Path, Path], late_mount: Path) -> Place:
-    """``here`` with ``-o writeback``, in a directory that this mount has made; ``there`` without."""
+    """A directory created by a mount with ``-o writeback`` (``here``), and seen by one without it (``there``)."""
     name = f"late-{next(_numbers)}"
     (late_mount / name).mkdir()
     return Place(late_mount / name, mounts[1] / name, store, f"/{name}")

@@ -1,5 +1,5 @@
-"""What programs see of a mount when servers, the mount itself or its rights go: they wait, or are told of an error, and
-what was acknowledged is there."""
+"""When servers fail, the mount process dies or its permissions are revoked, programs block or get an error, and
+acknowledged writes survive."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.mount.conftest import Mounted, check_can_mount
 pytestmark = pytest.mark.cluster
 
 _S_MAX = 120.0
-# Writes numbered files, syncs each, reads it and the one before, and says its number.
+# Writes numbered files. For each, it syncs, rereads that file and the previous one, and prints the number.
 WRITER = """
 import os, sys
 folder, begin, count = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
@@ -145,7 +145,7 @@ def test_programs_wait_while_servers_are_gone(cluster: LocalCluster, mount: Call
         go_on()
         for name in QUORUM:
             cluster.kill(name)
-        time.sleep(2.0)  # nobody can write meanwhile
+        time.sleep(2.0)  # no write can succeed meanwhile
         for name in QUORUM:
             cluster.start(name, wait=False)
         go_on(20)
@@ -156,7 +156,7 @@ def test_programs_wait_while_servers_are_gone(cluster: LocalCluster, mount: Call
 
 
 def test_new_files_that_are_saved_together(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
-    """Their transactions meet dead leaders, and come to pass once."""
+    """Their transactions are interrupted by leader failures, and are applied exactly once."""
     folder = mount("-o", "writeback").directory / "together"
     folder.mkdir()
     names = [f"{number}" for number in range(2500)]
@@ -206,7 +206,7 @@ def test_soft_mounts_say_so(cluster: LocalCluster, mount: Callable[..., Mounted]
         log.write(b"begin\n")
         os.fsync(log.fileno())
         with paused(cluster, *QUORUM):
-            log.write(b"line\n")  # which need not be there yet
+            log.write(b"line\n")  # need not be saved yet
             for call in (
                 lambda: os.fsync(log.fileno()),
                 lambda: os.open(soft / "file", os.O_RDONLY),
@@ -234,7 +234,7 @@ def test_a_lock_that_is_asked_for_by_a_program_that_dies(cluster: LocalCluster, 
         victim.stdout.readline()
         with paused(cluster, *cluster.nodes):
             victim.stdin.close()
-            time.sleep(1.0)  # it waits for an answer
+            time.sleep(1.0)  # it is now blocked on the lock request
             victim.kill()
             victim.wait()
     with file.open("r+b") as last:
@@ -272,7 +272,7 @@ def test_what_was_synced_outlives_the_mount_and_the_cluster(
         assert writer.stdout is not None
         synced = [int(writer.stdout.readline()) for _ in range(10)]
         first.process.kill()
-        synced += [int(line) for line in writer.stdout]  # until it has an error
+        synced += [int(line) for line in writer.stdout]  # until the writer fails
     assert writer.returncode != 0
     first.process.wait()
     for call in (
@@ -294,19 +294,19 @@ def test_what_was_synced_outlives_the_mount_and_the_cluster(
         assert (first.directory / "kept" / f"{number}").read_bytes() == text(number)
     assert first.end() == 0
     if CAN_MOUNT_BENEATH:
-        assert os.listdir(first.directory) == []  # no program came to the directory below
+        assert os.listdir(first.directory) == []  # no program reached the underlying directory
 
 
 def test_a_mount_that_is_killed_while_its_top_changes_gives_errors(
     cluster: LocalCluster, mount: Callable[..., Mounted]
 ) -> None:
-    """Its process must not ask for anything that is mounted there: it would wait for itself, and so would programs."""
+    """The mount process must not access its own mount: it would wait for itself, and programs would hang."""
     mounted = mount()
     with cluster.client() as client:
         for number in range(8):
             while not os.path.ismount(mounted.directory):
                 time.sleep(0.01)
-            client.write(f"/new.{number}", b"")  # of which the mount is told while it dies
+            client.write(f"/new.{number}", b"")  # reported to the mount while it dies
             mounted.process.kill()
             mounted.process.wait(_S_MAX)
             assert _errno_of(lambda: os.listdir(mounted.directory)) == errno.ENOTCONN
@@ -334,7 +334,7 @@ def test_unmounting_saves_what_is_open(cluster: LocalCluster, mount: Callable[..
 def test_unmounting_without_a_cluster(
     cluster: LocalCluster, mount: Callable[..., Mounted], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nothing is lost: this machine keeps what the store has not taken, and the last bytes of what it has refused."""
+    """Nothing is lost: unsaved files, and the latest data of rejected ones, are copied locally."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     mounts = {"hard": mount(), "soft": mount("-o", "soft,timeo=10"), "late": mount("-o", "writeback")}
     (mounts["late"].directory / "full").mkdir()
@@ -370,7 +370,7 @@ def test_unmounting_without_a_cluster(
     }
     assert kept.pop("/full/refused") == b"eleven byte, and more"
     cluster.wait_ready()
-    with cluster.client() as fs:  # a slow machine may have saved them before the nodes were silent
+    with cluster.client() as fs:  # a slow machine may have saved them before the nodes were paused
         assert [kept.get(path) or fs.read(path) for path in ("/held-hard", "/held-soft")] == [b"x", b"x"]
 
 
@@ -384,7 +384,7 @@ def asking() -> Iterator[LocalCluster]:
 
 @pytest.mark.parametrize("options", ["", ",writeback"])
 def test_what_the_token_may_not_change(asking: LocalCluster, tmp_path: Path, options: str) -> None:
-    """Is refused at once, and shown in the modes."""
+    """The calls fail immediately, and the modes show that the files are read-only."""
     folder = f"part{len(options)}"
     token = tmp_path / "token"
     with asking.client() as fs:
@@ -426,7 +426,7 @@ def test_what_the_token_may_not_change(asking: LocalCluster, tmp_path: Path, opt
 
 
 def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path: Path) -> None:
-    """Its own also after a rename or deletion; those of others not even by their inode numbers."""
+    """It can lock its own files after a rename or deletion, but other files not even by inode number."""
     with asking.client() as fs:
         fs.mkdir("/part-locks")
         foreign = fs.write("/part-foreign", b"").inode
@@ -454,7 +454,7 @@ def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path:
 
 
 def test_a_token_with_a_relative_name(asking: LocalCluster, tmp_path: Path) -> None:
-    """The mount reads it again and again, and is in another directory than the command was."""
+    """The mount rereads the token file, and runs in a different working directory than the command did."""
     assert asking.token is not None
     (tmp_path / "token").write_bytes(asking.token.read_bytes())
     (tmp_path / "files").mkdir()
@@ -504,7 +504,7 @@ def _errno_of(call: Callable[[], object]) -> int:
     return 0
 
 
-# Counts up in a database, one transaction after the other, and says each number that it has committed.
+# Increments a counter in a database, one transaction at a time, and prints each committed number.
 COUNTER = """
 import os, sqlite3, sys, time
 db = sqlite3.connect(sys.argv[1], timeout=120, isolation_level=None)
@@ -519,7 +519,7 @@ for _ in range(int(sys.argv[2])):
 
 
 def test_sqlite_on_two_machines_while_leaders_die(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
-    """The first machine has the delegation when the second one comes, and the database is large enough for patches."""
+    """The first machine holds the delegation when the second starts, and the database is large enough for patches."""
     paths = [mount().directory / "counted" for _ in range(2)]
     with closing(sqlite3.connect(paths[0])) as db:
         db.executescript("CREATE TABLE line (number, data); CREATE TABLE big AS SELECT randomblob(500000)")

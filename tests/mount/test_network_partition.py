@@ -1,5 +1,4 @@
-"""Two machines, one of which is cut off for a while: it waits, and nothing that the other one has done meanwhile is
-undone by it."""
+"""One of two machines is partitioned for a while: it blocks, and undoes nothing that the other did meanwhile."""
 
 from __future__ import annotations
 
@@ -22,7 +21,7 @@ from tests.mount.conftest import Mounted, check_can_mount
 pytestmark = pytest.mark.cluster
 
 PORT = 7400
-# Passes connections on to a server that listens to its own machine alone.
+# Forwards connections to a server that listens only on loopback.
 RELAY = """
 import asyncio, sys
 async def copy(reader, writer):
@@ -39,7 +38,7 @@ async def main():
     await server.serve_forever()
 asyncio.run(main())
 """
-# Locks a file, says so, and writes when it is told to; then says how that went.
+# Locks a file, reports that, writes after a line on standard input, and prints the outcome.
 LOCKER = """
 import fcntl, os, sys
 file = open(sys.argv[1], "r+b", buffering=0)
@@ -56,8 +55,8 @@ else:
     print("written", flush=True)
 """
 
-# Opens a file, says so, and appends to it when it is told to. Not in this process: who has new bytes in a file cannot
-# start a program before they are saved, as that closes all files.
+# Opens a file, reports that, and appends after a line on standard input. It is a separate process, because a process
+# with unsaved data cannot start a program until the data is saved: starting one closes all files.
 APPENDER = """
 import sys
 with open(sys.argv[1], "a") as file:
@@ -68,7 +67,8 @@ print("written", flush=True)
 """
 
 
-# Locks a file again and again, so that its mount has the delegation. When it is told to, it writes under the lock.
+# Locks a file repeatedly, so that its mount holds the delegation. After a line on standard input, writes under the
+# lock.
 BUSY = """
 import fcntl, os, select, sys
 file = open(sys.argv[1], "r+b", buffering=0)
@@ -129,7 +129,7 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
 
 
 class Told:
-    """A program that waits for a word after its first line."""
+    """A script that prints one line, and then waits for ``resume``."""
 
     def __init__(self, script: str, path: Path, text: str) -> None:
         command = [sys.executable, "-c", script, str(path), text]
@@ -166,7 +166,7 @@ def test_a_machine_that_is_cut_off(machines: Machines) -> None:
     assert waiting.hear() == "locked"
     waiting.tell()
     assert waiting.hear() == "written"
-    assert other.hear() == "locked"  # when the lease of the first one was over
+    assert other.hear() == "locked"  # after the first machine's lease has expired
     other.tell()
     assert other.hear() == "written"
     with (machines.other / "log").open("a") as file:
@@ -181,7 +181,7 @@ def test_a_machine_that_is_cut_off(machines: Machines) -> None:
     for program in (one, other, log, busy, waiting):
         program.end()
     assert (machines.one / "file").read_text() == (machines.other / "file").read_text() == "from other"
-    # Its line may have arrived, and only the answer been lost: then it was asked for twice, and written once.
+    # If the append arrived and only the response was lost, it was sent twice but must be applied once.
     assert sorted((machines.other / "log").read_text().splitlines()) == ["one", "one, cut off", "other"]
     (machines.one / "after").write_text("x")
     assert (machines.other / "after").read_text() == "x"

@@ -1,4 +1,4 @@
-"""A mount of the store as it was."""
+"""Point-in-time mounts."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_the_past_stays_as_it_was(store: Client, tmp_path: Path) -> None:
     store.write("/past/sub/changed", b"newer")
     store.remove("/past/gone")
     store.write("/past/made", b"")
-    time.sleep(1.1)  # by then, a mount of the present knows
+    time.sleep(1.1)  # an ordinary mount would have seen the changes by now
     for mounted in mounts:
         top = mounted.directory
         assert sorted(path.relative_to(top).as_posix() for path in top.rglob("*")) == ["gone", "sub", "sub/changed"]

@@ -1,5 +1,5 @@
-"""Every call on files does in a mount what it does on this machine's own file system: the same calls are made in a
-directory of each, and have to have the same results and errors, for root and for others, and leave the same behind."""
+"""POSIX conformance: the same system calls run on a mount and on a local file system, as root and as other users, and
+must produce the same results, errors and final state."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.mount.conftest import Place
 from tests.support.stages import first
 
 ADA, BOB = 1000, 1001
-NOW, OMIT = (1 << 30) - 1, (1 << 30) - 2  # of utimensat
+NOW, OMIT = (1 << 30) - 1, (1 << 30) - 2  # UTIME_NOW and UTIME_OMIT of utimensat
 LONG = "x" * 256
 libc = ctypes.CDLL(None, use_errno=True)
 
@@ -61,7 +61,7 @@ def remove(path: str) -> None:
 
 
 def look(path: str | int) -> tuple[Any, ...]:
-    """All that file systems agree on."""
+    """Return the ``stat`` fields that all file systems agree on."""
     seen = os.fstat(path) if isinstance(path, int) else os.lstat(path)
     of_files = None if stat.S_ISDIR(seen.st_mode) else (seen.st_nlink, seen.st_size, seen.st_rdev)
     return stat.filemode(seen.st_mode), seen.st_uid, seen.st_gid, of_files
@@ -78,7 +78,7 @@ def write(path: str, data: bytes, flags: int = 0) -> None:
 
 
 def set_times(path: str, *times: int) -> None:
-    """Seconds and nanoseconds, of access and of change."""
+    """Call ``utimensat`` with the seconds and nanoseconds of atime and mtime."""
     if libc.utimensat(-100, path.encode(), (ctypes.c_long * 4)(*times), 0):
         raise OSError(ctypes.get_errno(), path)
 
@@ -111,7 +111,7 @@ def umask(mask: int) -> Iterator[None]:
 
 
 class Calls:
-    """``said``: what each call was answered."""
+    """Makes system calls, and records their ``results``."""
 
     def __init__(self) -> None:
         self.said: list[tuple[Any, ...]] = []
@@ -120,9 +120,9 @@ class Calls:
         self.said.append((function.__name__, *arguments, _answer(function, *arguments, **options)))
 
     def touch(self, names: str, function: Callable[..., Any], *arguments: Any, **options: Any) -> None:
-        """Also note which times of these files it changes: of the (m)odification, and of the last (c)hange."""
+        """Record a call, and which of these files' timestamps it changes: (m)time and (c)time."""
         before = [_times(name) for name in names.split()]
-        time.sleep(0.012)  # file systems look at the clock now and then
+        time.sleep(0.012)  # file system clocks are coarse
         answer = _answer(function, *arguments, **options)
         changed = {
             name: "".join(kind for kind, old, new in zip("mc", one, _times(name), strict=False) if old != new)
@@ -147,14 +147,14 @@ def _times(name: str) -> tuple[int, ...]:
 
 @pytest.fixture
 def compare(place: Place, tmp_path: Path) -> Iterator[Callable[..., None]]:
-    """Runs a scenario in a directory of each file system."""
+    """Run a scenario on each file system, and compare the results."""
     before = os.getcwd()
 
     def run(scenario: Callable[..., None], *arguments: Any) -> None:
         said = []
         for folder in (tmp_path, place.here):
             folder.chmod(0o777)
-            os.chdir(folder)  # others may not go through what is above
+            os.chdir(folder)  # other users cannot traverse the parent directories
             calls = Calls()
             scenario(calls, *arguments)
             said.append(calls.said)
@@ -255,7 +255,7 @@ def test_times_of_files_and_directories(compare: Callable[..., None]) -> None:
         do.touch(".", make_file, "a")
         do.touch("a .", open_and_close, "a", os.O_RDONLY | os.O_CREAT)
         do.touch("a .", open_and_close, "a", os.O_WRONLY)
-        do.touch("a .", open_and_close, "a", os.O_WRONLY | os.O_TRUNC)  # it is empty, and counts as written
+        do.touch("a .", open_and_close, "a", os.O_WRONLY | os.O_TRUNC)  # it is empty, but counts as modified
         do.touch("a .", write, "a", b"hello")
         do.touch("a .", write, "a", b"hello", os.O_APPEND)
         for size in (100, 100, -1):
@@ -464,7 +464,7 @@ def test_a_program_that_runs(compare: Callable[..., None]) -> None:
             assert running.stdout is not None
             running.stdin.write(b"x")
             running.stdin.flush()
-            running.stdout.read(1)  # from now on it does
+            running.stdout.read(1)  # the program is now running
             for flags in (os.O_WRONLY, os.O_RDWR, os.O_TRUNC, os.O_RDONLY):
                 do(open_and_close, "program", flags)
             do(os.truncate, "program", 0)

@@ -1,4 +1,4 @@
-"""The calls of ``test_posix``, made with ``-o writeback`` in a directory that the mount has made."""
+"""The tests of ``test_posix``, run with ``-o writeback`` in a directory that the mount created."""
 
 import pytest
 
@@ -24,7 +24,7 @@ from tests.mount.test_posix import (  # noqa: F401  pytest collects what is here
 from tests.mount.test_posix import test_paths_that_do_not_fit as check_paths
 
 
-@pytest.mark.deep  # the kernel finds most of these faults itself, as it does without writeback
+@pytest.mark.deep  # the kernel detects most of these errors itself, with or without writeback
 @pytest.mark.parametrize("call", ON_PATHS)
 def test_paths_that_do_not_fit(compare, call):  # noqa: F811  compare is the fixture above
     check_paths(compare, call)

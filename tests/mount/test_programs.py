@@ -1,4 +1,4 @@
-"""Programs that people run in their home directories find in a mount what they need."""
+"""Common programs work on a mount."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ program: $(OBJECTS)
 
 
 def run(*command: str | Path, cwd: Path | None = None, text: str = "") -> str:
-    """Return its output. A program that waits for a mount can only be killed."""
+    """Run a command and return its output. The timeout uses SIGKILL, since the command may be blocked on a mount."""
     if shutil.which(command[0]) is None and not os.environ.get("RAFTFS_TEST_ALL"):
         pytest.skip(f"{command[0]} is missing: scripts/packages.sh installs it")
     done = subprocess.run(
@@ -40,7 +40,7 @@ def run(*command: str | Path, cwd: Path | None = None, text: str = "") -> str:
 
 
 def make_tree(folder: Path) -> None:
-    """Files of all kinds that are worth a copy."""
+    """Create a tree with every kind of file that can be copied."""
     (folder / "deep" / "er").mkdir(parents=True)
     for number in range(20):
         (folder / "deep" / f"{number}").write_bytes(os.urandom(number * 700))
@@ -142,7 +142,7 @@ def test_editors(place: Place, how: str) -> None:
 
 
 def test_a_large_file_that_comes_in_order(place: Place, tmp_path: Path) -> None:
-    """As backups of databases do it: room first, then blocks, synced at the end."""
+    """Like a database backup: preallocate, write blocks, and sync at the end."""
     block = os.urandom(1 << 20)
     with (place.here / "segment").open("wb") as file:
         os.posix_fallocate(file.fileno(), 0, 16 << 20)
@@ -160,7 +160,7 @@ def test_copying_within_the_store(place: Place) -> None:
     data = os.urandom(21_000_000)
     (place.here / "file").write_bytes(data)
     with (place.here / "file").open("r+b") as source, (place.here / "copy").open("w+b") as target:
-        source.write(b"new")  # and not saved yet
+        source.write(b"new")  # not saved yet
         source.flush()
         target.write(b"begin")
         target.flush()
@@ -175,7 +175,7 @@ def test_copying_within_the_store(place: Place) -> None:
 
 
 def test_a_large_file_without_a_name(place: Place) -> None:
-    """Much of it has been sent when it loses its name."""
+    """Much of the file has already been uploaded when it is unlinked."""
     with (place.here / "temporary").open("w+b") as file:
         for number in range(80):
             file.write(bytes([number]) * (1 << 20))
@@ -187,7 +187,7 @@ def test_a_large_file_without_a_name(place: Place) -> None:
 
 
 def test_holes(place: Place) -> None:
-    """Their zeros are sent once, however large they are."""
+    """The zeros are uploaded only once, however large the holes are."""
     with (place.here / "disk").open("wb") as file:
         file.truncate(3 << 30)
         file.seek(2 << 30)

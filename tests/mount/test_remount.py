@@ -1,4 +1,4 @@
-"""Mounts that come, go and come again at one place."""
+"""Mounting, unmounting and remounting the same directory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The tree of a mount, without a store."""
+"""The inode table of a mount, without a store."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_the_root_directory_is_not_from_1970() -> None:
 
 
 def test_an_open_file_keeps_its_name_when_the_node_that_stands_for_it_is_forgotten() -> None:
-    """It was found at its new name before its move was told, while programs had it open at the old one."""
+    """The file was looked up at its new name before its move was reported, while it was open at the old name."""
     tree = Tree("/", seen("/", 1, 0))
     old, new = tree.adopt(tree.root, "old", seen("/old", 2, 7)), tree.adopt(tree.root, "new", seen("/new", 3, 7))
     for node in (old, new):
@@ -70,7 +70,7 @@ def test_only_the_nodes_that_were_used_last_stay_in_memory() -> None:
 
 
 async def test_no_invalidation_is_in_flight_when_a_file_is_confirmed() -> None:
-    """The watch and a lock both find a new version. A notice after the lock was granted would shorten a read."""
+    """The watch and a lock both find a new version. A notification after the lock was granted would shorten a read."""
     in_flight, kernel = list[Node](), asyncio.Lock()
 
     async def drop_bytes(node: Node) -> None:

@@ -1,5 +1,4 @@
-"""What a mount is told of changes may break off, or be gone when it asks for it: programs see what is there all the
-same."""
+"""Programs see current data even if the mount's watch disconnects, or its changes have been pruned."""
 
 from __future__ import annotations
 
@@ -35,7 +34,7 @@ asyncio.run(main())
 
 
 class Door:
-    """Stands before a server, and can cut off watches, or refuse them."""
+    """A TCP proxy in front of a server that can disconnect or reject watches."""
 
     def __init__(self, server: str) -> None:
         self._port = int(server.rpartition(":")[2])
@@ -65,10 +64,10 @@ class Door:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        await asyncio.sleep(0)  # transports that were closed end in the next turn of the loop
+        await asyncio.sleep(0)  # closed transports finish in the next loop iteration
 
     def cut(self, refusal: tuple[int, str] | None = None) -> None:
-        """End all watches, and refuse new ones."""
+        """Disconnect all watches. With ``rejection``, respond to new ones with that status and error code."""
         self.refusal = refusal
         self._loop.call_soon_threadsafe(lambda: [writer.close() for writer in self._watching])
 
@@ -112,12 +111,12 @@ def door(store: Client) -> Iterator[Door]:
 
 @pytest.fixture
 def behind(door: Door, tmp_path: Path) -> Iterator[Path]:
-    """A mount that hears through that door."""
+    """A mount that connects through the proxy."""
     (tmp_path / "mount").mkdir()
     with subprocess.Popen([sys.executable, "-c", MOUNT, door.url, str(tmp_path / "mount")]) as process:
         wait_until_mounted(tmp_path / "mount", process)
         yield tmp_path / "mount"
-        subprocess.run(["umount", "--lazy", tmp_path / "mount"], check=True)  # then the process ends
+        subprocess.run(["umount", "--lazy", tmp_path / "mount"], check=True)  # the process then exits
 
 
 @pytest.mark.parametrize("refusal", [None, (410, "pruned"), (503, "unavailable")])
@@ -146,7 +145,7 @@ def test_a_watch_that_ends(place: Place, door: Door, behind: Path, refusal: tupl
 
 
 def test_a_part_hears_at_once_that_nothing_of_it_has_changed(store: Client) -> None:
-    """Or it would have to ask for each of its files while others write elsewhere."""
+    """Otherwise the mount would have to refetch each of its files while other clients write elsewhere."""
     store.mkdir("/part", exist_ok=True)
     reached = store.write("/elsewhere", b"x").revision
 

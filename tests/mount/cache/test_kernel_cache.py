@@ -1,5 +1,5 @@
-"""The kernel keeps names and attributes for a moment. Programs that open files must not notice: each round here has
-them kept just before another machine changes them. So that this is the rule and not a rare case, the moment is long."""
+"""The kernel's short-lived cache of names and attributes must not affect programs that open files. Each test fills the
+cache just before a remote change, with a long cache time so that the race always occurs."""
 
 from __future__ import annotations
 
@@ -49,12 +49,12 @@ def keeping(place: Place, tmp_path: Path) -> Iterator[Path]:
 
 @pytest.fixture
 def small(place: Place, tmp_path: Path) -> Iterator[Path]:
-    """With room for few nodes in memory."""
+    """A mount that holds only a few inodes in memory."""
     yield from mounted(place, tmp_path / "mount", 20)
 
 
 def read(path: Path) -> bytes:
-    """With one call, which the kernel ends at the size that it knows."""
+    """Read with a single call, which the kernel ends at the size that it has cached."""
     file = os.open(path, os.O_RDONLY)
     try:
         return os.read(file, 1 << 20)
@@ -78,7 +78,7 @@ def fill(place: Place, folder: str, count: int) -> list[str]:
 
 
 def test_the_kernel_keeps_what_it_was_told(place: Place, keeping: Path) -> None:
-    """Else the tests here would show nothing."""
+    """Otherwise the other tests in this module would prove nothing."""
     sizes = set()
     for size in range(1, 30):
         (place.here / "file").write_bytes(bytes(size))
@@ -105,7 +105,7 @@ def test_an_open_gets_what_was_closed(place: Place, keeping: Path, how: str, siz
         else:
             if how == "rotated":
                 file.rename(place.here / f"old-{number}")
-                os.listdir(keeping)  # time for the watch
+                os.listdir(keeping)  # gives the watch time to report
             file.write_bytes(new)
         expected = expected + new if how == "appended" else new
         assert read(keeping / "file")[: 1 << 20] == expected[: 1 << 20]
@@ -165,7 +165,7 @@ def test_a_change_by_name_goes_to_the_file_that_has_it(place: Place, keeping: Pa
 
 
 def test_a_file_that_was_changed_just_before_it_is_moved_here(place: Place, keeping: Path) -> None:
-    """The watch reports the change under a path that is gone by then."""
+    """The watch reports the change under a path that no longer exists."""
     for number in range(5):
         place.fs.write(f"{place.path}/{number}/file", b"old", parents=True)
         assert read(keeping / f"{number}" / "file") == b"old"
@@ -205,6 +205,6 @@ def test_files_that_are_out_of_memory_stay_the_same_and_current(place: Place, sm
 
 
 def test_a_label_for_selinux_is_not_supported(place: Place) -> None:
-    """After that, `ls -l` asks no more."""
+    """After this error, `ls -l` stops requesting the label."""
     with pytest.raises(OSError, match="not supported"):
         os.getxattr(place.here, "security.selinux")

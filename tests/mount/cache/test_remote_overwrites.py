@@ -1,4 +1,4 @@
-"""What a mount shows of a file that another interface has overwritten."""
+"""How a mount shows a file that was overwritten through another interface."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from tests.mount.conftest import Mounted, check_can_mount
 
 pytestmark = pytest.mark.cluster
 
-# A process of its own: children of the test would close an inherited descriptor, and wait for the frozen mount.
+# A separate process: the test's children would close an inherited descriptor, and block on the frozen mount.
 WRITER = """
 import errno, os, sys
 file = os.open(sys.argv[1], os.O_WRONLY)

@@ -1,4 +1,4 @@
-"""Two machines at the same files: what one does, the other one goes on with, and no bytes are lost or mixed."""
+"""Two machines that work on the same files see each other's changes, and no data is lost or mixed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ROUNDS = 10
 
 
 def at_once(*calls: Callable[[], object]) -> list[object]:
-    """What each returned, or the OSError that it raised."""
+    """Return each call's result, or the OSError that it raised."""
 
     def answer(call: Callable[[], object]) -> object:
         try:
@@ -113,7 +113,7 @@ def test_a_file_that_is_replaced_while_somebody_writes(place: Place, how: str) -
             (place.there / "new").rename(place.there / "file")
         else:
             place.fs.write(f"{place.path}/file", b"new bytes")
-    expected = b"new bytes" if how == "rename" else b"OLD bytes"  # written later, over the same file
+    expected = b"new bytes" if how == "rename" else b"OLD bytes"  # saved later, on top of the same file
     assert (place.there / "file").read_bytes() == expected
 
 
@@ -124,7 +124,7 @@ def test_readers_follow_what_is_changed_in_place(place: Place) -> None:
         for value in range(1, ROUNDS):
             with (place.here / "file").open("r+b") as file:
                 file.write(bytes([value]) * size)
-            (place.there / "file").open("rb").close()  # from here on it knows
+            (place.there / "file").open("rb").close()  # revalidates the file
             assert set(os.pread(reader.fileno(), size, 0)) == {value}
 
 
@@ -152,7 +152,7 @@ def test_what_is_not_saved_yet_outlives_changes_by_others(
     change(file)
     if other == "append":
         append(same, "b" * 100)
-        if len(expected) > 12_288:  # the file has that length, and none of the other machine's bytes is lost
+        if len(expected) > 12_288:  # the length is kept, and so is the other machine's data
             expected = (b"a" * 12_288 + b"b" * 100).ljust(len(expected), b"\0")
         elif len(expected) == 12_288:
             expected += b"b" * 100
@@ -165,7 +165,7 @@ def test_what_is_not_saved_yet_outlives_changes_by_others(
 
 
 def test_pages_that_two_machines_change_at_once(place: Place) -> None:
-    """Neither kernel may go on with what it had of the other one's page."""
+    """Neither kernel may continue to use its cached copy of the page that the other one changed."""
     (place.here / "file").write_bytes(b"." * 12_288)
     for number in range(40):
         mark = b"%06d" % number
@@ -188,7 +188,7 @@ def test_a_file_gets_its_length_when_it_was_closed_a_moment_ago(place: Place) ->
 
 
 def test_a_file_that_is_renamed_while_others_change_it(place: Place) -> None:
-    """What is asked for at its old name finds nothing, and says nothing about the new one."""
+    """A failed request for the old name must not affect the file under its new name."""
     (place.here / "0").write_bytes(b"")
     written = b""
     for number in range(60):
@@ -205,7 +205,7 @@ def test_a_file_that_is_renamed_while_others_change_it(place: Place) -> None:
 
 @pytest.mark.parametrize("how", ["removed", "replaced"])
 def test_a_name_that_others_keep_changing_can_be_opened(place: Place, how: str) -> None:
-    """As programs with a lock file do: each open finds a whole file, or makes one."""
+    """As with a lock file, each open finds a complete file or creates one."""
     changing = 2
 
     def change(folder: Path) -> None:
@@ -262,7 +262,7 @@ def test_what_is_in_a_directory_that_others_have_just_renamed(place: Place) -> N
 
 
 def test_a_file_that_others_have_just_renamed_is_written(place: Place) -> None:
-    """Also by programs that have had it open before."""
+    """Programs that opened the file before the rename can write it too."""
     for number in range(2 * ROUNDS):
         old, new = f"old-{number}", f"new-{number}"
         (place.here / old).write_text("text")
@@ -276,11 +276,11 @@ def test_a_file_that_others_have_just_renamed_is_written(place: Place) -> None:
 
 
 def test_an_append_is_saved_whole(place: Place) -> None:
-    """The kernel hands it over in two parts, one for each page of the file. Between them it may wait for the bytes."""
+    """The kernel splits the append at a page boundary, and may block on the source data between the two parts."""
     for number in range(ROUNDS):
         name, record = f"log-{number}", os.urandom(5000)
         place.fs.write(f"{place.path}/{name}", b"x" * 1000)
-        place.fs.write(f"{place.path}/source", b"x" * 1000 + record)  # of which a page is read when it is needed
+        place.fs.write(f"{place.path}/source", b"x" * 1000 + record)  # its pages are read on demand
         with (
             (place.there / "source").open("rb") as source, (place.here / name).open("ab", buffering=0) as file,
             mmap.mmap(source.fileno(), 0, access=mmap.ACCESS_READ) as mapped, ThreadPoolExecutor(1) as pool,
@@ -289,7 +289,7 @@ def test_an_append_is_saved_whole(place: Place) -> None:
             assert mapped[0] == ord("x")
             writing = pool.submit(lambda: os.write(file.fileno(), memoryview(mapped)[1000:]))
             while not writing.done():
-                os.close(os.dup(file.fileno()))  # by which it is saved
+                os.close(os.dup(file.fileno()))  # triggers a save
             assert writing.result() == 5000
         assert (place.there / name).read_bytes() == b"x" * 1000 + record
         assert {version.size for version in place.fs.history(f"{place.path}/{name}").versions} <= {1000, 6000}

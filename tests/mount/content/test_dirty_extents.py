@@ -1,4 +1,4 @@
-"""Changes over a version of a file, and over another version than the one for which they were made, against bytes."""
+"""Dirty extents, applied to their base version and to newer ones, compared with a model of raw bytes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ steps = some.lists(
 
 
 def file_of(draft: Draft, version: bytes) -> bytes:
-    """As programs read it."""
+    """Return the file as programs would read it."""
     data, pieces = bytearray(), list(draft.over(len(version)))
     for piece in pieces:
         assert piece.start == len(data), pieces
@@ -40,7 +40,7 @@ def file_of(draft: Draft, version: bytes) -> bytes:
 
 
 def change(draft: Draft, stored: int, steps: list[tuple]) -> None:
-    """As ``Content`` does it, of a file that cannot be saved between two steps."""
+    """Apply the steps as ``FileContent`` does for a file that cannot be saved between them."""
     for how, *told in steps:
         if how == "append":
             draft.appended += told[0]
@@ -55,7 +55,7 @@ def change(draft: Draft, stored: int, steps: list[tuple]) -> None:
 
 
 def changed(data: bytes, steps: list[tuple]) -> bytes:
-    """The same, done to plain bytes."""
+    """Apply the steps to raw bytes."""
     for how, *told in steps:
         if how == "append":
             data += told[0]
@@ -80,11 +80,11 @@ def test_changes_over_their_version(version: bytes, steps: list[tuple]) -> None:
 
 @given(versions, versions, steps)
 def test_changes_over_a_newer_version(version: bytes, newer: bytes, steps: list[tuple]) -> None:
-    """Each byte is the new one of this machine, if it has changed that place, else that of the newer version."""
+    """Each byte comes from the local change if there is one at that offset, and otherwise from the newer version."""
     steps = [step for step in steps if step[0] != "append"]
     draft = Draft()
     change(draft, len(version), steps)
-    # Two versions without a common byte tell which bytes come from the version.
+    # Two versions without a common byte reveal which offsets come from the version.
     low, high = (changed(bytes([value]) * len(version), steps) for value in (1, 2))
     found = file_of(draft, newer)
     length = max(len(found), len(low))
@@ -126,5 +126,5 @@ def test_what_the_store_has_already() -> None:
     assert draft.has_sent(7, 8)
     assert not draft.has_sent(8, 9)
     draft.write(8, b"9")
-    draft.forget_sent()  # a version has them
+    draft.forget_sent()  # the stored version now has their data
     assert [(type(piece), piece.start, piece.stop) for piece in draft.over(8)] == [(Stored, 0, 8), (Written, 8, 9)]

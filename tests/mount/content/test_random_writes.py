@@ -1,5 +1,4 @@
-"""A file that is changed in all ways, through two mounts and the library in turns, always has the bytes of a plain
-bytearray."""
+"""Random changes to one file through two mounts and the client library, compared with a ``bytearray``."""
 
 from __future__ import annotations
 
@@ -22,7 +21,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 class File:
-    """``expected``: what it must hold."""
+    """A file that receives random operations, and its ``expected`` contents."""
 
     def __init__(self, place: Place, seed: int) -> None:
         self._place, self._draw = place, random.Random(seed)
@@ -95,7 +94,7 @@ class File:
         os.fsync(self._draw.choice(self._files))
 
     def _close(self) -> None:
-        """And go on elsewhere: what was closed is read there."""
+        """Close all descriptors, and continue on a random mount, which must see the closed data."""
         while self._files:
             os.close(self._files.pop())
         self._folder = self._draw.choice([self._place.here, self._place.there])

@@ -1,4 +1,4 @@
-"""A mount with ``-o writeback``, and another one at the same store."""
+"""A mount with ``-o writeback``, observed through a second mount of the same store."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_a_file_that_grows_while_it_is_saved(place: Place) -> None:
 
 def test_in_directories_of_others_only_one_creates(place: Place) -> None:
     (place.there / "shared").mkdir()
-    wait_for((place.here / "shared").exists)  # which may take a second in a directory that was made here
+    wait_for((place.here / "shared").exists)  # may take a second in a directory that this mount created
     for number in range(20):
         made = [os.open(place.here / "shared" / f"{number}", os.O_CREAT | os.O_EXCL | os.O_WRONLY)]
         with pytest.raises(FileExistsError):
@@ -100,7 +100,7 @@ def test_in_directories_of_others_only_one_creates(place: Place) -> None:
 
 
 def test_the_same_name_from_two_machines(place: Place) -> None:
-    """What was there first stays in the history."""
+    """The file that was saved first stays in the history."""
     descriptor = os.open(place.here / "file", os.O_CREAT | os.O_EXCL | os.O_WRONLY)
     (place.there / "file").write_text("theirs")
     os.write(descriptor, b"ours")
@@ -153,14 +153,14 @@ def test_what_was_made_is_saved_when_the_mount_ends(store: Client, tmp_path: Pat
 
 
 def test_what_is_refused_keeps_nothing_else_waiting(place: Place) -> None:
-    """Neither beside it nor in other directories, and each has its own answer."""
+    """Other files and directories are still saved, and each directory reports its own result."""
     for name in ("full", "free"):
         (place.here / name).mkdir()
     sync(place.here)
     place.fs.set_quota(f"{place.path}/full", bytes_max=1000)
     for number in range(5):
         (place.here / "free" / f"{number}").write_bytes(b"x" * 900)
-        with suppress(OSError):  # after the first refusal, programs are told at once
+        with suppress(OSError):  # after the first rejection, programs get the error immediately
             (place.here / "full" / f"{number}").write_bytes(b"x" * 900)
     wait_for(lambda: len(os.listdir(place.there / "free")) == 5)
     sync(place.here / "free")
@@ -178,7 +178,7 @@ def test_what_is_refused_keeps_nothing_else_waiting(place: Place) -> None:
 
 def test_a_path_that_is_too_long_is_refused_at_once(place: Place) -> None:
     folder = os.open(place.here, os.O_RDONLY)
-    with pytest.raises(OSError) as refused:  # noqa: PT012 - it depends on where the mount is
+    with pytest.raises(OSError) as refused:  # noqa: PT012  # which call fails depends on the mount's path
         for _ in range(20):
             os.mkdir("x" * 250, dir_fd=folder)
             above, folder = folder, os.open("x" * 250, os.O_RDONLY, dir_fd=folder)
@@ -190,7 +190,7 @@ def test_a_path_that_is_too_long_is_refused_at_once(place: Place) -> None:
 
 
 def test_what_close_could_not_save_is_kept_as_well(place: Place) -> None:
-    """Without ``-o writeback``: the program was told, and may have ended all the same."""
+    """Without ``-o writeback``, the program gets the error, but may have exited regardless."""
     place.fs.set_quota(place.path, bytes_max=10)
     with pytest.raises(OSError) as refused:
         (place.there / "file").write_bytes(b"eleven byte")
@@ -210,7 +210,7 @@ def test_what_stays_refused_is_kept_on_this_machine(
     (mounted.directory / "refused").mkdir()
     store.set_quota("/refused", bytes_max=10)
     (mounted.directory / "refused" / "file").write_bytes(b"eleven byte")
-    helper = tmp_path / "umount.fuse.raftfs"  # as which `umount` looks for it in /sbin
+    helper = tmp_path / "umount.fuse.raftfs"  # the name under which `umount` looks for it in /sbin
     helper.symlink_to(Path(sys.executable).with_name("raftfs"))
     said = subprocess.run([helper, mounted.directory, "-t", "fuse.raftfs"], capture_output=True, text=True)
     assert mounted.process.wait(_S_MAX) == 0

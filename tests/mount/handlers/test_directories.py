@@ -1,4 +1,4 @@
-"""Directories as programs see them."""
+"""Directory operations through a mount."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_renaming(place: Place) -> None:
     (place.here / "a" / "deep").mkdir(parents=True)
     (place.here / "a" / "deep" / "file").write_text("x")
     (place.here / "b").mkdir()
-    (place.here / "a").rename(place.here / "b")  # over an empty one
+    (place.here / "a").rename(place.here / "b")  # over an empty directory
     assert (place.there / "b" / "deep" / "file").read_text() == "x"
     (place.here / "c").mkdir()
     with pytest.raises(OSError) as refused:

@@ -1,4 +1,4 @@
-"""What programs may expect of files: what one has closed or synced, another one reads at once, on any machine."""
+"""File operations through a mount: data that was closed or synced is immediately readable on every machine."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_appending_loses_no_line(place: Place) -> None:
 
 @pytest.mark.parametrize("how", ["wb", "r+b"])
 def test_checksums_go_with_the_bytes_that_they_are_of(place: Place, how: str) -> None:
-    """Those that S3 clients get; all other metadata stay."""
+    """Only the checksums for S3 clients are removed; all other metadata stays."""
     place.fs.write(f"{place.path}/file", b"aaaa\n", metadata={"s3:sums": f"5 {32 * 'a'}", "colour": "red"})
     with (place.here / "file").open(how) as file:
         file.write(b"cccc\n")
@@ -147,7 +147,7 @@ def test_modes_owners_and_times(place: Place) -> None:
 
 
 def test_owners_and_times_that_no_machine_has(place: Place) -> None:
-    """Programs write what they like into the metadata of a file."""
+    """Clients can write arbitrary values into a file's metadata."""
     metadata = {"uid": "9999999999", "gid": "4294967295", "mode": "9999999999", "rdev": "9999999999", "mtime": "soon"}
     place.fs.write(f"{place.path}/file", b"bytes", metadata=metadata)
     assert os.listdir(place.here) == ["file"]

@@ -1,4 +1,4 @@
-"""``-o link=copy``: the ways in which programs use ``link``."""
+"""``-o link=copy``, tested with the ways in which programs use ``link``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Calls in a directory that was renamed a moment ago: by its new path, by a descriptor and as the working directory."""
+"""System calls in a directory that was just renamed: by its new path, by a descriptor and as the working directory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every name that Linux allows for a ``user.`` attribute is stored, and harms no other interface."""
+"""Every ``user.`` attribute name that Linux allows is stored, without affecting other interfaces."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``flock`` on directories, which the kernel decides without the mount."""
+"""``flock`` on directories, which the kernel handles without notifying the mount."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Programs that have lost their locks, and writes that were dropped."""
+"""Fencing of programs that have lost their locks, and the reporting of discarded writes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _numbers = count()
 
 
 class Pair(NamedTuple):
-    """A new directory in a mount that tests may freeze (``here``), and in another one."""
+    """A new directory, seen through a mount that tests may freeze (``here``) and through another mount (``there``)."""
 
     fs: Client
     mounted: Mounted
@@ -130,7 +130,7 @@ def test_a_program_that_held_no_lock_is_not_fenced(pair: Pair) -> None:
 
 
 def test_changes_that_fail_at_close_do_not_outlive_their_lock(pair: Pair) -> None:
-    """Saved later, they would overwrite those of the next holder."""
+    """If they were saved later, they would overwrite the next holder's changes."""
     pair.fs.set_quota(f"/{pair.here.name}", bytes_max=100)
     with (pair.here / "file").open("rb") as reader:
         file = os.open(pair.here / "file", os.O_RDWR)
@@ -155,7 +155,7 @@ def test_a_new_file_that_cannot_be_saved_is_reported(late_place: Place) -> None:
 
 
 def test_syncing_a_directory_reports_what_was_dropped_in_it(late_place: Place) -> None:
-    for number in range(100):  # until the file is in the store before the directory
+    for number in range(100):  # until the file reaches the store before the directory
         (late_place.here / str(number)).mkdir()
         with suppress(IsADirectory):
             late_place.fs.write(f"{late_place.path}/{number}", b"theirs")
@@ -187,7 +187,7 @@ def test_a_wal_index_is_used_by_one_machine_at_a_time(place: Place) -> None:
 
 @pytest.mark.deep
 def test_sqlite_in_wal_mode_fails_on_a_second_machine(place: Place) -> None:
-    """SQLite tries for ten seconds."""
+    """SQLite retries for ten seconds."""
     with closing(sqlite3.connect(place.here / "db", isolation_level=None)) as db:
         db.executescript("PRAGMA journal_mode=WAL; CREATE TABLE line (text)")
         with closing(sqlite3.connect(place.there / "db")) as other, pytest.raises(sqlite3.Error, match="lock"):

@@ -43,12 +43,12 @@ with open(sys.argv[1], "r+b") as file:
 
 
 def lock_open_file(descriptor: int, kind: int, start: int = 0, length: int = 0) -> None:
-    """Without waiting, for the open file itself and not for this process."""
+    """Set an open file description (OFD) lock, without waiting."""
     fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", kind, os.SEEK_SET, start, length, 0))
 
 
 def test_a_lock_of_an_open_file_ends_with_it(place: Place) -> None:
-    """With its last descriptor, in whichever process; not when the process closes another open file."""
+    """That applies in whichever process the descriptor is; closing another open file has no effect."""
     (place.here / "file").write_bytes(bytes(100))
     file = os.open(place.here / "file", os.O_RDWR)
     lock_open_file(file, fcntl.F_WRLCK, 0, 10)
@@ -221,7 +221,7 @@ def test_more_locks_than_a_delegation_holds(place: Place) -> None:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_random_locks_of_two_machines_are_those_of_a_disk(place: Place, tmp_path: Path, seed: int) -> None:
-    """Each file begins at one machine, whose delegation the other one recalls after a while."""
+    """Locking starts on one machine, whose delegation the other machine later recalls."""
     draw, kinds = random.Random(seed), (fcntl.F_RDLCK, fcntl.F_WRLCK, fcntl.F_UNLCK)
 
     def decide(file: int, kind: int, start: int, length: int, *, only_ask: bool) -> bool:

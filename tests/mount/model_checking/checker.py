@@ -1,10 +1,10 @@
-"""Looks for bytes that a mount loses or mixes up, with random operations, for as long as it is told:
+"""Runs random operations on mounts for a given time, to find lost or mixed-up data:
 
     python -m tests.mount.model_checking.checker --minutes 60
     python -m tests.mount.model_checking.checker --seed 17 --kind together
 
-It starts a cluster and mounts of its own. A difference is printed with all operations that led to it; the exit status
-is the number of seeds with one, at most 100.
+It starts its own cluster and mounts. Each mismatch is printed with the operations that led to it. The exit status is
+the number of failed checks, at most 100.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _HANGS_S: Final = 300
 
 
 class Machines(NamedTuple):
-    """Where the store is mounted: twice, and once with ``-o writeback``."""
+    """The mount points: two ordinary mounts, and one with ``-o writeback``."""
 
     here: Path
     there: Path
@@ -43,7 +43,7 @@ class Machines(NamedTuple):
 
 
 def check(kind: str, seed: int, machines: Machines, local: Path) -> None:
-    """Raises Difference. ``local`` is a directory of this machine."""
+    """Run one seed of a check, and raise Difference if it fails. ``local`` is a directory on a local disk."""
     name = f"{kind}-{seed}-{os.getpid()}-{time.monotonic_ns()}"
     here, there = (machines.late if kind == "writeback" else machines.here) / name, machines.there / name
     here.mkdir()
@@ -58,7 +58,8 @@ def check(kind: str, seed: int, machines: Machines, local: Path) -> None:
 
 
 def check_frozen(seed: int, fs: Client, mounted: Mounted, other: Path, *, slow: bool = False) -> None:
-    """Raises Difference. ``mounted`` is frozen while programs hold locks; ``other`` is another mount of the store."""
+    """Freeze ``mounted`` while programs hold locks, and raise Difference if a guarantee is violated. ``other`` is
+    another mount of the store."""
     name = f"frozen-{seed}-{os.getpid()}-{time.monotonic_ns()}"
     (mounted.directory / name).mkdir()
     Frozen(fs, mounted, mounted.directory / name, other / name, seed, slow=slow).run()
@@ -80,9 +81,9 @@ def main(words: Sequence[str]) -> int:
     signal.signal(signal.SIGALRM, _hangs)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="checker-")))
-        cluster = stack.enter_context(LocalCluster(nodes=1, collect_period_s=0.2))  # which folds patches all the time
+        cluster = stack.enter_context(LocalCluster(nodes=1, collect_period_s=0.2))  # compacts patches constantly
         fs = stack.enter_context(cluster.client())
-        os.environ["XDG_STATE_HOME"] = str(folder / "state")  # for the copies of dropped writes
+        os.environ["XDG_STATE_HOME"] = str(folder / "state")  # for the local copies of discarded writes
         options = {"here": (), "there": (), "late": ("-o", "writeback")}
         mounts = [Mounted(folder / name, cluster.url, *given) for name, given in options.items()]
         for mounted in mounts:

@@ -30,7 +30,7 @@ from tests.mount.model_checking.trace import Trace, answer, read_path
 JOURNAL_MODES: Final = ("DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF", "WAL")
 _ROUNDS: Final = 4
 _FILE_BYTES: Final = 2 * mmap.PAGESIZE
-_AUTOSAVE_S: Final = 7.0  # after so long, the mount has tried to save an open file by itself
+_AUTOSAVE_S: Final = 7.0  # by then, the mount has tried to save an open file in the background
 
 
 def _lock_open_file(file: int) -> None:
@@ -45,7 +45,7 @@ LOCKS: Final[dict[str, Callable[[int], None]]] = {
 
 
 def revoke_lease(fs: Client, mounted: Mounted) -> None:
-    """End a mount's lease without its knowledge, as if it had expired while the machine was suspended."""
+    """Release a mount's lease without its knowledge, as if it had expired while the machine was suspended."""
     for lease in fs.lease_list():
         if lease.holder.endswith(f"mount {mounted.process.pid}"):
             with suppress(NotFound):
@@ -53,14 +53,14 @@ def revoke_lease(fs: Client, mounted: Mounted) -> None:
 
 
 def renew_lease(folder: Path) -> None:
-    """Lock a new file, for which a mount has to ask the store. It finds out then that it needs a new lease."""
+    """Lock a new file, which forces the mount to contact the store and find out that it needs a new lease."""
     with (folder / f"probe-{time.monotonic_ns()}").open("wb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
 
 
 @contextmanager
 def frozen(fs: Client, mounted: Mounted, *, revoke: bool = True) -> Iterator[None]:
-    """Stop the mount's process. Without ``revoke``, others have to wait until its lease expires."""
+    """Suspend the mount process. Without ``revoke``, other machines must wait until its lease expires."""
     mounted.process.send_signal(signal.SIGSTOP)
     try:
         if revoke:
@@ -71,8 +71,8 @@ def frozen(fs: Client, mounted: Mounted, *, revoke: bool = True) -> Iterator[Non
 
 
 class Frozen:
-    """``here``: a directory in ``mounted``, which is frozen; ``there``: the same in another mount. ``slow``: also wait
-    for leases to expire and for the mount to save by itself."""
+    """Random operations by a lock holder whose mount freezes. ``here``: a directory in ``mounted``. ``there``: the same
+    directory in another mount. ``slow``: also wait for lease expiry and background saves."""
 
     def __init__(self, fs: Client, mounted: Mounted, here: Path, there: Path, seed: int, *, slow: bool = False) -> None:
         self._fs, self._mounted, self._here, self._there = fs, mounted, here, there
@@ -80,7 +80,7 @@ class Frozen:
         self._trace = Trace(f"seed {seed}, a frozen lock holder")
 
     def run(self) -> None:
-        """Raises Difference."""
+        """Run all rounds, and raise Difference if a guarantee is violated."""
         for number in range(_ROUNDS):
             if self._draw.random() < 0.5:
                 self._lose_lock(f"file-{number}")
@@ -99,7 +99,7 @@ class Frozen:
         time.sleep(self._draw.choice([0, 0, 0.2]))  # with a delegation, the mount notices within this time
 
     def _do(self, what: str, call: Callable[[], object]) -> bool:
-        """Return True if the call succeeds."""
+        """Run and trace a call, and return True if it succeeds."""
         said = answer(call)
         self._trace.note(f"0: {what}: {said}")
         return not isinstance(said, str)
@@ -142,7 +142,7 @@ class Frozen:
 
     @staticmethod
     def _other_calls(path: Path, file: int, kind: str) -> dict[str, Callable[[], object]]:
-        """Return what else the holder may do. Closing any descriptor would release a POSIX lock."""
+        """Return the holder's other possible calls. Closing any descriptor would release a POSIX lock."""
         journal, new = Path(f"{path}-journal"), Path(f"{path}.new")
         calls: dict[str, Callable[[], object]] = {
             "lock again": partial(LOCKS[kind], file),
@@ -168,7 +168,7 @@ class Frozen:
         is_durable = journal_mode == "WAL" or (synchronous == "FULL" and journal_mode not in ("MEMORY", "OFF"))
         if is_durable and draw.random() < 0.5:
             own.append("cache_size=2")
-        # SQLite tries for ten seconds to begin a transaction in WAL mode.
+        # SQLite retries for ten seconds to start a transaction in WAL mode.
         is_idle = draw.random() < 0.3 and (journal_mode != "WAL" or self._slow)
         self._trace.note(f"0 opens {name} with {pragmas + own}; idle: {is_idle}")
         with closing(_connect(self._here / name, own + pragmas, timeout_s=0.1)) as mine:

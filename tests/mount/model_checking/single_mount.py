@@ -1,5 +1,5 @@
-"""Random operations on files by one machine, in a mount and in a directory of its own disk: the answers and the bytes
-have to be the same. Meanwhile others change modes and times through another mount."""
+"""Runs the same random file operations on a mount and on a local disk; results and data must match. Meanwhile, a second
+mount changes modes and times."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def write_mapped(descriptor: int, start: int, data: bytes) -> None:
 
 
 def copy(source: int, start: int, target: int, place: int, length: int) -> int:
-    """As long as something is copied."""
+    """Repeat ``copy_file_range`` until it makes no more progress."""
     done = 0
     while done < length and (some := os.copy_file_range(source, target, length - done, start + done, place + done)):
         done += some
@@ -47,8 +47,8 @@ def copy(source: int, start: int, target: int, place: int, length: int) -> int:
 
 
 class Alone:
-    """``mounted`` is a directory of a mount, ``others`` the same one at another mount, ``local`` one of this machine.
-    ``settle`` returns when others know of all files."""
+    """Compares one mount with a local disk. ``mounted``: a directory in the mount. ``others``: the same directory in
+    another mount. ``local``: a local directory. ``settle`` waits until the other mount can see all files."""
 
     def __init__(
         self, mounted: str, others: str, local: str, seed: int, settle: Callable[[], None] = lambda: None
@@ -60,7 +60,7 @@ class Alone:
         self._handles: list[Handle] = []
 
     def run(self) -> None:
-        """Raises Difference."""
+        """Run all steps, and raise Difference on a mismatch."""
         draw = self._draw
         steps = [
             self._open, self._open, self._close, self._write, self._write, self._write, self._write, self._read,
@@ -92,7 +92,6 @@ class Alone:
                 self._trace.same(f"mode of {name} in {folder}", *modes)
 
     def _both(self, text: str, call: Callable[[str], Any]) -> Any:
-        """Do the same in both directories."""
         found, expected = answer(lambda: call(self._mounted)), answer(lambda: call(self._local))
         self._trace.note(f"{text} -> {expected if not isinstance(expected, bytes) else len(expected)}")
         return found, expected
@@ -205,7 +204,7 @@ class Alone:
         self._same(f"remove {name}", lambda folder: os.unlink(f"{folder}/{name}"))
 
     def _elsewhere(self, text: str, call: Callable[[str], None]) -> None:
-        """By others, to a file that exists."""
+        """Apply a change to an existing file through the other mount."""
         name = self._draw.choice(_NAMES)
         if os.path.exists(f"{self._local}/{name}"):
             self._settle()

@@ -1,5 +1,5 @@
-"""Random operations on one mount and on two, some seeds of them; ``python -m tests.mount.model_checking.checker`` tries
-more. And the checker itself: it is content with a file system that is right, and finds bytes that are lost."""
+"""Runs a few seeds of the random checks; ``python -m tests.mount.model_checking.checker`` runs more. Also tests that
+the checker accepts a correct file system and detects lost data."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_a_disk_is_right(folders: tuple[str, str], seed: int) -> None:
 
 
 class Forgetful(Alone):
-    """Makes a file one byte shorter after each sync, in one place only."""
+    """Shortens every file by one byte after each fsync, in only one of the two directories."""
 
     def _sync(self) -> None:
         super()._sync()
@@ -51,7 +51,7 @@ def test_a_lost_byte_is_found(folders: tuple[str, str]) -> None:
 
 
 class Overwriting(Together):
-    """Loses the second half of the file when all have closed it."""
+    """Loses the second half of the file after all machines have closed it."""
 
     def _close(self, *files: int) -> None:
         path = Path(self._folders[0], self._name)

@@ -1,4 +1,4 @@
-"""Random operations on files and their answers, to find the cause of a difference."""
+"""A log of random file operations and their results, for diagnosing a mismatch."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ _LINES_MAX: Final = 400
 
 
 class Difference(AssertionError):
-    """The mount did not do what was expected. The text holds the operations that led there."""
+    """The mount deviated from the model. The message lists the operations that led there."""
 
 
 class Trace:
-    """``title`` says how to do the same again."""
+    """The most recent operations of a check. ``title`` says how to reproduce the run."""
 
     def __init__(self, title: str) -> None:
         self._title = title
@@ -27,7 +27,7 @@ class Trace:
         self._lines = [*self._lines[-_LINES_MAX:], f"{self._number:5} {text}"]
 
     def same(self, what: str, found: Any, expected: Any) -> None:
-        """Raises Difference."""
+        """Raise Difference if ``found`` differs from ``expected``."""
         if found != expected:
             lines = "\n".join(self._lines)
             raise Difference(f"{self._title}\n{lines}\n{what}: {_described(found, expected)}")
@@ -45,7 +45,7 @@ def _described(found: Any, expected: Any) -> str:
 
 
 def answer(call: Callable[[], Any]) -> Any:
-    """The result of a call, or the name of its error."""
+    """Return the result of a call, or the name of its errno."""
     try:
         return call()
     except OSError as error:
@@ -69,7 +69,7 @@ def read_path(path: str) -> bytes:
 
 
 def sync(folder: str | os.PathLike[str]) -> None:
-    """With ``-o writeback``: return when all that is new is in the store."""
+    """Fsync a directory. With ``-o writeback``, this waits until all new files below it are in the store."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)

@@ -1,13 +1,13 @@
-"""Two machines that change one file at once, in rounds. What a mount promises for that:
+"""Two machines change one file concurrently, in rounds. The mount guarantees that:
 
-- a file that is opened after another machine has closed it has all that was written there;
-- bytes that different machines write at different places are all there when both have closed the file;
-- what programs append is there once, whole, and in the order of each machine;
-- a file that one machine made longer or shorter has that length, unless another one has written behind it;
-- a program reads what it has written itself;
-- a program that gets a lock reads what was written under the lock before, and no other one has it meanwhile, even if
-  the file is renamed;
-- modes, times and a new name that others give the file change no bytes.
+- a file that is opened after another machine has closed it contains everything written there;
+- data that different machines write at different offsets is all present once both have closed the file;
+- each append appears once, complete, and in its machine's order;
+- a file that one machine extended or truncated has that length, unless another has written past it;
+- a program reads its own writes;
+- a program that acquires a lock reads what was written under the lock before, and holds it exclusively, even if the
+  file is renamed;
+- remote changes to the mode, times or name do not affect the data.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _RECORD: Final = re.compile(rb"<(\d):(\d+)=*>")
 
 
 class Together:
-    """``folders``: the same directory, as each machine has it."""
+    """Random concurrent changes to one file. ``folders``: the same directory, as each machine sees it."""
 
     def __init__(self, folders: Sequence[str], seed: int) -> None:
         self._folders, self._draw = folders, random.Random(seed)
@@ -43,7 +43,7 @@ class Together:
         self._pool = ThreadPoolExecutor(len(folders))
 
     def run(self) -> None:
-        """Raises Difference."""
+        """Run all rounds, and raise Difference if a guarantee is violated."""
         draw = self._draw
         self._expected = bytearray(draw.randbytes(draw.choice([10, 5000, 50_000, 50_000, 9_000_000])))
         with open(f"{self._folders[0]}/{self._name}", "wb") as file:
@@ -56,7 +56,7 @@ class Together:
         return [os.open(f"{folder}/{self._name}", os.O_RDWR | flags) for folder in self._folders]
 
     def _close(self, *files: int) -> None:
-        """All at once."""
+        """Close all files concurrently."""
         self._trace.note("all close")
         for said in self._pool.map(lambda file: answer(lambda: os.close(file)), files):
             self._trace.same("close", said, None)
@@ -65,10 +65,10 @@ class Together:
         for machine, folder in enumerate(self._folders):
             found = read_path(f"{folder}/{self._name}")
             self._trace.same(f"what {machine} reads of {self._name}", found, bytes(self._expected))
-            os.stat(f"{folder}/{self._name}")  # which the kernel keeps for a moment
+            os.stat(f"{folder}/{self._name}")  # fills the kernel's attribute cache
 
     def _by_others(self) -> None:
-        """Change the mode, the times or the name, and no bytes."""
+        """Randomly change the mode, the times or the name, but no data."""
         machine, path = self._choose()
         kind = self._draw.randrange(12)
         if kind == 0:
@@ -88,7 +88,7 @@ class Together:
         return machine, f"{self._folders[machine]}/{self._name}"
 
     def _change_places(self) -> None:
-        """Each machine has every second block of the file."""
+        """Write in place, with the machines owning alternate blocks of the file."""
         block = self._draw.choice([100, _PAGE_BYTES, 10 * _PAGE_BYTES])
         ways: list[Callable[[int, int, bytes], None]] = [self._write, self._write, self._punch]
         if block % _PAGE_BYTES == 0:
@@ -119,7 +119,7 @@ class Together:
         allocate(file, _PUNCH_HOLE, start, len(data))
 
     def _append(self) -> None:
-        """Both append, and may change bytes that were there, too."""
+        """Append from both machines, which may also overwrite existing data."""
         files, plain = self._open(os.O_APPEND), self._open()
         before = len(self._expected)
         written: list[list[bytes]] = [[] for _ in files]
@@ -149,7 +149,7 @@ class Together:
         self._compare()
 
     def _take_turns(self) -> None:
-        """Both have the file open, and change it under a lock. The first one to lock it has its delegation."""
+        """Change the file under a lock from both machines. The first to lock it gets the delegation."""
         files, draw = self._open(), self._draw
         machine = draw.randrange(len(files))
         for _ in range(draw.randrange(1, _ACTIONS_MAX)):
@@ -170,7 +170,7 @@ class Together:
         self._compare()
 
     def _resize(self) -> None:
-        """One machine gives the file a length, and the other one changes bytes before that."""
+        """Resize the file on one machine, while the other writes below the new length."""
         files, machine = self._open(), self._draw.randrange(len(self._folders))
         size = max(1, int(len(self._expected) * self._draw.choice([0.1, 0.9, 1.0, 1.1, 2.0]))) % 20_000_000
         start = self._draw.randrange(min(size, len(self._expected)) or 1)
