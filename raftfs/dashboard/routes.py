@@ -1,7 +1,5 @@
-"""The dashboard: the static files in the folder ``static`` beside this module, served at ``/`` and below ``/ui/``.
-
-They are read once, at the start of the process, so that a browser never gets files of two releases.
-"""
+"""Serves ``static/`` at ``/`` and below ``/ui/``. The files are read once, so a browser never gets two releases
+mixed."""
 
 from __future__ import annotations
 
@@ -22,8 +20,7 @@ _TYPES: Final = {
     ".svg": "image/svg+xml",
 }
 _HEADERS: Final = {
-    # No inline code, and nothing from other hosts. No text can become markup (require-trusted-types-for), such as the
-    # name of a file.
+    # Forbid inline code and other hosts. Trusted Types keep text, such as a file name, from becoming markup.
     "Content-Security-Policy": (
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; media-src 'self'; frame-src 'self'; "
         "connect-src 'self'; "
@@ -32,12 +29,12 @@ _HEADERS: Final = {
     ),
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
-    "Cache-Control": "no-cache",  # browsers keep it, but ask each time whether the ETag has changed
+    "Cache-Control": "no-cache",  # browsers cache the file, but revalidate its ETag on each use
 }
 
 
 def _load() -> dict[str, tuple[bytes, dict[str, str]]]:
-    """Return all files and their headers, by the path at which they are served."""
+    """Return the body and headers of each static file, keyed by URL path."""
     found = {}
     for file in _FOLDER.iterdir():
         body = file.read_bytes()
@@ -51,7 +48,7 @@ _ASSETS: Final = _load()
 
 
 def page_response(request: Request) -> Response:
-    """Return a file of the dashboard. Raises NoSuchRoute."""
+    """Return the requested static file of the dashboard. Raises NoSuchRoute."""
     if not request.target:  # links in the page are relative, so its URL must end with a slash
         return Response(status=308, headers={"Location": "/"})
     if request.path not in _ASSETS:

@@ -1,10 +1,9 @@
-"""The HTTP server that nodes and frontends share, and the names of its protocol.
+"""The HTTP server that nodes, frontends and gateways share, with the API's routes and header names.
 
-It turns the bytes of a connection into a :class:`~raftfs.http.request.Request` with a strictly decoded path and query,
-a deadline and a replayable body, and sends, counts and times the response. Every error, be it in a handler, in the
-routing or in the HTTP parser itself, is answered as an RFC 9457 problem. This package must never answer an error in
-plain text or send a traceback, normalise a path instead of refusing it, or accept headers or buffers of unbounded size.
-It knows neither cluster, Raft nor files: ``api`` and ``frontend`` build on it.
+It parses a connection's bytes into a ``Request``, then sends the response and records its metrics. Every error, even
+one of the HTTP parser, becomes an RFC 9457 problem. The package must never send an error as plain text or a traceback,
+normalise a path instead of rejecting it, or accept headers or buffers of unbounded size. It knows nothing of clusters,
+Raft or files. Start reading at ``server``.
 """
 
 from raftfs.http.body import Body

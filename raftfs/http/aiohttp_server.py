@@ -1,8 +1,7 @@
-"""The general HTTP server, made of aiohttp's low-level one. It gets the connections on which something other than a
-plain request arrives (``fastpath``).
+"""The fallback HTTP server, built on aiohttp's low-level server, for requests that ``connection`` does not parse.
 
-aiohttp answers malformed HTTP itself, in plain text. Here, its request handler is changed in the two places where it
-does so, so that every error is a problem of this API.
+aiohttp responds to malformed HTTP in plain text. Its request handler is overridden in the two places where it does so,
+so that every error is an RFC 9457 problem.
 """
 
 from __future__ import annotations
@@ -37,13 +36,12 @@ _VERSIONS = (HttpVersion10, HttpVersion11)
 _CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 _QUEUE = "_messages"
-"""The only private name of aiohttp's request handler that is used here: the requests of a connection that wait for
-their turn, or the error with which the parser has given up. Without it, an interrupted body is noticed only by a
-timeout."""
+"""The only private attribute of aiohttp's request handler that is used here. It holds a connection's queued requests,
+or the parser's error. Without it, an interrupted body is detected only by a timeout."""
 
 
 class AiohttpServer(web.Server):
-    """Makes request handlers for connections. ``handle`` answers a request through an ``AiohttpResponseWriter``."""
+    """A factory of aiohttp request handlers. ``handle`` responds to one request through its writer."""
 
     def __init__(
         self, handle: Callable[[AiohttpResponseWriter], Awaitable[None]], metrics: HttpMetrics, keep_alive_s: float
@@ -53,8 +51,8 @@ class AiohttpServer(web.Server):
         self.metrics, self.keep_alive_s = metrics, keep_alive_s
 
     def make_handler(self, owner: Connection, ends: int | None) -> RequestHandler:
-        """Return a handler for a connection. ``ends``: length of its request in bytes, after which the connection is
-        given back; None if that is unknown."""
+        """Return a handler that gives ``owner`` its connection back after one request of ``request_bytes`` bytes. If
+        the length is None (unknown), the handler keeps the connection."""
         return RequestHandler(
             self, owner, ends,
             loop=asyncio.get_running_loop(),
@@ -88,14 +86,14 @@ class AiohttpServer(web.Server):
         assert isinstance(protocol, RequestHandler)
         protocol.current_body = payload
         protocol.is_foreign = message.version not in _VERSIONS
-        if protocol.is_foreign:  # aiohttp would answer with the version of the request, whatever that is
+        if protocol.is_foreign:  # aiohttp would echo the request's HTTP version
             message = message._replace(version=HttpVersion11, should_close=True)
         return web.BaseRequest(message, payload, protocol, writer, task, asyncio.get_running_loop())
 
 
 @cache
 def check_installed() -> None:
-    """Log once if this aiohttp has no such name, so that an interrupted body is noticed only by a timeout."""
+    """Log a warning, once, if the installed aiohttp lacks the private attribute ``_QUEUE_ATTRIBUTE``."""
     if not hasattr(web.RequestHandler, _QUEUE):
         log.warning(
             "aiohttp %s is newer than the versions that this raftfs release supports, so an interrupted upload may be "
@@ -106,7 +104,7 @@ def check_installed() -> None:
 
 
 class AiohttpResponseWriter:
-    """A request that aiohttp has read, and the writer of its response."""
+    """A request that aiohttp has parsed, and the writer of its response."""
 
     streams = True
 
@@ -128,16 +126,15 @@ class AiohttpResponseWriter:
         return None
 
     async def proceed(self) -> None:
-        """Send "100 Continue", for which the client waits before it sends the body."""
         await self._request.writer.write(_CONTINUE)
-        # aiohttp takes any output for the beginning of a response, which this was not.
+        # aiohttp treats any output as the start of the response, but "100 Continue" is not.
         self._request.writer.output_size = 0
 
     def read_nowait(self) -> bytes:
         return self._request.content.read_nowait()
 
     async def read(self) -> bytes:
-        """Return the next piece of the body, empty at its end. Raises IncompleteBody, OSError."""
+        """Return the next piece of the body, or empty bytes at its end. Raises IncompleteBody or OSError."""
         try:
             return await self._request.content.readany()
         except web.RequestPayloadError as error:
@@ -170,35 +167,33 @@ class AiohttpResponseWriter:
 
 
 class RequestHandler(web.RequestHandler):
-    """aiohttp's request handler, which answers malformed requests with a problem. It also answers clients that close
-    their sending side early."""
+    """An aiohttp request handler that sends errors as RFC 9457 problems and supports half-closed connections."""
 
     def __init__(self, server: AiohttpServer, owner: Connection, ends: int | None, **options: Any) -> None:
         super().__init__(server, **options)
         self._metrics = server.metrics
-        self._owner: Connection | None = owner  # None once the connection was given back or lost
-        self.peer = owner.peer._replace(takes_sockets=False)  # aiohttp sends what this process gives it
-        self._unread = ends  # bytes of the request that are still to come; None if unknown
-        self._refused = False  # the request was refused, and what follows on the connection is ignored
+        self._owner: Connection | None = owner  # None once the connection is returned or lost
+        self.peer = owner.peer._replace(takes_sockets=False)  # no zero-copy through aiohttp
+        self._unread = ends  # of the current request; None if unknown
+        self._refused = False  # after a rejection, further input is discarded
         self._client_done = False  # the client has closed its sending side
-        self.current_body: StreamReader | None = None  # of the request that is being answered
-        self.cancellable: asyncio.Task[Any] | None = None  # works on a read whose response has not begun
+        self.current_body: StreamReader | None = None  # of the request in progress
+        self.cancellable: asyncio.Task[Any] | None = None  # a read whose response has not started
         self.is_foreign = False
-        """True if the present request says that it is not HTTP/1.1."""
+        """True if the current request is neither HTTP/1.0 nor HTTP/1.1."""
 
     @property
     def waits(self) -> bool:
-        """True if the connection has neither a complete request head nor a response that is still being sent."""
+        """True if no complete request head is pending and no response is being sent."""
         return not self._bodies() and self.transport is not None and not self.transport.get_write_buffer_size()
 
     def finish_request(self) -> None:
-        """Note that the request was answered, and its body will not be read any more."""
+        """Mark the current request as finished; its body will not be read any further."""
         self.current_body = self.cancellable = None
         if self._owner is not None:
             self._owner.idle_since_s = time.monotonic()
 
     def abort(self) -> None:
-        """Close the connection at once, without waiting for the client."""
         if self.transport is not None:
             self.transport.abort()
         self.force_close()
@@ -214,7 +209,7 @@ class RequestHandler(web.RequestHandler):
     async def finish_response(
         self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
     ) -> tuple[web.StreamResponse, bool]:
-        """Finish a response, and give the connection back to the fast path if the whole request was read."""
+        """Finish a response, and return the connection to its owner if the whole request has been read."""
         answered = await super().finish_response(request, resp, start_time)
         owner, is_whole = self._owner, self._unread == 0 and request.content.at_eof()
         if owner is not None and is_whole and resp.keep_alive and not answered[1] and not self._client_done:
@@ -245,27 +240,26 @@ class RequestHandler(web.RequestHandler):
         return response
 
     def log_exception(self, *args: Any, **details: Any) -> None:
-        """Log an error. aiohttp takes it for a bug when a client leaves while the unwanted rest of its body is read;
-        that is only a debug message here."""
+        """Log an exception, but only at debug level if a client disconnected while its unread body was discarded."""
         if isinstance(details.get("exc_info"), IncompleteBody | web.RequestPayloadError | ConnectionError):
             log.debug("a client disconnected while sending a request body")
         else:
             super().log_exception(*args, **details)
 
     def data_received(self, data: bytes) -> None:
-        if self._refused:  # what follows a refused request is read and dropped until the answer is out
+        if self._refused:  # discard further input until the rejection has been sent
             return
         if self._unread is not None:
             self._unread -= len(data)
         super().data_received(data)
         queue = self._queue()
         if queue and isinstance(getattr(queue[-1][0], "exc", None), Exception):
-            # The parser has given up, and does not tell the body that it was reading.
+            # The parser has failed, and aiohttp does not notify the body that it was filling.
             self._refused = True
             self._break_off(IncompleteBody("the rest of the request is not valid HTTP/1.1"))
 
     def eof_received(self) -> bool | None:  # type: ignore[override]  # asyncio's own contract
-        """The client sends no more, but may still wait for the response to what it has sent."""
+        """Handle a half-close: the client sends no more data, but may still be waiting for a response."""
         if not self._bodies() or self.transport is None or self.transport.get_extra_info("sslcontext") is not None:
             return None
         self._client_done = True
@@ -275,20 +269,18 @@ class RequestHandler(web.RequestHandler):
         return True
 
     def probe_client(self) -> None:
-        """Find out whether a client that has stopped sending still waits for the result of its read."""
+        """Check whether a half-closed client is still waiting for the response to its read."""
         if self._client_done and self.cancellable is not None and self.transport is not None:
             self.transport = probing(self.transport)
 
     def _bodies(self) -> list[StreamReader]:
-        """Return the bodies of the waiting requests and of the present one."""
         return [*(body for _, body in self._queue()), *([self.current_body] if self.current_body else [])]
 
     def _queue(self) -> Sequence[tuple[object, StreamReader]]:
-        """Return what the parser has read and no handler has begun to answer: requests, or an error as the last one."""
+        """Return the parsed requests that no handler has started yet. The last item may be a parser error."""
         return getattr(self, _QUEUE, ())
 
     def _break_off(self, error: IncompleteBody) -> None:
-        """Let the readers of all unfinished bodies get an error."""
         for body in self._bodies():
             if not body.is_eof():
                 body.set_exception(error)

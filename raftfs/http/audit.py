@@ -1,7 +1,7 @@
-"""The audit log: a line for every requested change, and for every request that was refused.
+"""The audit log: one line for each write and each rejected request.
 
-It is written by the logger ``raftfs.audit``, whatever level other loggers have. Texts from clients are quoted, so that
-no path or name can break a line or control a terminal. Tokens and idempotency keys never appear in it.
+It uses the logger ``raftfs.audit``, independently of other loggers' levels. Client-supplied text is quoted, so that no
+path or name can break a line or control a terminal. Tokens and idempotency keys are never logged.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ _quote: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
 def note(request: Request, response: Response) -> None:
-    """Log a request if it was a write, was refused or came with the link of a share. The node that decided does so, not
-    the servers that forwarded the request."""
+    """Log a write, a rejected request or the use of a share link. Only the node that handled the request logs it, not
+    the servers that forwarded it."""
     is_link = request.route == "link"
     if request.relayed or not log.isEnabledFor(logging.INFO):
         return
     if not (request.write or response.status in _REFUSED or (is_link and request.subject)):
         return
     headers, client, paths = response.headers, request.client, list(request.client.touched)
-    if not paths and not request.subject and not is_link:  # the path of a link has its secret
+    if not paths and not request.subject and not is_link:  # a share link's path contains its secret
         paths = [request.path]
     fields = {
         "caller": client.name or None,
@@ -46,5 +46,5 @@ def note(request: Request, response: Response) -> None:
     }
     known = {name: value for name, value in fields.items() if value is not None}
     line = " ".join([f"{name}={_quote(value)}" for name, value in known.items()])
-    # as ``log.info`` does, but without looking for the line of code that called it
+    # Equivalent to ``log.info``, but skips the search for the calling source line.
     log.handle(log.makeRecord(log.name, logging.INFO, "", 0, line, (), None, extra={"audit": known}))

@@ -1,8 +1,7 @@
-"""The body of a request: it is received from the client once, and can be read several times while the request is
-handled.
+"""The body of a request, which is received from the client once but may be read several times.
 
-Up to BUFFERED_BODY_BYTES_MAX are kept in memory, so that the request can be sent to another node after an error. A
-longer body is a stream that can be read once, with backpressure from its reader.
+Up to BUFFERED_BODY_BYTES_MAX are buffered, so that the request can be retried on another node. A longer body is a
+stream that can be read only once, with backpressure.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Total:
-    """A number of bytes. As an attribute of a class it would make Python look up the others anew after each change."""
+    """A mutable byte count. Assigning to a class attribute instead would invalidate Python's attribute cache."""
 
     __slots__ = ("bytes",)
 
@@ -28,15 +27,15 @@ class Total:
 
 
 class Body:
-    """The bytes of one body. Iterating over it yields all bytes from the first; a second time only while
-    :attr:`replayable`. Reading raises IncompleteBody when the client stops or breaks off.
+    """The body of one request. Iterating yields it from the first byte; a second iteration requires ``replayable``.
+    Reading raises IncompleteBody if the client stalls or disconnects.
 
-    ``size``: the announced length in bytes, None for a chunked body. ``source``: the connection that brings the body,
-    None if ``data`` is all of it. ``awaited``: the client waits for "100 Continue" before it sends the body.
+    ``size``: the declared length, or None for a chunked body. ``source``: the connection to read from, or None if
+    ``data`` is the whole body. ``expects_continue``: the client waits for "100 Continue" before it sends the body.
     """
 
     kept_by_all: ClassVar[Total] = Total()
-    """The bytes that all requests of this process keep in memory, whose number is limited."""
+    """The bytes buffered by all requests of this process, for enforcing BUFFERED_BODIES_BYTES_MAX."""
 
     __slots__ = ("_awaited", "_ended", "_kept", "_kept_bytes", "_lock", "_source", "_wants_all", "broken",
                  "given_bytes", "read_bytes", "replayable", "size", "waiting")  # fmt: skip
@@ -46,16 +45,16 @@ class Body:
     ) -> None:
         self.size = size
         self._source, self._awaited = source, awaited
-        self._kept: list[bytes] = []  # the first bytes of the body, in pieces: all that were read, while ``replayable``
+        self._kept: list[bytes] = []  # all pieces read so far, while ``replayable``
         self._kept_bytes = 0
-        self._wants_all = False  # ``read_all`` wants the whole body, so every piece is kept
+        self._wants_all = False  # set by ``read_all``, to bypass the buffer limits
         self._ended = size == 0
         self._lock: asyncio.Lock | None = None
-        self.replayable = True  # all bytes that were read are still kept
+        self.replayable = True  # all bytes read so far are still buffered
         self.read_bytes = 0  # received from the client so far
-        self.given_bytes = 0  # given to readers so far, over all attempts; it grows as long as there is progress
-        self.waiting = False  # a reader is waiting for the client now
-        self.broken: IncompleteBody | None = None  # the error with which the client broke off
+        self.given_bytes = 0  # to readers, summed over all attempts; serves as a measure of progress
+        self.waiting = False  # a reader is currently waiting for the client
+        self.broken: IncompleteBody | None = None  # set if the client stalled or disconnected
         if data:
             self._kept.append(data)
             self.read_bytes = self._kept_bytes = len(data)
@@ -67,12 +66,12 @@ class Body:
 
     @property
     def complete(self) -> bool:
-        """True if every byte has been read from the client, so that a reader need not wait."""
+        """True if the whole body has been received, so reading cannot block."""
         return self._ended
 
     async def buffer(self) -> bytes | None:
-        """Read up to BUFFERED_BODY_BYTES_MAX, or less if other requests keep too much. Returns the body if that was all
-        of it; otherwise None, and the bytes that were read are kept as the beginning of the stream."""
+        """Buffer up to BUFFERED_BODY_BYTES_MAX, or less under memory pressure. Return the body if it fit. Otherwise
+        return None; the buffered bytes become the start of the stream."""
         if self.size is not None and self.size > BUFFERED_BODY_BYTES_MAX:
             return None
         while not self._ended and self._has_room():
@@ -84,7 +83,7 @@ class Body:
         return self._kept[0] if self._kept else b""
 
     def content(self) -> bytes | AsyncIterator[bytes]:
-        """Return the whole body if it is in memory in one piece, otherwise an iterator over all bytes."""
+        """Return the body as bytes if it is buffered in one piece, otherwise as an iterator."""
         if self._ended and self.replayable and len(self._kept) <= 1:
             self.given_bytes += self._kept_bytes
             return self._kept[0] if self._kept else b""
@@ -104,26 +103,25 @@ class Body:
         return b"".join(self._kept)
 
     def hand_over(self) -> list[bytes]:
-        """Return the bytes that are kept, which are all that were read, and forget them. From now on, the caller keeps
-        what it needs, and reads on with ``pull``."""
+        """Remove and return the buffered pieces. The caller reads the rest with ``read_piece``, and buffers it
+        itself."""
         kept = self._kept
         self.release()
         return kept
 
     def _has_room(self) -> bool:
-        """Return True if more bytes may be kept. A few may always be, as small writes are the ones most worth
-        repeating."""
+        """Check the buffer limits. Small bodies bypass the process-wide one: they are the most worth retrying."""
         if self._kept_bytes > BUFFERED_BODY_BYTES_MAX:
             return False
         return self._kept_bytes < INLINE_BYTES_MAX or Body.kept_by_all.bytes < BUFFERED_BODIES_BYTES_MAX
 
     def release(self) -> None:
-        """Forget the kept bytes, as the request has ended."""
+        """Free the buffer. The body is no longer replayable afterwards."""
         Body.kept_by_all.bytes -= self._kept_bytes
         self._kept_bytes, self._kept, self.replayable = 0, [], False
 
     async def pull(self) -> bytes:
-        """Return the next piece from the client; empty at the end. A cancelled call loses no bytes."""
+        """Return the next piece from the client, or empty bytes at the end. Cancellation loses no data."""
         if self._source is None:
             return b""
         if self._awaited:
@@ -131,7 +129,7 @@ class Body:
             await self._source.proceed()
         self.waiting = True
         try:
-            piece = self._source.read_nowait()  # most bodies come with the headers, and need no timeout
+            piece = self._source.read_nowait()  # most bodies arrive with the headers, and need no timeout
             if not piece:
                 async with asyncio.timeout(BODY_IDLE_S_MAX):
                     piece = await self._source.read()
@@ -163,7 +161,7 @@ class Body:
                 self._kept_bytes += len(piece)
                 Body.kept_by_all.bytes += len(piece)
             else:
-                # Too long to keep: the rest is only passed on. A running iterator still has the pieces that it needs.
+                # Too long to buffer, so stream the rest. A running iterator keeps its own reference to the pieces.
                 self.replayable = False
                 self._kept = []
 

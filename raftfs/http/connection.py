@@ -1,8 +1,8 @@
-"""The fast path for plain requests, which are complete, small and written in the usual way.
+"""HTTP connections, with a fast parser for *simple* requests: complete, small and conventionally formatted.
 
-Every connection begins here. A request that this module does not recognise, because it is large, slow, unusual or
-malformed, is passed to aiohttp's request handler (``aiohttpserver``) with all bytes that have arrived, and the
-connection comes back after the response. So this module never has to refuse a request or guess what it means.
+Every connection starts here. A large, slow, unusual or malformed request is passed to ``aiohttp_server`` with all bytes
+received so far, and the connection comes back after the response. This parser therefore never has to reject a request
+or guess its meaning.
 """
 
 from __future__ import annotations
@@ -39,24 +39,24 @@ _REQUEST: Final = re.compile(rb"(GET|HEAD|PUT|POST|PATCH|DELETE) (/[!-~]*) HTTP/
 _LINES: Final = re.compile(rb"(?:[\w!#$%&'*+.^`|~-]+:[ \t]*(?:[!-~][ -~\t]*)?\r\n)*", re.ASCII)
 _SPECIAL: Final = frozenset({"transfer-encoding", "expect", "upgrade", "connection", "te", "trailer"})
 _REASONS: Final = {status.value: status.phrase for status in HTTPStatus}
-_LENGTH, _TYPE, _DATE, _SERVER = map(istr, ("Content-Length", "Content-Type", "Date", "Server"))  # are found faster
+_LENGTH, _TYPE, _DATE, _SERVER = map(istr, ("Content-Length", "Content-Type", "Date", "Server"))  # faster lookups
 SERVER: Final = "raftfs"
-_FIELDS_KEPT: Final = 256  # heads of up to PLAIN_HEAD_BYTES_MAX
+_FIELDS_KEPT: Final = 256  # entries, each limited by the size of a simple request's head
 
 
 class Head(NamedTuple):
-    """The head of a request."""
+    """A parsed request line and its headers. Offsets are in bytes from the start of the request."""
 
     method: str
     target: str
     headers: SentHeaders
-    begins: int  # the body is at [begins, ends), in bytes from the beginning of the head
-    ends: int | None  # None if the headers do not say it in a plain way
-    plain: bool  # True if the headers ask for nothing special, such as an upgrade
+    begins: int
+    ends: int | None  # None unless the headers state the length unambiguously
+    plain: bool  # no header requests special handling, such as an upgrade
 
 
 def read_head(data: bytes) -> Head | None:
-    """Parse the head at the beginning of ``data``; None if it is incomplete or unusual."""
+    """Parse the request head at the start of ``data``. Return None if it is incomplete or unusual."""
     request = _REQUEST.match(data)
     if request is None:
         return None
@@ -73,8 +73,8 @@ def read_head(data: bytes) -> Head | None:
 
 @lru_cache(_FIELDS_KEPT)
 def _read_fields(lines: bytes) -> tuple[SentHeaders, int | None, bool] | None:
-    """Return the headers in these lines, the length of the body that they announce, and whether they are ``plain``, as
-    in ``Head``. None if they are unusual. A client mostly sends the same lines again."""
+    """Return the headers, the body length and ``RequestHead.is_simple``, or None if the lines are unusual. The result
+    is cached, because clients mostly repeat the same headers."""
     if _LINES.fullmatch(lines) is None:
         return None
     headers: CIMultiDict[str] = CIMultiDict()
@@ -93,7 +93,7 @@ def _read_fields(lines: bytes) -> tuple[SentHeaders, int | None, bool] | None:
 
 
 def write_head(response: Response, *, length: int | None, is_head: bool = False, ends: bool = False) -> bytes:
-    """Return the head of a response as bytes. ``length``: that of the body, None if it is sent in chunks."""
+    """Serialize a status line and headers. ``length`` is the body's length, or None for chunked encoding."""
     headers, status = response.headers, response.status
     if status == 204:
         headers.popall("Content-Length", None)
@@ -117,13 +117,13 @@ def write_head(response: Response, *, length: int | None, is_head: bool = False,
 
 
 def write_whole(response: Response, *, ends: bool = False) -> bytes:
-    """Return head and body of a response that is in memory."""
+    """Serialize the head and body of an in-memory response."""
     assert isinstance(response.body, bytes)
     return write_head(response, length=len(response.body), ends=ends) + response.body
 
 
 class Connection(asyncio.Protocol):
-    """One connection of a client. It receives plain requests, and sends their responses."""
+    """The server side of one client connection. It parses simple requests and sends their responses."""
 
     streams = True
 
@@ -131,17 +131,17 @@ class Connection(asyncio.Protocol):
         self.host = host
         self._transport: asyncio.Transport | None = None
         self.peer = Peer()
-        self._data = b""  # bytes that belong to no request yet
+        self._data = b""  # received bytes that belong to no request yet
         self._head: Head | None = None  # head of a request whose body is incomplete
-        self._wait_timer: asyncio.TimerHandle | None = None  # passes an incomplete request on after PLAIN_WAIT_S_MAX
-        self._task: asyncio.Task[None] | None = None  # answers the present request
-        self._cancellable = False  # ``_task`` works on a read whose response has not begun
-        self._call: Call | None = None  # the present request, while it is in the lane
+        self._wait_timer: asyncio.TimerHandle | None = None  # falls back to aiohttp if the request is slow
+        self._task: asyncio.Task[None] | None = None  # handles the current request on the slow path
+        self._cancellable = False  # ``_task`` handles a read whose response has not started
+        self._call: Call | None = None  # the current request, while it is on the fast path
         self._is_head = self._client_done = self._closes_after = False
-        self._writable: asyncio.Future[None] | None = None  # exists while the client is too slow for the response
-        self._aiohttp_handler: RequestHandler | None = None  # aiohttp's request handler, while it has the connection
-        self._framed: FramedRequests | None = None  # set once the connection carries frames
-        self.idle_since_s = time.monotonic()  # when the last request was answered, by the monotonic clock
+        self._writable: asyncio.Future[None] | None = None  # set while the transport's write buffer is full
+        self._aiohttp_handler: RequestHandler | None = None  # set while aiohttp owns the connection
+        self._framed: FramedRequests | None = None  # set after an upgrade to multiplexing
+        self.idle_since_s = time.monotonic()  # when the last response ended
 
     def __repr__(self) -> str:
         state = "closed" if self._transport is None else "idle" if self.waits else "busy"
@@ -149,7 +149,7 @@ class Connection(asyncio.Protocol):
 
     @property
     def waits(self) -> bool:
-        """True if the connection has neither a complete request head nor a response that is still being sent."""
+        """True if no complete request head is pending and no response is being sent."""
         if self._framed is not None:
             return self._framed.waits
         if self._aiohttp_handler is not None:
@@ -158,27 +158,25 @@ class Connection(asyncio.Protocol):
 
     @property
     def _busy(self) -> bool:
-        """True while a request is being answered."""
         return self._task is not None or self._call is not None
 
     def abort(self) -> None:
-        """Close the connection at once, without waiting for the client."""
         if self._aiohttp_handler is not None:
             self._aiohttp_handler.abort()
         elif self._transport is not None:
             self._transport.abort()
 
     def close(self) -> None:
-        """Close the connection, which has no request."""
+        """Close an idle connection."""
         if self._framed is not None:
-            return  # it belongs to another server, which closes it
+            return  # the remote server closes multiplexed connections
         if self._aiohttp_handler is not None:
             self._aiohttp_handler.force_close()
         elif self._transport is not None:
             self._transport.close()
 
     async def finish(self, grace_s: float) -> None:
-        """Accept no more requests. A response that takes longer than ``grace_s`` is broken off."""
+        """Stop accepting requests, and abort a response that takes longer than ``grace_s``."""
         if self._framed is not None:
             await self._framed.finish(grace_s)
         if self._framed is not None or self._aiohttp_handler is not None or self._transport is None:
@@ -194,7 +192,6 @@ class Connection(asyncio.Protocol):
             self.abort()
 
     def give_back(self) -> None:
-        """Take the connection back from aiohttp's request handler, which has answered its request."""
         assert self._transport is not None
         self._aiohttp_handler, self.idle_since_s = None, time.monotonic()
         self._transport.set_protocol(self)
@@ -202,7 +199,7 @@ class Connection(asyncio.Protocol):
         if self.host.closing:
             self._transport.close()
 
-    # --- asyncio's side ------------------------------------------------------------------------------------------
+    # --- asyncio protocol ----------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports have the methods, but not the base class
@@ -215,7 +212,7 @@ class Connection(asyncio.Protocol):
             return
         name = transport.get_extra_info("peername")
         address = str(name[0]) if isinstance(name, tuple | list) else ""
-        # With TLS, the bytes must go through this process.
+        # Zero-copy is impossible with TLS, because this process has to encrypt the bytes.
         takes_sockets = sys.platform == "linux" and transport.get_extra_info("sslcontext") is None
         self.peer = Peer(address, transport.get_extra_info("peercert"), takes_sockets)
 
@@ -225,7 +222,7 @@ class Connection(asyncio.Protocol):
         self.resume_writing()
         self.host.connections.discard(self)
         if self._cancellable and self._task is not None:
-            self._task.get_loop().call_soon(self._task.cancel)  # after its first step, so that it cleans up
+            self._task.get_loop().call_soon(self._task.cancel)  # after its first step, so that its cleanup runs
 
     def data_received(self, data: bytes) -> None:
         if self._closes_after:
@@ -237,7 +234,7 @@ class Connection(asyncio.Protocol):
             self._transport.pause_reading()
 
     def eof_received(self) -> bool | None:
-        """The client sends no more, but may still wait for the response to what it has sent."""
+        """Handle a half-close: the client sends no more data, but may still be waiting for a response."""
         self._client_done = True
         if self._busy:
             self._probe_client()
@@ -245,7 +242,7 @@ class Connection(asyncio.Protocol):
         return self._pass_to_aiohttp(None).eof_received() if self._data else None
 
     def _probe_client(self) -> None:
-        """Find out whether a client that has stopped sending still waits for the result of its last read."""
+        """Check whether a half-closed client is still waiting for the response to its last read."""
         if self._cancellable and self._client_done and not self._data and self._transport is not None:
             self._transport = probing(self._transport)
 
@@ -260,7 +257,7 @@ class Connection(asyncio.Protocol):
     # --- requests ------------------------------------------------------------------------------------------------
 
     def _begin(self) -> None:
-        """Answer the next request, or wait until it is complete."""
+        """Dispatch the next buffered request, or wait until it is complete."""
         data, head = self._data, self._head or read_head(self._data)
         if head is None:
             if b"\r\n\r\n" in data or len(data) > PLAIN_HEAD_BYTES_MAX:
@@ -282,7 +279,7 @@ class Connection(asyncio.Protocol):
             self._data, self._is_head = data[head.ends :], head.method == "HEAD"
             body = Body(head.ends - head.begins, data=data[head.begins : head.ends])
             request = self.host.request(head.method, head.target, head.headers, body, self.peer)
-            # A client that does not read its responses waits on the general way.
+            # A client that is not reading its responses takes the slow path, which applies backpressure.
             self._call = self.host.enter_lane(request, self) if self._writable is None else None
             if self._call is None:
                 self.answer_generally(request)
@@ -300,7 +297,7 @@ class Connection(asyncio.Protocol):
             self._continue(self._transport)
 
     def _wait(self) -> None:
-        """Wait for the rest of a request, for at most PLAIN_WAIT_S_MAX."""
+        """Wait briefly for the rest of a request, then fall back to aiohttp."""
         if self._wait_timer is None:
             self._wait_timer = asyncio.get_running_loop().call_later(PLAIN_WAIT_S_MAX, self._pass_to_aiohttp, None)
 
@@ -311,8 +308,8 @@ class Connection(asyncio.Protocol):
             self._wait_timer = None
 
     def _pass_to_aiohttp(self, ends: int | None) -> RequestHandler:
-        """Pass the connection, with the bytes of the next request, to aiohttp's request handler. ``ends``: as in
-        ``Head``."""
+        """Hand the connection and its buffered bytes to aiohttp. ``request_bytes`` is the length of the next request,
+        including its head, or None if unknown."""
         assert self._transport is not None
         if ends is None and self._head is not None:
             ends = self._head.ends
@@ -327,10 +324,9 @@ class Connection(asyncio.Protocol):
         return general
 
     def _switch(self, protocol: str) -> None:
-        """Answer the request for an upgrade; from then on, the connection carries frames."""
         assert self._transport is not None
-        self.peer = self.peer._replace(takes_sockets=False)  # an answer in a frame is a whole one
-        self._data = b""  # the other server sends no frame before it has this answer
+        self.peer = self.peer._replace(takes_sockets=False)  # a frame holds a whole response
+        self._data = b""  # the remote server sends no frame before it receives this response
         self._transport.write(multiplexed_connection.switched(protocol))
         self._framed = FramedRequests(self)
         self._transport.set_protocol(self._framed.connection)
@@ -346,7 +342,7 @@ class Connection(asyncio.Protocol):
             await self.host.answering.answer(request, self)
         except ConnectionError:
             self.abort()
-        except BaseException:  # after an incomplete response, the client cannot find the next one
+        except BaseException:  # after a truncated response, the client cannot find the start of the next one
             self.abort()
             raise
         finally:
@@ -355,7 +351,7 @@ class Connection(asyncio.Protocol):
                 self._continue(self._transport)
 
     def _continue(self, transport: asyncio.Transport) -> None:
-        """After a response, close the connection or begin with the next request."""
+        """After a response, start the next request or close the connection."""
         if self._closes_after or self.host.closing or (self._client_done and not self._data):
             transport.close()
         elif self._data:
@@ -387,8 +383,7 @@ class Connection(asyncio.Protocol):
         return sent
 
     async def _send_pieces(self, pieces: AsyncIterator[bytes | LocalPart | SocketPart], first: bytes) -> int:
-        """Send a body of which some pieces are in files or arrive on other connections; the kernel sends those
-        directly."""
+        """Send a body, and let the kernel copy the pieces that come from files or other sockets."""
         sent = await self._write(first)
         sender: SocketSender | None = None
         try:
@@ -397,7 +392,7 @@ class Connection(asyncio.Protocol):
                     sent += await self._write(piece)
                     continue
                 if sender is None:
-                    # what waits there would be sent behind the kernel's bytes
+                    # Buffered bytes must be flushed first, or the kernel's bytes would overtake them.
                     self._open().set_write_buffer_limits(high=0)
                     sender = SocketSender(self._open())
                 while self._open().get_write_buffer_size():
@@ -422,8 +417,7 @@ class Connection(asyncio.Protocol):
         return self._transport
 
     async def _drain(self) -> None:
-        """Wait until the client can receive more. Raises Unavailable if it takes too long, ConnectionError if it has
-        gone."""
+        """Wait until the client can receive more. Raises Unavailable on timeout, or ConnectionError."""
         if self._writable is not None:
             try:
                 async with asyncio.timeout(BODY_IDLE_S_MAX):

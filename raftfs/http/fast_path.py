@@ -1,9 +1,9 @@
-"""The lane: a shorter way through a server for plain requests, the GET and PUT of a small file.
+"""The fast path through a server, for the GET and PUT of a small file.
 
-On the general way (``dispatcher``), a request has a task of its own and passes every check that any request may need.
-In the lane, it is begun while it is being received, and answered when its result arrives. The lane has no rules of its
-own: it calls the same functions, and takes only requests for which none of them has to wait. A request that does not
-go smoothly leaves the lane for the general way, which goes on with what was begun.
+On the slow path (``dispatcher``), each request gets its own task and passes every check. The fast path starts a request
+as soon as it is received, and responds from a callback. It has no policy of its own: it calls the same functions, and
+only takes requests for which none of them has to wait. If anything goes wrong, the request falls back to the slow path,
+which resumes the attempt in progress.
 """
 
 from __future__ import annotations
@@ -24,25 +24,24 @@ if TYPE_CHECKING:
     from raftfs.http.request import Request
 
 VARIABLE: Final = "RAFTFS_LANE"
-"""Environment variable that closes the lanes of a server if it is ``off``."""
+"""The environment variable that disables the fast path when set to ``off``."""
 
 _TARGET: Final = re.compile(r"/v1/files(/(?!\.\.?(/|\Z))[A-Za-z0-9._~=+,@-]{1,255})+")
 _HEADERS: Final = frozenset(
     {
-        *("host", "user-agent", "accept", "accept-encoding", "connection", "content-length"),  # change no answer here
+        *("host", "user-agent", "accept", "accept-encoding", "connection", "content-length"),  # ignored here
         *("authorization", "content-type", "idempotency-key", "raftfs-timeout"),
         *("raftfs-forwarded", "raftfs-client", "raftfs-auth"),
     }
 )
 _WAIT_S_MAX: Final = 2 * SLOW_S
-"""How long a request may wait in a lane. Those with less time go the general way, which keeps exactly to it."""
+"""The longest wait on the fast path. Requests with a shorter timeout take the slow path, which enforces it exactly."""
 Resume: TypeAlias = Callable[[], Awaitable[Response]]
-"""Answers a request on the general way, from where the lane has brought it."""
+"""Completes a request on the slow path, from the point that the fast path has reached."""
 
 
 def is_plain(request: Request) -> bool:
-    """Return True for a request that a lane may take: a path that is in normal form as it stands, no query, a small
-    body, and only headers that are known here, each once."""
+    """Return True for a GET or PUT with a normalised path, no query, a small body and only common headers."""
     headers = request.headers
     if request.method not in ("GET", "PUT") or not isinstance(headers, SentHeaders) or not _are_known(headers):
         return False
@@ -53,32 +52,31 @@ def is_plain(request: Request) -> bool:
 
 @lru_cache(1024)
 def _are_known(headers: SentHeaders) -> bool:
-    """Return True if all headers are known here, and each is there once."""
+    """Return True if every header is allowed on the fast path and none is repeated."""
     found = set(map(str.lower, headers))
     return found <= _HEADERS and len(found) == len(headers)
 
 
 class Lane(Protocol):
-    """The lane of one server."""
+    """A server's implementation of the fast path."""
 
     def take(self, call: Call) -> Resume | None:
-        """Begin to answer a plain request, and return how the general way can go on with it. ``call.answer``,
-        ``relay`` or ``leave`` is called later, never before this returns. None: the lane does not take the request,
-        and has done nothing."""
+        """Start handling a request, and return the continuation to use if it falls back to the slow path. The call must
+        be completed later, never before this method returns. Return None, without side effects, to decline."""
 
 
 class LaneWriter(Protocol):
-    """The way back to the client of a request in a lane."""
+    """The connection on which a fast-path request arrived."""
 
     def write_answer(self, status: int, data: bytes) -> None:
-        """Send a whole response, as HTTP has it."""
+        """Send a complete, serialized HTTP response."""
 
     def answer_generally(self, request: Request) -> None:
-        """Have the dispatcher answer the request."""
+        """Pass the request to the dispatcher."""
 
 
 class Call:
-    """One request in a lane. It leaves the lane once; after that, all methods do nothing."""
+    """One request on the fast path. Only the first call of ``respond``, ``relay`` or ``fall_back`` has an effect."""
 
     __slots__ = ("_dispatcher", "_resume", "_writer", "request")
 
@@ -91,8 +89,8 @@ class Call:
         return f"<Call {self.request.method} {self.request.target}, {'over' if self._writer is None else 'open'}>"
 
     def begin(self, lane: Lane) -> bool:
-        """Return False if the lane does not take the request."""
-        with suppress(RaftfsError):  # the general way finds the same mistake, and refuses the request
+        """Offer the request to the fast path. Return False if it is declined."""
+        with suppress(RaftfsError):  # the slow path finds the same error, and rejects the request
             if self._dispatcher.resolve_plain(self.request) and self.request.timeout_s > _WAIT_S_MAX:
                 self._resume = lane.take(self)
         if self._resume is None:
@@ -102,20 +100,20 @@ class Call:
         return True
 
     def answer(self, response: Response, data: bytes) -> None:
-        """Answer with a response; ``data``: its bytes, as ``write_whole`` returns them."""
+        """Audit and send a response. ``data`` is its serialized form, as returned by ``encode_response``."""
         if self._writer is not None:
             self._dispatcher.audit(self.request, response)
             self.relay(response.status, data)
 
     def relay(self, status: int, data: bytes) -> None:
-        """Answer with the bytes of a whole response, head and body."""
+        """Send a serialized HTTP response, without auditing it."""
         writer, self._writer = self._writer, None
         if writer is not None:
             self._dispatcher.end(self.request, status, len(data) - data.index(b"\r\n\r\n") - 4)
             writer.write_answer(status, data)
 
     def leave(self, resume: Resume | None = None) -> None:
-        """Let the general way answer the request. ``resume``: how, if not as ``Lane.take`` has said."""
+        """Move the request to the slow path. ``resume`` overrides the continuation from ``FastPath.take``."""
         writer, self._writer = self._writer, None
         if writer is not None:
             self.request.resume = resume or self._resume
@@ -123,7 +121,7 @@ class Call:
 
 
 async def outcome(found: Response | Exception) -> Response:
-    """Return or raise what the lane has found: for ``Call.leave``."""
+    """Pass a result of the fast path on to the slow path; use it as a continuation for ``FastPathCall.fall_back``."""
     if isinstance(found, Exception):
         raise found
     return found

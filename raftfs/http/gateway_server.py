@@ -1,4 +1,4 @@
-"""The server of a gateway, which speaks another protocol than the API of raftfs, on a port of its own."""
+"""The base class of gateway servers, which speak another protocol, such as S3 or WebDAV, on their own port."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftfs.net.tls import Credentials, watching
 
 
 class _Dispatcher(RequestDispatcher):
-    """Lets the gateway answer errors in its own protocol. ``route``: the name under which its requests are counted."""
+    """A dispatcher that leaves routing and error responses to the gateway. ``route`` is the label in the metrics."""
 
     def __init__(self, gateway: App, route: str) -> None:
         super().__init__(gateway)
@@ -34,32 +34,32 @@ class _Dispatcher(RequestDispatcher):
 
 
 class GatewayServer(ABC):
-    """The server of a gateway, as an async context manager: it serves while it is entered. ``url``: its address."""
+    """A gateway's HTTP server, which serves inside ``async with``."""
 
     loading = False
-    """Always False, as a gateway has no data to read at its start."""
+    """Always False, because a gateway loads no data at startup."""
 
     name: ClassVar[str]
-    """Name of the gateway, for people."""
+    """The gateway's display name."""
 
     route: ClassVar[str]
-    """Name under which requests are counted in the metrics."""
+    """The route label of the gateway's requests in the metrics."""
 
     lane: Lane | None = None
-    """Gets all requests first, if ``open`` sets it, and decides itself which of them are plain."""
+    """If set by ``create_app``, it is offered every request first and decides which ones are eligible."""
 
     def __init__(self, listen: str, tls: Credentials | None) -> None:
-        """``listen``: host:port, with port 0 for a free one. ``tls``: None for a port without TLS."""
+        """``listen`` is host:port; port 0 picks a free port. ``tls`` is None for plain HTTP."""
         self._listen, self._tls = listen, tls
         self._stack = AsyncExitStack()
         self.url = ""
 
     @abstractmethod
     def open(self, stack: AsyncExitStack) -> App:
-        """Return the gateway. Everything that has to be closed after it has served is put on the stack."""
+        """Create the gateway's application, and register its cleanup on ``stack``."""
 
     async def __aenter__(self) -> Self:
-        """Start to serve. Raises OSError if the address cannot be used."""
+        """Start serving. Raises OSError if the address cannot be bound."""
         async with AsyncExitStack() as stack:
             gateway = self.open(stack)
             if self._tls is not None:
@@ -74,10 +74,9 @@ class GatewayServer(ABC):
         await self._stack.aclose()
 
     def describe(self) -> str:
-        """Return one line for people: the name and the URL."""
         return f"{self.name} {self.url}"
 
     def reload(self) -> None:
-        """Load the certificate files anew, for new connections. Files that cannot be used change nothing."""
+        """Reload the certificate files for new connections. Invalid files leave the current certificates in use."""
         if self._tls is not None:
             self._tls.reload()

@@ -1,8 +1,7 @@
-"""Finds out whether a client that has stopped sending still waits for its response.
+"""Detects whether a client that has stopped sending is still waiting for its response.
 
-A client that has closed its connection looks like one that has only shut down its sending side. They differ once the
-server sends: the first responds with a reset. Every response begins with the same bytes, so these are sent ahead, one
-at a time, while the request is still being processed.
+A closed connection looks like a half-closed one until the server sends data, which a closed one answers with a reset.
+Every response starts with the same bytes, so those are sent early, one at a time, while the request is being handled.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from collections.abc import Iterable
 from typing import Any, Final, cast
 
 READ_METHODS: Final = frozenset({"GET", "HEAD", "PROPFIND"})
-"""Requests that are cancelled when their client has gone. Writes are completed, as a retry may look up the outcome."""
+"""Methods that are cancelled when the client disconnects. Writes run to completion: a retry may look up the outcome."""
 
 _PREFIX: Final = b"HTTP/1."
 _FIRST_DELAY_S: Final = 0.05
@@ -20,12 +19,12 @@ _BACKOFF: Final = 1.5
 
 
 class _ProbingTransport:
-    """Wraps a transport, sends ``_PREFIX`` ahead, and omits what it has sent from the next response."""
+    """A transport wrapper that sends ``_RESPONSE_PREFIX`` early, and strips the sent bytes from the response."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
         self._sent = 0
-        self._timer: asyncio.TimerHandle | None = None  # None once the response has begun
+        self._timer: asyncio.TimerHandle | None = None  # None once the response has started
         self._schedule()
 
     def __getattr__(self, name: str) -> Any:
@@ -51,6 +50,6 @@ class _ProbingTransport:
 
 
 def probing(transport: asyncio.Transport) -> asyncio.Transport:
-    """Return a replacement for the transport of a half-closed connection on which the next bytes begin a response. If
-    the client has gone, the connection is soon reported as lost."""
+    """Wrap the transport of a half-closed connection, so that a disconnected client is soon reported as a lost
+    connection. The next write must be the start of a response."""
     return cast(asyncio.Transport, _ProbingTransport(transport))

@@ -1,4 +1,4 @@
-"""Names of HTTP headers, and the ETag, for nodes and frontends."""
+"""The HTTP header names of the API, and the ETag format."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FORWARDED: Final = "Raftfs-Forwarded"
 LEADER: Final = "Raftfs-Leader"
 ERROR: Final = "Raftfs-Error"
 DETAIL: Final = "Raftfs-Detail"
-"""The percent-encoded explanation of a server error in a response to HEAD, which has no body."""
+"""The percent-encoded detail of a server error, for responses to HEAD, which have no body."""
 OUTCOME: Final = "Raftfs-Outcome"
 ENTRY_TYPE: Final = "Raftfs-Type"
 APPEND: Final = "Raftfs-Append"
@@ -28,67 +28,64 @@ IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 REPLAYED: Final = "Idempotent-Replayed"
 REPR_DIGEST: Final = "Repr-Digest"
 CERTIFICATE: Final = "Raftfs-Certificate"
-"""From forwarder to node: the common name of the client's certificate. Counts only if it comes from a forwarder that
-the node knows by its own certificate."""
+"""Set by a forwarder: the common name in the client's certificate. Trusted only if the node recognises the forwarder's
+own certificate."""
 CLIENT: Final = "Raftfs-Client"
-"""From forwarder to node: the client's address, for the audit log. Counts like the certificate."""
+"""Set by a forwarder: the client's address, for the audit log. Trusted under the same condition as ``CERTIFICATE``."""
 FOLDER: Final = "Raftfs-Folder"
-"""From forwarder to node: the folder in which a proxy shows the API to the client."""
+"""Set by a forwarder: the path prefix under which a reverse proxy exposes the API."""
 AUTH: Final = "Raftfs-Auth"
-"""From forwarder to node, with the value ``required``: the request came from a network, so only a node with
-authentication may answer it."""
+"""Set to ``required`` by a forwarder if the request came from a network, so the serving node must authenticate it."""
 REQUIRED: Final = "required"
 HOST: Final = "Raftfs-Host"
-"""From forwarder to node, beside ``Raftfs-Auth``: a host name that the forwarder does not know as its own."""
+"""Set by a forwarder together with ``Raftfs-Auth``: a host name that the forwarder does not recognise as its own."""
 
-RETRY_AFTER_MS: Final = "Raftfs-Retry-After-Ms"  # in milliseconds, as Retry-After has whole seconds only
+RETRY_AFTER_MS: Final = "Raftfs-Retry-After-Ms"  # Retry-After only allows whole seconds
 
 TUS_VERSION: Final = "1.0.0"
 TUS_HEADERS: Final = {"Tus-Resumable": TUS_VERSION, "Tus-Version": TUS_VERSION}
-"""Headers of every response about uploads."""
+"""Headers added to every response of the upload routes."""
 
 UPLOAD_NAME: Final = re.compile(r"[A-Za-z0-9_-]{22,64}")  # at least 16 random bytes, in base64
 
-PAGE_PREFIX: Final = "/ui/"  # path of the files that the dashboard loads
+PAGE_PREFIX: Final = "/ui/"  # URL path of the dashboard's static files
 
 DOWNLOAD_COOKIE: Final = "raftfs_download"
-"""Cookie with a token, for downloads by the browser itself, which cannot send an Authorization header. The dashboard
-sets it for the path of one file or archive and for one minute. Only GET and HEAD of files and archives accept it."""
+"""A cookie that carries a token for browser downloads, which cannot send an Authorization header. The dashboard scopes
+it to one file or archive and to one minute. It is accepted only for GET and HEAD of files and archives."""
 
-HOPS_MAX: Final = 3  # a frontend may be behind another one; more forwarders are a loop
+HOPS_MAX: Final = 3  # a frontend may be behind another frontend; more hops indicate a loop
 
 HOP_BY_HOP: Final = frozenset({"connection", "keep-alive", "proxy-authenticate", "proxy-authorization",
                                "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade"})  # fmt: skip
-"""Headers about a single connection, which are never forwarded (RFC 9110, 7.6.1)."""
+"""Headers that apply to a single connection and are never forwarded (RFC 9110, 7.6.1)."""
 
 END_TO_END: Final = frozenset({"if-match", "if-none-match", "idempotency-key", "repr-digest", "range", "if-range",
                                "content-type", "authorization", "raftfs-append", "raftfs-offset", "tus-resumable",
                                "upload-length", "upload-offset", "upload-metadata", "upload-checksum", "upload-concat",
                                "upload-defer-length", "last-event-id", "raftfs-lease",
                                "x-http-method-override"})  # fmt: skip
-"""Headers that change the effect or the response of a request: they are forwarded even if ``Connection`` names them."""
+"""Headers that affect a request's result. They are forwarded even if ``Connection`` lists them."""
 
 LISTS: Final = ("If-Match", "If-None-Match", "Accept")
-"""Headers with lists: several lines of them are read as one (RFC 9110, 5.3)."""
+"""Headers whose repeated lines are joined into one list (RFC 9110, 5.3)."""
 
 ONCE: Final = ("Idempotency-Key", "If-Range", "If-Modified-Since", "If-Unmodified-Since",
                "Range", "Repr-Digest", "Content-Encoding", "Raftfs-Timeout", "Raftfs-Forwarded", "Authorization",
                "Raftfs-Certificate", "Raftfs-Append", "Raftfs-Offset", "Tus-Resumable", "Upload-Length",
                "Upload-Offset", "Upload-Metadata", "Upload-Checksum", "X-HTTP-Method-Override",
                "Last-Event-ID", "Raftfs-Lease")  # fmt: skip
-"""Headers that change the effect of a request. If one is there twice, the request is refused, as one of the two would
-be ignored."""
+"""Headers that must not be repeated, because ignoring one of the values could change the request's effect."""
 
 
 WRITES: Final = frozenset({"PUT", "POST", "PATCH", "DELETE"})
 
 
 def etag(revision: int) -> str:
-    """Return the strong ETag of a file version. It is the same on every node, unlike one that is made of a local file's
-    times."""
+    """Return the strong ETag of a file version. It is derived from the revision, so it is the same on every node."""
     return f'"r{revision}"'
 
 
 def quote_detail(detail: str) -> str:
-    """Return the explanation of an error as the value of a header."""
+    """Percent-encode and truncate an error's detail for the ``Raftfs-Detail`` header."""
     return quote(detail, safe=" ,:;/()", errors="backslashreplace")[:_DETAIL_CHARACTERS_MAX].strip()

@@ -1,8 +1,8 @@
-"""Host names of a server without TLS and authentication, by which it recognises requests of foreign web pages.
+"""Protection against DNS rebinding, for servers without TLS and authentication.
 
-The owner of a web page can let its host name point to this machine. A browser then takes the page for one of this
-server, and lets it read and write. Only the name in the header ``Host`` tells its requests from those of clients. Other
-servers accept every name: such a page has no token, and with TLS the certificate does not match its name.
+A web page's owner can point its host name at this machine. The browser then treats the page as same-origin and lets it
+read and write; only the ``Host`` header distinguishes its requests. Other servers accept any host name, because such a
+page has no token, and a TLS certificate would not match its name.
 """
 
 from __future__ import annotations
@@ -20,36 +20,32 @@ from raftfs.http.routes import Need
 
 
 class HostNames:
-    """The host names of one server. Addresses and names without a dot are always accepted. ``given``: URLs,
-    ``host:port`` or names. ``setting``: the setting in which an administrator can add a name, for messages."""
+    """The host names that a server accepts, in addition to IP addresses and names without a dot. ``given`` contains
+    URLs, ``host:port`` or names. ``setting`` names the setting that adds a host name, for error messages."""
 
     def __init__(self, given: Iterable[str | None], setting: str) -> None:
         self._known = {_ascii(_name(_host_and_port(each))) for each in given if each}
         self._setting = setting
 
     async def accepts(self, request: Request) -> bool:
-        """Return True if the request came under one of the names, or asks for something public, such as a health
-        check."""
+        """Return True if the request's host is allowed, or if its route is public, such as a health check."""
         if request.need is Need.NOTHING and request.route != "page":
             return True
         return await self.accepts_name(request.headers.get("Host", ""))
 
     async def accepts_name(self, host: str) -> bool:
-        """Return True if the value of a header ``Host`` names this server."""
+        """Return True if the value of a ``Host`` header names this server. May query the DNS."""
         return self.knows(host) or _name(host) in await asyncio.to_thread(_machine_names)
 
     def knows(self, host: str) -> bool:
-        """Return True if this can be said of a header ``Host`` without asking the DNS."""
         name = _name(host)
         return _is_never_public(name) or name in self._known
 
     def refusal(self, host: str) -> Forbidden:
-        """Return the error for a request that came under another name."""
         return unknown_host(host, self._setting)
 
 
 def unknown_host(host: str, setting: str) -> Forbidden:
-    """Return the error for a request that came under this name. ``setting``: where the name can be added."""
     return Forbidden(
         f"{_name(host)[:200]!r} is not an allowed host name for this server. Without access control, unknown host "
         f"names are rejected to prevent DNS rebinding attacks. If the name is correct, add it to {setting}",
@@ -63,29 +59,28 @@ def _host_and_port(given: str) -> str:
 
 @lru_cache(256)
 def _name(place: str) -> str:
-    """Return the host name without port and final dot, in lower case."""
+    """Return a host name in lower case, without its port and trailing dot."""
     place = place.strip().lower()
     name = place.partition("]")[0] + "]" if place.startswith("[") else place.partition(":")[0]
     return name.removesuffix(".")
 
 
 def _ascii(name: str) -> str:
-    """Return the name as browsers send it."""
+    """Return a host name in the ASCII form that browsers send."""
     with suppress(UnicodeError):
         return name.encode("idna").decode()
     return name
 
 
 def _is_never_public(name: str) -> bool:
-    """Return True for addresses, and for names that the public DNS does not have: names without a dot, as machines and
-    containers call each other, and those below ``localhost``. Browsers take a name that ends in a number for an
-    address."""
+    """Return True for IP addresses and for names outside the public DNS: those without a dot and those below
+    ``localhost``. Browsers treat a name that ends in a number as an address."""
     last = name.rpartition(".")[2]
     return last == name or last.isdecimal() or last == "localhost" or name.startswith("[")
 
 
 @cache
 def _machine_names() -> frozenset[str]:
-    """Return the names of this machine, including the one in multicast DNS. May ask the DNS."""
+    """Return this machine's host names, including its multicast DNS name. May query the DNS."""
     name = socket.gethostname()
     return frozenset(map(_name, (name, f"{name.partition('.')[0]}.local", socket.getfqdn(name))))

@@ -1,8 +1,5 @@
-"""Headers of a request as its client has sent them.
-
-Most clients send the same headers with each request. So a server keeps the headers that it has parsed last, and gives
-them to all requests that have the same bytes.
-"""
+"""Interned headers. Most clients send the same headers with every request, so the server caches recently parsed headers
+and shares one object among all requests with identical header bytes."""
 
 from __future__ import annotations
 
@@ -10,7 +7,6 @@ from multidict import CIMultiDictProxy
 
 
 class SentHeaders(CIMultiDictProxy[str]):
-    """Headers that never change. Functions of nothing else can keep their results for them (``functools.lru_cache``):
-    it is by identity that they are found again."""
+    """Immutable headers that hash by identity, so that ``functools.lru_cache`` can cache results derived from them."""
 
     __hash__ = object.__hash__

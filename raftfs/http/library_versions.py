@@ -1,5 +1,5 @@
-"""A check for libraries that are too old for a server. Clients work with older ones, and pip may leave even older ones
-installed beside raftfs, with only a warning."""
+"""A startup check for libraries that are too old for a server. Clients accept older versions, and pip only warns when
+it leaves an even older one installed."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ import aiohttp
 from raftfs.errors import ConfigError
 
 OLDEST: Final = {"aiohttp": "3.13.4", "pydantic": "2.9"}
-"""The oldest versions with which a server works. Older versions of aiohttp accept any number of headers; pyproject.toml
-says what older versions of pydantic lack."""
+"""The oldest libraries that a server supports. Older aiohttp versions accept any number of headers; see pyproject.toml
+for what older pydantic versions lack."""
 
 
 def check_versions() -> None:
@@ -28,8 +28,7 @@ def check_versions() -> None:
 
 
 def _pydantic() -> str:
-    """Return the version of pydantic without importing it, which would take a tenth of a second: a server starts
-    without it."""
+    """Return pydantic's version without importing it, which would add 0.1 s to a server's startup."""
     spec = find_spec("pydantic")
     assert spec is not None, "raftfs depends on it"
     assert spec.origin is not None, "it is a package with files"

@@ -1,6 +1,6 @@
-"""Metrics of HTTP requests, in a Prometheus registry of their own, so that several servers can run in one process.
+"""Prometheus metrics of HTTP requests. Each server has its own registry, so several servers can run in one process.
 
-Labels are route, method and status. A path is never a label, as there would be as many series as files.
+The labels are route, method and status. A path is never a label, because there would be one series per file.
 """
 
 from __future__ import annotations
@@ -18,29 +18,29 @@ from raftfs.http.traffic import Traffic
 from raftfs.net.tls import Credentials
 
 _BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 120.0)
-_BOUNDS = (*map(str, _BUCKETS_S), "+Inf")  # as the text format has them
-_VERSIONS = ("0.0.4", "1.0.0")  # of the text format; the first is the default
+_BOUNDS = (*map(str, _BUCKETS_S), "+Inf")
+_VERSIONS = ("0.0.4", "1.0.0")  # the first is the default
 _METHODS = frozenset({"GET", "HEAD", "PUT", "POST", "PATCH", "DELETE"})
 
 
 class _Requests:
-    """The requests with one route, method and status."""
+    """The latencies of the requests with one combination of route, method and status."""
 
     __slots__ = ("counts", "seconds")
 
     def __init__(self) -> None:
-        self.counts = [0] * (len(_BUCKETS_S) + 1)  # by the time that they took; the last has those over all buckets
-        self.seconds = 0.0  # of all together
+        self.counts = [0] * (len(_BUCKETS_S) + 1)  # per bucket; the last one is +Inf
+        self.seconds = 0.0
 
 
 class HttpMetrics(Collector):
-    """Counts the requests of one HTTP server. Other collectors can be added to ``registry``. ``traffic``: also counts
-    the requests that this node answers itself; None on a frontend, which forwards all of them."""
+    """The request metrics of one HTTP server. Other collectors can be added to ``registry``. ``traffic`` also counts
+    the requests that a node serves itself; it is None on a frontend."""
 
     def __init__(self, traffic: Traffic | None = None) -> None:
         self.traffic = traffic
         self.registry = CollectorRegistry()
-        self.in_flight = 0  # requests being answered
+        self.in_flight = 0
         in_flight = Gauge(
             "raftfs_http_requests_in_flight", "Number of HTTP requests in progress", registry=self.registry
         )
@@ -48,12 +48,12 @@ class HttpMetrics(Collector):
         ProcessCollector(registry=self.registry)
         self.certificates: Sequence[Credentials] = ()
         self.registry.register(self)
-        # Plain numbers, as the counters of prometheus_client take a lock for each change.
+        # Use ordinary numbers, because prometheus_client's counters take a lock for each update.
         self._requests: dict[tuple[str, str, int], _Requests] = {}  # by route, method and status
-        self._bytes: dict[str, list[int]] = {}  # route → bytes of all bodies received, bytes sent
+        self._bytes: dict[str, list[int]] = {}  # route → [bytes received, bytes sent]
 
     def observe(self, route: str, method: str, status: int, seconds: float, bytes_in: int, bytes_out: int) -> None:
-        """Count one request. Unknown methods are counted as OTHER, so that malformed requests make no series."""
+        """Record one request. Unknown methods are labelled OTHER, so that malformed requests create no new series."""
         found = self._requests.get((route, method, status))
         if found is None:
             found = self._requests.setdefault((route, method if method in _METHODS else "OTHER", status), _Requests())
@@ -66,7 +66,6 @@ class HttpMetrics(Collector):
         sizes[1] += bytes_out
 
     def collect(self) -> Iterable[Metric]:
-        """Return the metrics of the requests and of the certificates."""
         return [*self._collect_requests(), *self._collect_certificates()]
 
     def _collect_requests(self) -> Iterable[Metric]:
@@ -110,14 +109,13 @@ class HttpMetrics(Collector):
         return [expiry, failures]
 
     def response(self, accept: str = "") -> Response:
-        """Return all metrics in the text format of Prometheus, in the version that the header Accept asks for."""
+        """Return all metrics in the Prometheus text format, in the version that the Accept header requests."""
         content_type = f"text/plain; version={_version(accept)}; charset=utf-8"
         return Response(generate_latest(self.registry), headers={"Content-Type": content_type})
 
 
 def _version(accept: str) -> str:
-    """Return the version of the text format. The metrics are the same in all versions, but a client may refuse one for
-    which it did not ask."""
+    """Return the text format version to declare. The output is the same, but a scraper may insist on a version."""
     for wanted in accept.lower().split(","):
         kind, *parameters = (part.strip() for part in wanted.split(";"))
         for version in _VERSIONS:

@@ -1,14 +1,13 @@
-"""The server's side of links: connections on which other servers send many small requests at once.
+"""The server side of multiplexed connections, on which another server or a client sends many small requests at once.
 
-A frontend, or a node that forwards, asks for one with ``GET /v1/frames`` and ``Upgrade: raftfs-frames``. After that
-both sides send frames of msgpack, in any order. Requests have the same meaning, rights and errors as with HTTP. An
-answer that comes in pieces does not fit into a frame; the request then has to be repeated by HTTP.
+The sender opens one with ``GET /v1/frames`` and ``Upgrade: raftfs-frames``. Both sides then exchange MessagePack frames
+in any order. Semantics, permissions and errors are the same as over HTTP. A streaming response does not fit into a
+frame, so such a request must be retried over HTTP.
 
-``PROTOCOLS`` has the versions, the newest first. The second one brought answers with the bytes of an HTTP response,
-which the lane gives (``raftfs.http.fast_path``).
+``PROTOCOLS`` lists the protocol versions, newest first. Version 2 added raw HTTP responses, for ``fast_path``.
 
-A request with the method ``CANCEL`` cancels the read with the same number. Older nodes reject the method, and the
-sender ignores that response. When the connection is lost, all of its reads are cancelled.
+A ``CANCEL`` request cancels the read with the same number. Older nodes reject that method, and the sender ignores their
+response. Losing the connection cancels all of its reads.
 """
 
 from __future__ import annotations
@@ -42,14 +41,13 @@ CANCEL: Final = "CANCEL"
 
 
 def switched(protocol: str) -> bytes:
-    """Return the answer after which the connection carries frames."""
     return f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
 
 
 class FramedRequest(msgspec.Struct, array_like=True, frozen=True):
-    """A request in a frame. ``number``: identifies the request on its connection; the answer has the same one.
-    ``headers``: as ``encode_headers`` returns them. ``takes_whole``: the answer may be ``whole``. ``key``: the
-    idempotency key of a write that has none in its headers; only nodes that can answer ``whole`` know it."""
+    """A request in a frame. ``number`` matches it with its response. ``headers`` comes from ``encode_headers``.
+    ``accepts_raw``: the response may be raw HTTP. ``key``: the idempotency key of a write whose headers have none; only
+    nodes with protocol version 2 understand it."""
 
     number: int
     method: str
@@ -61,8 +59,8 @@ class FramedRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class FramedAnswer(msgspec.Struct, array_like=True, frozen=True):
-    """The answer to a ``FramedRequest``. ``status`` 0: the answer comes in pieces, so the request has to be repeated by
-    HTTP. ``whole``: the body is a whole HTTP response, with its head."""
+    """The response to a ``FramedRequest``. Status 0 means that the response is streamed, so the request must be retried
+    over HTTP. ``is_raw``: ``body`` is a serialized HTTP response, including its head."""
 
     number: int
     status: int
@@ -79,13 +77,13 @@ _HEADERS_KEPT: Final = 256
 
 
 def encode_headers(lines: list[tuple[str, str]]) -> msgspec.Raw:
-    """Return headers for a ``FramedRequest``. Raises UnicodeEncodeError if one is no UTF-8."""
+    """Encode headers for a ``FramedRequest``. Raises UnicodeEncodeError if one is not valid UTF-8."""
     return msgspec.Raw(_encode(lines))
 
 
 @lru_cache(_HEADERS_KEPT)
 def _read_headers(data: bytes) -> SentHeaders:
-    """Return the headers of a ``FramedRequest``. Raises one of UNDECODABLE."""
+    """Decode the headers of a ``FramedRequest``. Raises ValueError or one of UNDECODABLE."""
     lines = _decode_lines(data)
     if any(_STRAY.search(text) for line in lines for text in line):
         raise ValueError("a header contains characters that are not allowed in HTTP")
@@ -93,22 +91,21 @@ def _read_headers(data: bytes) -> SentHeaders:
 
 
 class FramedRequests:
-    """Answers the requests on one connection, which ``owner`` had before."""
+    """Serves the requests on one multiplexed connection. ``owner`` is the HTTP connection that was upgraded."""
 
     def __init__(self, owner: connection.Connection) -> None:
         self._owner = owner
         self._tasks: set[asyncio.Task[None]] = set()
-        self._reads: dict[int, asyncio.Task[None]] = {}  # the tasks that can be cancelled, by request number
-        self.calls: dict[int, Call] = {}  # requests in the lane, by number
+        self._reads: dict[int, asyncio.Task[None]] = {}  # cancellable tasks, by request number
+        self.calls: dict[int, Call] = {}  # fast-path requests, by request number
         self.connection = Connection(frame_bytes_max=FRAMED_REQUEST_BYTES_MAX, on_frame=self._frame, on_lost=self._lost)
 
     @property
     def waits(self) -> bool:
-        """Return True if no request is being answered."""
         return not (self._tasks or self.calls)
 
     async def finish(self, grace_s: float) -> None:
-        """Take no more requests, wait up to ``grace_s`` for those in hand, and close the connection."""
+        """Stop accepting requests, wait up to ``grace_s`` for those in progress, and close the connection."""
         self.connection.pause_reading()
         for call in list(self.calls.values()):
             call.leave()
@@ -125,7 +122,7 @@ class FramedRequests:
 
     def _cancel(self, number: int) -> None:
         if (task := self._reads.pop(number, None)) is not None:
-            task.get_loop().call_soon(task.cancel)  # after its first step, so that it cleans up
+            task.get_loop().call_soon(task.cancel)  # after its first step, so that its cleanup runs
 
     def _frame(self, _: Connection, raw: memoryview) -> None:
         try:
@@ -150,7 +147,6 @@ class FramedRequests:
         self.answer(found, wire)
 
     def answer(self, request: Request, wire: _Wire) -> None:
-        """Answer a request on the general way."""
         task = asyncio.get_running_loop().create_task(self._answer(request, wire))
         self._tasks.add(task)
         if request.method in READ_METHODS:
@@ -173,7 +169,7 @@ class FramedRequests:
 
 
 class _Wire:
-    """Sends the answer to one request."""
+    """Sends the response to one multiplexed request as a frame."""
 
     streams = False
 
@@ -191,7 +187,7 @@ class _Wire:
     async def send(self, response: Response, first: bytes) -> int:
         if self._connection.closed:
             raise ConnectionResetError("the other server disconnected")
-        headers = [(str(name), value) for name, value in response.headers.items()]  # it may be a kind of str
+        headers = [(str(name), value) for name, value in response.headers.items()]  # names may be str subclasses
         answer = FramedAnswer(self.number, response.status, headers, first)
         self._connection.send(_encode(answer))
         await self._connection.writable()

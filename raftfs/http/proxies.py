@@ -1,7 +1,6 @@
-"""Reverse proxies in front of a server: the URL under which they show it, and the clients whose requests they pass on.
+"""Reverse proxy support: the server's public URL, and the addresses of the clients behind the proxies.
 
-Clients can send the headers of proxies, too. So these headers count only if the request comes from a proxy that the
-configuration names.
+Clients can forge proxy headers, so these headers are trusted only on requests from a configured proxy.
 """
 
 from __future__ import annotations
@@ -17,16 +16,15 @@ from yarl import URL
 _PARAMETER: Final = re.compile(
     r"""\s*([\w!#$%&'*+.^`|~-]+)=(?:"((?:[^"\\]|\\.)*)"|([^\s"(),/;<=>?@\[\\\]{}]+))\s*([,;]|$)"""
 )
-"""A parameter of the header ``Forwarded`` (RFC 7239, 4), and the character behind it; a comma ends the parameters of
-one proxy."""
+"""One parameter of the ``Forwarded`` header (RFC 7239, 4) and its separator. A comma ends one proxy's parameters."""
 
 _Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Headers = CIMultiDict[str] | CIMultiDictProxy[str]
 
 
 class Proxies:
-    """The proxies of one server. ``trusted``: their addresses and networks. ``folder``: path of the public URL, without
-    a slash at its end; empty if it has none."""
+    """The reverse proxies in front of one server. ``trusted`` lists their addresses and networks. ``path_prefix`` is
+    the path of the public URL without a trailing slash, and may be empty."""
 
     def __init__(self, public_url: str | None = None, trusted: Iterable[str] = ()) -> None:
         self.folder, self._origin = "", ""
@@ -36,12 +34,10 @@ class Proxies:
         self._trusted = [ipaddress.ip_network(each) for each in trusted]
 
     def is_trusted(self, address: str) -> bool:
-        """Return True if a trusted proxy has this address."""
         return bool(self._trusted) and self._trusts(_address(address))
 
     def client_address(self, address: str, headers: Headers) -> str:
-        """Return the address of the client that sent the request to the outermost trusted proxy. Each proxy appends the
-        address from which it got the request."""
+        """Return the client's address as seen by the outermost trusted proxy. Each proxy appends its sender."""
         if self.is_trusted(address):
             for text in reversed(_sender_addresses(headers)):
                 sender = _address(text)
@@ -53,7 +49,7 @@ class Proxies:
         return address
 
     def is_own(self, origin: str, address: str, headers: Headers) -> bool:
-        """Return True if a page of this origin belongs to the server. ``address``: where the request came from."""
+        """Return True if ``origin`` is this server's own origin. ``address`` is the request's direct sender."""
         if origin == self._origin:
             return True
         host = origin.partition("://")[2]
@@ -67,23 +63,22 @@ NO_PROXIES: Final = Proxies()
 
 
 def _sender_addresses(headers: Headers) -> list[str]:
-    """Return the addresses from which the proxies got the request. ``X-Forwarded-For`` counts before ``Forwarded``,
-    which most proxies pass on as the client wrote it."""
+    """Return the addresses that the proxies have recorded. ``X-Forwarded-For`` takes precedence over ``Forwarded``,
+    which most proxies pass through from the client unchanged."""
     if lines := headers.getall("X-Forwarded-For", ()):
         return ",".join(lines).split(",")
     return [said.get("for", "") for said in _forwarded(headers)]
 
 
 def _host(headers: Headers) -> str | None:
-    """Return the host in the URL that the client requested, as the proxies report it."""
+    """Return the host that the client requested, as reported by the proxies."""
     if (text := headers.get("X-Forwarded-Host")) is not None:
         return text.partition(",")[0].strip()
     return next((said["host"] for said in _forwarded(headers) if "host" in said), None)
 
 
 def _forwarded(headers: Headers) -> list[dict[str, str]]:
-    """Parse the header ``Forwarded``; returns the parameters of each proxy. If one is malformed, the rest up to the
-    next comma is skipped."""
+    """Return each proxy's parameters in the ``Forwarded`` header. After a malformed one, skip to the next comma."""
     text, at = ",".join(headers.getall("Forwarded", ())), 0
     found: list[dict[str, str]] = [{}]
     while at < len(text):
@@ -101,8 +96,7 @@ def _forwarded(headers: Headers) -> list[dict[str, str]]:
 
 
 def _address(text: str) -> _Address | None:
-    """Parse an IP address that may have a port, as ``192.0.2.1:4711`` or ``[2001:db8::1]:4711``; None if it is
-    malformed."""
+    """Parse an IP address with an optional port, such as ``[2001:db8::1]:4711``. Return None if it is malformed."""
     text = text.strip()
     if text.startswith("["):
         text = text[1:].partition("]")[0]

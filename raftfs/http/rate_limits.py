@@ -1,4 +1,4 @@
-"""Limits for the requests per second of a token or an IP address."""
+"""Request rate limits per token and per IP address."""
 
 from __future__ import annotations
 
@@ -10,26 +10,22 @@ from raftfs.errors import TooManyRequests
 from raftfs.limits import ADDRESSES_COUNTED_MAX
 from raftfs.wording import plural
 
-_SPARE_S = 1e-9  # tolerance for rounding errors
+_SPARE_S = 1e-9  # for rounding errors
 
 
 class RateLimiter:
-    """Counts requests per caller. A caller may send the requests of one second at once, and then at an even rate (GCRA,
-    as in ATM's traffic control).
-
-    At most ``known_max`` callers are remembered. For a new one, the caller that has been silent for the longest is
-    forgotten.
-    """
+    """A per-caller rate limiter (GCRA). A caller may burst one second's worth of requests, then continue at an even
+    rate. At most ``known_max`` callers are tracked; the least recently seen one is evicted first."""
 
     def __init__(self, known_max: int) -> None:
         self._known_max = known_max
         self._full_s: dict[Hashable, float] = {}
-        """Caller to the time at which its past requests are paid off, at ``per_s`` requests per second. A request is
-        refused if that would be more than a second ahead. The callers are in the order of their last requests."""
+        """Maps each caller to the time at which its past requests are paid off, in least-recently-seen order. A request
+        is rejected if it would move that time more than a second into the future."""
 
     def take(self, caller: Hashable, name: str, per_s: int, now_s: float) -> None:
-        """Count one request of ``caller``. Raises TooManyRequests, with ``name`` in its message, if the caller
-        has sent more than ``per_s`` requests per second; 0 is no limit. ``now_s`` is a monotonic time."""
+        """Count one request at the monotonic time ``now_s``. Raise TooManyRequests, with ``name`` in the message, if
+        ``caller`` exceeds ``per_s`` requests per second; 0 means unlimited."""
         if not per_s:
             return
         before_s = max(self._full_s.pop(caller, now_s), now_s)
@@ -47,7 +43,7 @@ class RateLimiter:
 
 
 class AddressRateLimiter:
-    """Limits the requests of one IP address, whatever token they carry, to ``requests_per_s``; 0 is no limit."""
+    """Limits each IP address to ``requests_per_s``, regardless of tokens; 0 means unlimited."""
 
     def __init__(self, requests_per_s: int) -> None:
         self._requests_per_s, self._rates = requests_per_s, RateLimiter(ADDRESSES_COUNTED_MAX)
@@ -60,8 +56,7 @@ class AddressRateLimiter:
 
 
 def _network(address: str) -> str:
-    """Return the unit that is counted for an IP address. For IPv6, that is the network of 64 bits, as its owner can use
-    all 2**64 addresses."""
+    """Return the address itself for IPv4, and its /64 network for IPv6, because one owner controls the whole /64."""
     if ":" not in address:
         return address
     try:

@@ -1,7 +1,7 @@
-"""Responses, whichever server sends them, and errors as RFC 9457 problems.
+"""HTTP responses, and errors as RFC 9457 problems.
 
-The problem of a write always has an outcome. If the error does not know it, the status decides, cautiously: what was
-refused (4xx) or not accepted (503, 507) was not applied; everything else is unknown.
+The problem for a write always states an outcome. If the error has none, the outcome is inferred conservatively from the
+status: 4xx, 503 and 507 mean not applied, and anything else means unknown.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from raftfs.net.headers import TRANSFERRING
 
 PROBLEM_TYPE: Final = "application/problem+json"
 http_date: Final = lru_cache(1024)(partial(formatdate, usegmt=True))
-"""Return the HTTP date for seconds since the epoch."""
+"""Format seconds since the epoch as an HTTP date."""
 
 
 def _fields(value: object) -> dict[str, Any]:
-    """Return the fields of an object that msgspec cannot encode."""
+    """Convert a SimpleNamespace to a dict, because msgspec cannot encode it directly."""
     if isinstance(value, SimpleNamespace):
         return vars(value)
     raise NotImplementedError(f"{type(value).__name__} cannot be encoded as JSON")
@@ -37,13 +37,11 @@ _encode: Final = msgspec.json.Encoder(enc_hook=_fields).encode
 
 
 class Response:
-    """A response. ``body`` is the whole body, or an iterator over its pieces. In the second case, the headers have to
-    contain ``Content-Length``, or the body ends with the last piece. Responses to HEAD, and those with the status 304,
-    announce the length of the omitted body in the same way.
+    """An HTTP response. ``body`` is bytes or an iterator of pieces; an iterator without a ``Content-Length`` header is
+    sent chunked. For HEAD and status 304, that header states the length of the omitted body.
 
-    The server reads the first piece before it sends anything, so that an error until then is answered as a problem, and
-    it always closes ``body``. A piece can be a part of a file or, if the request's peer ``takes_sockets``, bytes that
-    arrive on another connection. ``ends``: the connection is closed after the response.
+    The server reads the first piece before it sends anything, so an early error still becomes a problem response, and
+    it always closes ``body``. A piece may be part of a file or, if the peer ``supports_zero_copy``, of another socket.
     """
 
     __slots__ = ("body", "ends", "headers", "status")
@@ -59,7 +57,7 @@ class Response:
 
 
 def json_response(value: Any, *, status: int = 200, headers: dict[str, str] | None = None) -> Response:
-    """Return a value as JSON that caches must not store. Accepts everything that msgspec encodes, and plain objects."""
+    """Return a JSON response that caches must not store. Accepts SimpleNamespace and anything that msgspec encodes."""
     headers = {"Cache-Control": "no-store", **(headers or {})}
     return Response(_encode(value), status=status, headers=headers, content_type="application/json")
 
@@ -67,8 +65,7 @@ def json_response(value: Any, *, status: int = 200, headers: dict[str, str] | No
 def problem_response(
     error: RaftfsError, *, write: bool, status: int | None = None, headers: dict[str, str] | None = None
 ) -> Response:
-    """Return the response for an error. ``status`` overrides the one of the error: a failed If-None-Match is always
-    412."""
+    """Return an error as an RFC 9457 problem. ``status`` overrides its status: a failed If-None-Match is always 412."""
     status = status or error.status
     problem: dict[str, Any] = {
         "type": f"urn:raftfs:problem:{error.code}",
@@ -78,7 +75,7 @@ def problem_response(
         "detail": error.detail.encode("utf-8", "backslashreplace").decode(),
         "code": error.code,
     }
-    # A response to HEAD has no body, so a header has the code, too.
+    # Repeat the code in a header, because a response to HEAD has no body.
     all_headers = {header_names.ERROR: error.code, "Cache-Control": "no-store", **(headers or {})}
     if write:
         guess = "not_applied" if status < 500 or status in (503, 507) else "unknown"
@@ -93,9 +90,8 @@ def problem_response(
 
 
 def health_response(checks: Sequence[tuple[str, bool, str]], *, verbose: bool, transferring: bool = False) -> Response:
-    """Return the response of ``/livez`` and ``/readyz``: 200 if every check (name, passed, explanation) has passed,
-    otherwise 503 with the failed ones. ``verbose``: show all checks, for people. ``transferring``: see
-    ``TRANSFERRING``."""
+    """Return the response for ``/livez`` or ``/readyz``: 200 if all checks (name, passed, explanation) passed, else 503
+    with the failures. ``verbose`` lists every check. ``transferring`` sets the ``TRANSFERRING`` header."""
     ok = all(good for _, good, _ in checks)
     lines = [f"[{'+' if good else '-'}] {name}: {text}" for name, good, text in checks if verbose or not good]
     lines.append("ok" if ok else "not ok")

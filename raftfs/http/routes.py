@@ -1,6 +1,5 @@
-"""All routes: their paths, their methods, and the rights that a caller needs. Routing, nodes, frontends, metrics and
-the audit log use this table. Parameters and responses are declared above the handlers
-(``raftfs.server.api.protocol.operations``)."""
+"""The route table: paths, methods and required permissions, shared by nodes, frontends, metrics and the audit log.
+Parameters and responses are declared with the handlers (``raftfs.server.api.protocol.operations``)."""
 
 from __future__ import annotations
 
@@ -14,7 +13,7 @@ from raftfs.http.header_names import PAGE_PREFIX, UPLOAD_NAME
 
 
 class Need(Enum):
-    """The rights that a method of a route demands of its caller, on nodes with authentication."""
+    """The access that a caller needs for one method of a route, if authentication is enabled."""
 
     NOTHING = "no authentication"
     NAME = "a valid token or certificate"
@@ -25,10 +24,9 @@ class Need(Enum):
 
 
 class Route(NamedTuple):
-    """A route. ``path`` is written as in OpenAPI: ``{path}`` stands for any path of the store, every other parameter
-    for one component. ``pattern``: a regular expression with one group for the parameter, if ``path`` does not suffice.
-    ``endless``: a response goes on until the client or the server ends it, and has data at least every
-    WATCH_HEARTBEAT_S."""
+    """One route of the API. ``path`` uses OpenAPI syntax: ``{path}`` matches any file path, and other parameters match
+    one component. ``pattern`` is a regular expression with one group, for cases that ``path`` cannot express. An
+    ``endless`` response streams until either side ends it, and sends data at least every WATCH_HEARTBEAT_S."""
 
     path: str
     methods: Mapping[str, Need]
@@ -84,7 +82,7 @@ ROUTES: Final = {
     "follow/lag": Route("/v1/follow/lag", _CHANGE),
     "whoami": Route("/v1/whoami", _STATUS),
     "cluster": Route("/v1/cluster", _STATUS),
-    # Forwarders ask for the leader, and have no token of their own.
+    # Public, because forwarders look up the leader without a token of their own.
     "cluster/leader": Route("/v1/cluster/leader", {**_PUBLIC, "POST": Need.ADMIN}),
     "cluster/members": Route("/v1/cluster/members", {**_STATUS, "POST": Need.ADMIN}),
     "cluster/member": Route("/v1/cluster/members/{id}", {"DELETE": Need.ADMIN}),
@@ -93,7 +91,7 @@ ROUTES: Final = {
     "cluster/move": Route("/v1/cluster/members/{id}/move", {"POST": Need.ADMIN}),
     "cluster/scrub": Route("/v1/cluster/scrub", {**_SHARED, "POST": Need.ADMIN}),
     "cluster/settings": Route("/v1/cluster/settings", {**_SHARED, "PATCH": Need.PATHS}),
-    # What follows the secret is a path below the shared directory.
+    # The secret may be followed by a path below the shared directory.
     "link": Route("/s/{secret}", {"GET": Need.LINK, "HEAD": Need.LINK, "POST": Need.LINK}, "/s/(.+)"),
     "livez": Route("/livez", _PUBLIC),
     "readyz": Route("/readyz", _PUBLIC),
@@ -101,11 +99,11 @@ ROUTES: Final = {
     "openapi": Route("/openapi.json", _PUBLIC),
     "page": Route("/", _PUBLIC, f"(/|{PAGE_PREFIX}.*)"),
 }
-"""Routes by name; metrics use the same names."""
+"""Routes by name. The names are also used as metric labels."""
 
 
 def _pattern(route: Route) -> str:
-    """Return the regular expression of a route. It always has one group, even without a parameter."""
+    """Return a route's regular expression. It always has exactly one group, even if the route has no parameter."""
     path = re.sub(r"{\w+}", "([^/]+)", route.path.replace(".", r"\."))
     return route.pattern or (path if "(" in path else f"{path}()")
 
@@ -118,13 +116,13 @@ _TREES: Final = [
 ]
 _PATH: Final = re.compile("|".join(map(_pattern, ROUTES.values())), re.DOTALL)
 NAMED: Final = {name for name, route in ROUTES.items() if re.search("{(id|name)}", route.path)}
-"""Routes whose parameter names the subject of a request in the audit log."""
+"""Routes whose parameter is recorded as the request's subject in the audit log."""
 _PLACES: Final = ", ".join(dict.fromkeys(re.findall(r"/v1/\w+", " ".join(route.path for route in ROUTES.values()))))
 
 
 def find_route(path: str) -> tuple[str, str]:
-    """Return the name of the route and its parameter, still encoded. Raises NoSuchRoute."""
-    for above, size, name in _TREES:  # faster than the pattern, and most requests go there
+    """Return the name of the matching route and its still-encoded parameter. Raises NoSuchRoute."""
+    for above, size, name in _TREES:  # faster than the regex, and matches most requests
         if path.startswith(above):
             return name, path[size:]
     match = _PATH.fullmatch(path)

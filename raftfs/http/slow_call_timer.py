@@ -1,4 +1,4 @@
-"""Calls in a lane (``raftfs.http.fast_path``) that wait for the answer of another server."""
+"""One shared timer for all fast-path calls that are waiting for another server."""
 
 from __future__ import annotations
 
@@ -13,13 +13,12 @@ if TYPE_CHECKING:
 
 
 class WaitingCalls:
-    """Has the general way look after a call if the other server is silent for ``SLOW_S``, or longer on a busy machine:
-    ``lateness`` says how busy it is."""
+    """Moves a call to the slow path if the other server is silent for ``SLOW_S``, or for longer under load."""
 
     def __init__(self, lateness: Lateness) -> None:
         self._lateness = lateness
-        self._sent: dict[Call, float] = {}  # call → when it was sent, by the clock of the event loop; the oldest first
-        self._timer: asyncio.TimerHandle | None = None  # runs out when the oldest call is late
+        self._sent: dict[Call, float] = {}  # in event loop time, oldest first
+        self._timer: asyncio.TimerHandle | None = None  # fires when the oldest call is overdue
 
     def __repr__(self) -> str:
         return f"<WaitingCalls, {len(self._sent)}>"
@@ -28,13 +27,13 @@ class WaitingCalls:
         return len(self._sent)
 
     def add(self, call: Call, sent_s: float) -> None:
-        """Note that a call was sent just now."""
+        """Start timing a call that has just been sent."""
         self._sent[call] = sent_s
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(limits.SLOW_S, self._leave_silent)
 
     def discard(self, call: Call) -> None:
-        """Note that a call was answered, has failed or was given up."""
+        """Stop timing a call that has completed, failed or been abandoned."""
         self._sent.pop(call, None)
 
     def _leave_silent(self) -> None:

@@ -1,9 +1,5 @@
-"""Counters of the requests that a node answers itself. The dashboard computes rates and latencies of the whole cluster
-from them.
-
-``/metrics`` has more detail. These counters are part of every status report to the other members, so they are few and
-cheap.
-"""
+"""Counters of the requests that a node serves itself, from which the dashboard computes cluster-wide rates and
+latencies. They are included in every status report to the other members, so they are few and cheap."""
 
 from __future__ import annotations
 
@@ -29,12 +25,11 @@ _ROUTES: Final = frozenset(
         "transactions",
     }
 )
-_SLOTS: Final = 18  # of the histograms; the last one begins at 2**16 / 4 ms = 16 s
+_SLOTS: Final = 18  # the last one starts at 2**16 / 4 ms = 16 s
 
 
 class Traffic(msgspec.Struct, array_like=True):
-    """Counts requests about files, in the fields of :class:`raftfs.models.TrafficReport`. Requests that another node
-    answers are not included, as that node counts them."""
+    """Counters of the file requests that this node serves itself, as in :class:`raftfs.models.TrafficReport`."""
 
     reads: int = 0
     writes: int = 0
@@ -52,6 +47,6 @@ class Traffic(msgspec.Struct, array_like=True):
             self.writes += 1
         else:
             self.reads += 1
-        if bytes_in + bytes_out <= TRAFFIC_TIMED_BYTES_MAX:  # the time of long ones depends on the length of files
+        if bytes_in + bytes_out <= TRAFFIC_TIMED_BYTES_MAX:  # the duration of large transfers reflects file size
             times = self.write_times if write else self.read_times
             times[min(int(seconds * 4000).bit_length(), _SLOTS - 1)] += 1

@@ -1,4 +1,4 @@
-"""Sending by the kernel: from a file or another connection directly to the socket of a client."""
+"""Zero-copy sending: the kernel copies from a file or another socket directly to a client's socket."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from raftfs.http.dispatcher import too_slow
 from raftfs.limits import BODY_IDLE_S_MAX
 from raftfs.net.file_parts import Descriptor, LocalPart, SocketPart, socket_of
 
-_PIPE_BYTES: Final = 1024 * 1024  # the most that a process without privileges may have
+_PIPE_BYTES: Final = 1024 * 1024  # the largest pipe that an unprivileged process may create
 
 
 class SocketSender:
-    """Sends to the socket of a connection without TLS. Its transport must have no unsent data."""
+    """Sends body parts with sendfile and splice. The connection must have neither TLS nor unsent buffered data."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._loop = asyncio.get_running_loop()
         self._socket = socket_of(transport)
-        # (read end, write end): bytes of another connection go through it
+        # (read end, write end); splice needs a pipe between two sockets.
         self._pipe: tuple[Descriptor, Descriptor] | None = None
 
     async def send(self, part: LocalPart | SocketPart) -> None:
-        """Send a part of a file, or bytes that arrive on another connection. Raises ConnectionError if the client has
-        gone, Unavailable if the bytes cannot be read, or if the client receives none for BODY_IDLE_S_MAX."""
+        """Send one part. Raises ConnectionError if the client has disconnected, and Unavailable if the source cannot be
+        read or the client stalls for BODY_IDLE_S_MAX."""
         if isinstance(part, SocketPart):
             await self._relay(part)
             return
@@ -68,10 +68,10 @@ class SocketSender:
                     piped -= os.splice(end.fd, self._socket.fd, piped, flags=at_once)
                 except BlockingIOError:
                     await self._writable()
-            await asyncio.sleep(0)  # so that other tasks can run, however fast both connections are
+            await asyncio.sleep(0)  # yield to other tasks, however fast both connections are
 
     async def _readable(self, source: Descriptor, silence_s: float | None) -> bool:
-        """Wait until the source has data; returns False if there are none within ``silence_s``."""
+        """Wait until ``source`` has data. Return False if none arrives within ``silence_s``."""
         ready = asyncio.Event()
         self._loop.add_reader(source.fd, ready.set)
         try:

@@ -1,5 +1,4 @@
-"""Functions for the addresses (``host:port``) and URLs of servers: parse them, find mistakes, and tell loopback from
-addresses that other machines can reach."""
+"""Parsing and validation of server addresses (``host:port``) and URLs, and detection of loopback addresses."""
 
 from __future__ import annotations
 
@@ -9,12 +8,12 @@ from urllib.parse import urlsplit
 
 
 def in_the_clear(url: str) -> bool:
-    """Return True if a request to ``url`` crosses a network without TLS, so that it could be read there."""
+    """Return True if a request to ``url`` would cross a network without TLS."""
     return not url.startswith("https://") and not names_this_machine(urlsplit(url).hostname or "")
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Return ``host:port`` or ``[IPv6]:port`` as (host, port). Raises ValueError that names the mistake."""
+    """Parse ``host:port`` or ``[IPv6]:port`` into (host, port). Raises ValueError."""
     host, colon, port = address.rpartition(":")
     if not colon or not host or not port.isdecimal() or not 0 < int(port) < 65536:
         raise ValueError(f"address {address!r} is not host:port with a port from 1 to 65535")
@@ -22,7 +21,7 @@ def split_address(address: str) -> tuple[str, int]:
 
 
 def wrong_address(address: str) -> str | None:
-    """Return what is wrong with an address that should be ``host:port``, in words for users; None if nothing is."""
+    """Return an error message if ``address`` is not of the form ``host:port``, otherwise None."""
     if "://" in address:
         return f"{address} must be host:port, without {address.split('://')[0]}://"
     host, _, port = address.rpartition(":")
@@ -37,13 +36,13 @@ NEEDS_BRACKETS: Final = "needs brackets around its IPv6 address, as in http://[:
 
 
 def lacks_brackets(url: str) -> bool:
-    """Return True if a URL has an IPv6 address without brackets, so that the address cannot be told from the port."""
+    """Return True if a URL contains an IPv6 address without brackets, which makes its port ambiguous."""
     place = urlsplit(url).netloc
     return place.count(":") > 1 and not place.startswith("[")
 
 
 def is_loopback(address: str) -> bool:
-    """Return True if only this machine can reach ``host:port``. Raises ValueError if it is no such address."""
+    """Return True if only this machine can reach ``host:port``. Raises ValueError for a malformed address."""
     if (problem := wrong_address(address)) is not None:
         raise ValueError(problem)
     return names_this_machine(split_address(address)[0])

@@ -11,8 +11,8 @@ _HUGE_BYTES: Final = 2 * 1024 * 1024
 
 
 def new_buffer(size: int) -> memoryview:
-    """Return a buffer of ``size`` zero bytes. Buffers of 2 MiB and more use huge pages if the system has them: getting
-    4 MiB in pages of 4 KiB takes the kernel longer than filling them."""
+    """Return a zero-filled buffer. From 2 MiB on, it uses huge pages if available, because faulting in 4 MiB as 4 KiB
+    pages takes longer than filling them."""
     if size < _HUGE_BYTES:
         return memoryview(bytearray(size))
     memory = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)

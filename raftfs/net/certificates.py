@@ -1,8 +1,7 @@
-"""Functions that make a CA and certificates in a directory, for users who have none, and read what a certificate file
-says.
+"""Creation of a CA and certificates, for users without their own PKI, and inspection of certificate files.
 
-Keys are EC P-256 and readable by their owner alone. An existing certificate is only replaced on request, and a CA
-never: a lost key cannot be restored, and all certificates of a lost CA would have to be issued again.
+Keys are EC P-256 and readable only by their owner. A certificate is replaced only on request, and a CA never is: a lost
+key cannot be restored, and all of its certificates would have to be reissued.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ _HOST = re.compile(rf"(?=.{{1,253}}$)(\*\.)?{_LABEL}(\.{_LABEL})*")
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """The contents of one certificate. ``names`` holds its DNS names (hosts and member ids), then its IP addresses.
+    """A summary of one X.509 certificate. ``names`` lists its DNS names (hosts and member ids), then its IP addresses.
     Times are in milliseconds since the epoch."""
 
     subject: str
@@ -54,10 +53,8 @@ class Certificate:
 
 
 def make_ca(folder: Path, *, subject: str = CA_SUBJECT, days: float = CA_DAYS_DEFAULT) -> Path:
-    """Create a CA as ``ca.crt`` and ``ca.key`` in ``folder``, and return the certificate's path.
-
-    Raises AlreadyExists if one of the files exists, ConfigError for an invalid name or number of days, and OSError.
-    """
+    """Create ``ca.crt`` and ``ca.key`` in ``folder``, and return the certificate's path. Raises AlreadyExists if either
+    file exists, ConfigError for an invalid subject or number of days, and OSError."""
     if not _SUBJECT.fullmatch(subject):
         raise ConfigError(f"the CA name {subject!r} must be 1 to 64 printable ASCII characters")
     key = ec.generate_private_key(ec.SECP256R1())
@@ -77,10 +74,9 @@ def issue(
 ) -> Path:
     """Create ``NAME.crt`` and ``NAME.key`` in ``folder``, signed by the CA there, and return the certificate's path.
 
-    ``name``, such as a member's id, becomes one of the certificate's DNS names. ``hosts`` are further DNS names or IP
-    addresses. The certificate is good for servers and for clients, and never outlives the CA. ``replace`` removes an
-    existing certificate of that name first. Raises AlreadyExists, ConfigError (no CA, an invalid name, an expired CA)
-    and OSError.
+    ``name``, such as a member id, becomes one of its DNS names; ``hosts`` adds DNS names or IP addresses. The
+    certificate is valid for servers and clients, and never outlives the CA. ``replace`` first removes an existing one.
+    Raises AlreadyExists, ConfigError (no CA, an expired CA or an invalid name) and OSError.
     """
     if not _NAME.fullmatch(name) or name == CA_NAME:
         raise ConfigError(
@@ -104,20 +100,19 @@ def issue(
         .add_extension(_authority_key(ca), critical=False)
     )
     certificate = builder.sign(ca_key, hashes.SHA256())
-    if replace:  # the certificate first: a key without a certificate is seen to be incomplete
+    if replace:  # remove the certificate first: a key without a certificate is recognisably incomplete
         (folder / f"{name}.crt").unlink(missing_ok=True)
         (folder / f"{name}.key").unlink(missing_ok=True)
     return _write_pair(folder, name, key, certificate)
 
 
 def read(path: Path) -> list[Certificate]:
-    """Return the certificates of a PEM file, in its order. Raises ConfigError if it has none, and OSError."""
+    """Return the certificates in a PEM file, in order. Raises ConfigError if there are none, and OSError."""
     return [_describe(certificate) for certificate in _load(path)]
 
 
 def read_shown(path: Path) -> list[Certificate]:
-    """Like ``read``, for the file with a server's own certificate. Also raises ConfigError if the first certificate
-    belongs to a CA that may only sign others."""
+    """Like ``read``, for a server's own chain. Also raises ConfigError if the first entry is a signing-only CA."""
     found = _load(path)
     if is_only_for_signing(found[0]):
         raise ConfigError(
@@ -135,14 +130,13 @@ def _load(path: Path) -> list[x509.Certificate]:
 
 
 def _load_ca(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
-    """Return the certificate and the key of the CA in a directory. ``ca.crt`` may hold certificates of other CAs, too,
-    while one CA is being replaced by another."""
+    """Return a CA's certificate and key. During a CA rotation, ``ca.crt`` may also contain other CAs."""
     crt, key_path = folder / f"{CA_NAME}.crt", folder / f"{CA_NAME}.key"
     if not (crt.exists() and key_path.exists()):
         raise ConfigError(f"there is no CA in {folder}: create one with `raftfs certs ca {folder}`")
     try:
         key = serialization.load_pem_private_key(key_path.read_bytes(), password=None)
-    except (ValueError, TypeError) as error:  # TypeError: it has a password
+    except (ValueError, TypeError) as error:  # TypeError: the key is encrypted
         raise ConfigError(f"{key_path} is not an unencrypted private key in PEM format: {error}") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise ConfigError(f"{key_path} is not an elliptic-curve key")
@@ -153,7 +147,7 @@ def _load_ca(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey
 
 
 def _end_after(days: float) -> datetime:
-    """Return the end of a certificate that is valid for ``days`` from now on. Raises ConfigError."""
+    """Return the time ``days`` from now. Raises ConfigError if ``days`` is out of range."""
     if not 0 < days <= CERTIFICATE_DAYS_MAX:
         raise ConfigError(
             f"a validity of {days:g} days is out of range: it must be more than 0 and at most {CERTIFICATE_DAYS_MAX} "
@@ -165,7 +159,7 @@ def _end_after(days: float) -> datetime:
 def _builder(
     subject: x509.Name, issuer: x509.Name, key: CertificateIssuerPublicKeyTypes, end: datetime
 ) -> x509.CertificateBuilder:
-    # The certificate must be valid already on machines whose clocks are a little behind.
+    # Backdate the certificate, so that it is already valid on machines with slightly slow clocks.
     start = datetime.now(UTC) - timedelta(seconds=CERTIFICATE_SKEW_S)
     return (
         x509.CertificateBuilder()
@@ -192,7 +186,7 @@ def _key_usage(*, ca: bool) -> x509.KeyUsage:
 
 
 def _general_name(name: str) -> x509.GeneralName:
-    """Return an IP address or a host's name in the form that certificates hold. Raises ConfigError if it is neither."""
+    """Convert an IP address or host name to its X.509 form. Raises ConfigError if it is neither."""
     try:
         return x509.IPAddress(ipaddress.ip_address(name.strip("[]")))
     except ValueError:
@@ -203,7 +197,7 @@ def _general_name(name: str) -> x509.GeneralName:
 
 
 def _write_pair(folder: Path, name: str, key: ec.EllipticCurvePrivateKey, certificate: x509.Certificate) -> Path:
-    """Write a certificate and its key into ``folder``: both or none. Raises AlreadyExists and OSError."""
+    """Write a certificate and its key, either both or neither. Raises AlreadyExists and OSError."""
     crt, key_path = folder / f"{name}.crt", folder / f"{name}.key"
     for path in (crt, key_path):
         if path.exists():
@@ -243,7 +237,7 @@ def _describe(certificate: x509.Certificate) -> Certificate:
 
 
 def _display_name(name: x509.Name) -> str:
-    """Return the common name, by which users know certificates, or the whole name if there is none."""
+    """Return the common name, or the full distinguished name if there is none."""
     common = name.get_attributes_for_oid(NameOID.COMMON_NAME)
     return str(common[0].value) if common else name.rfc4514_string()
 

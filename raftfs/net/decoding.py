@@ -1,4 +1,4 @@
-"""The exceptions that msgspec raises when it decodes invalid data. Its documentation names only the first of them."""
+"""The exceptions that msgspec raises for invalid input. Its documentation mentions only the first one."""
 
 from __future__ import annotations
 
@@ -7,4 +7,4 @@ from typing import Final
 import msgspec
 
 UNDECODABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
-"""Raised for data of the wrong shape, for a string that is not UTF-8, and for data nested too deeply."""
+"""Raised for data of the wrong shape, invalid UTF-8 and excessive nesting, respectively."""

@@ -1,5 +1,4 @@
-"""Parts of HTTP bodies that the kernel copies from a file or a socket to a client, without this process reading
-them."""
+"""Parts of HTTP bodies that the kernel copies from a file or socket to a client, bypassing this process."""
 
 from __future__ import annotations
 
@@ -14,12 +13,12 @@ from typing import Final
 
 _WAIT_MS_MAX: Final = 10
 _waiting: Final = threading.BoundedSemaphore(2)
-"""Threads that wait for a client, as a change of threads takes longer than a quick client."""
+"""Limits the threads that wait for a client. Waiting briefly for a fast client is cheaper than switching threads."""
 
 
 class Descriptor:
-    """An open file or socket, closed when the last reference to it is gone. A thread may still use it for a request
-    that was cancelled; if it were closed earlier, its number could already belong to another file."""
+    """A file descriptor that is closed when its last reference is dropped. A thread may still be using it for a
+    cancelled request; if it were closed earlier, its number could be reused for another file."""
 
     __slots__ = ("fd",)
 
@@ -31,7 +30,7 @@ class Descriptor:
 
 
 class LocalPart(ABC):
-    """A part of a body that this process has, and that a thread sends. Its methods block."""
+    """A part of a body that is available locally. Its methods block, so they must run in a thread."""
 
     @abstractmethod
     def __len__(self) -> int: ...
@@ -42,15 +41,11 @@ class LocalPart(ABC):
 
     @abstractmethod
     def _send_some(self, socket: Descriptor, sent: int) -> int:
-        """Send some of the bytes after the first ``sent`` ones. Raises OSError."""
+        """Send some bytes from offset ``sent`` on, and return how many. Raises OSError."""
 
     def send(self, socket: Descriptor, sent: int) -> int:
-        """Send the bytes after the first ``sent`` ones to a non-blocking socket, until the client does not receive them
-        at once.
-
-        Returns the number of bytes that are sent by now. Raises OSError, and ConnectionError if the client closed the
-        connection.
-        """
+        """Send from offset ``sent`` to a non-blocking socket, until the part ends or the client stalls. Return the new
+        offset. Raises OSError, or ConnectionError if the client has disconnected."""
         while sent < len(self):
             try:
                 sent += self._send_some(socket, sent)
@@ -61,7 +56,7 @@ class LocalPart(ABC):
 
 
 class FilePart(LocalPart):
-    """A part of an open file, which the kernel sends: ``size`` bytes from ``start`` on. ``on_damage`` is called, in any
+    """``size`` bytes of an open file from offset ``start``, sent with sendfile. ``on_corruption`` is called, from any
     thread, if they cannot be read."""
 
     def __init__(self, file: Descriptor, start: int, size: int, on_damage: Callable[[], None]) -> None:
@@ -95,7 +90,7 @@ class FilePart(LocalPart):
 
 
 class MemoryPart(LocalPart):
-    """A part in a buffer. If it can be written, it is used again when the next part is asked for."""
+    """A part of a body in memory. A writable buffer is reused as soon as the next part is requested."""
 
     def __init__(self, data: memoryview) -> None:
         self.data = data
@@ -111,8 +106,7 @@ class MemoryPart(LocalPart):
 
 
 def _takes_more(socket: Descriptor) -> bool:
-    """Wait for a moment until the client has received something; returns False if it has not, or if too many threads
-    wait already."""
+    """Poll until the socket is writable. Return False on timeout, or if too many threads are already polling."""
     if not _waiting.acquire(blocking=False):
         return False
     try:
@@ -124,17 +118,15 @@ def _takes_more(socket: Descriptor) -> bool:
 
 
 def socket_of(transport: asyncio.Transport) -> Descriptor:
-    """Return a duplicate of the socket of a connection without TLS. The event loop does not allow watching its own
-    descriptor."""
+    """Duplicate the socket of a non-TLS transport, because the event loop forbids watching the original descriptor."""
     return Descriptor(os.dup(transport.get_extra_info("socket").fileno()))
 
 
 class SocketPart:
-    """A part of a body that arrives on another connection: its next ``size`` bytes. The connection has no other reader
-    meanwhile.
+    """The next ``size`` bytes of another connection, which must have no other reader in the meantime.
 
-    With ``silence_s``, the part ends early if that connection is closed or brings nothing for so long; its creator then
-    gets the missing bytes from another node.
+    With ``silence_s``, the part ends early if that connection closes or is silent for that long. Its creator then
+    fetches the missing bytes from another node.
     """
 
     def __init__(self, source: Descriptor, size: int, silence_s: float | None = None) -> None:
@@ -144,7 +136,7 @@ class SocketPart:
         return self._size
 
     def shorten(self, missing: int) -> bool:
-        """End the part ``missing`` bytes early. Return False if it must not end early."""
+        """End the part ``missing`` bytes early. Return False if it is not allowed to end early."""
         if self.silence_s is None:
             return False
         self._size -= missing

@@ -1,5 +1,4 @@
-"""Frames on a stream: each has four bytes of length (big-endian), then that many bytes. A frame over the limit is not
-read."""
+"""Length-prefixed frames on a stream: a 4-byte big-endian length, then the payload. Oversized frames are not read."""
 
 from __future__ import annotations
 
@@ -16,12 +15,12 @@ SHORT_BYTES: Final = 64 * 1024
 
 
 class Connection(asyncio.BufferedProtocol):
-    """A connection that carries frames. ``on_frame`` gets the bytes of each frame, and may keep them. ``on_lost`` is
-    called once, when the connection has ended. A long frame is received into a buffer of its own, as a copy of a chunk
-    would take as long as its digest.
+    """A connection that carries frames. ``on_frame`` receives each payload and may keep it. ``on_lost`` is called once,
+    after the connection has ended. A long frame is received into its own buffer, because copying a chunk costs as much
+    as hashing it.
 
-    ``frame_bytes_max`` may be raised when the other side has been authenticated. A longer frame, or an exception in
-    ``on_frame``, closes the connection.
+    ``frame_bytes_max`` may be raised once the peer is authenticated. A longer frame, or an exception in ``on_frame``,
+    closes the connection.
     """
 
     def __init__(
@@ -36,17 +35,17 @@ class Connection(asyncio.BufferedProtocol):
         self.on_frame = on_frame
         self.on_lost = on_lost
         self._on_made = on_made
-        self._short = memoryview(bytearray(SHORT_BYTES))  # buffer of short frames, and of the head of a long one
-        self._frame: memoryview | None = None  # the buffer of a long frame that is arriving
-        self._filled = 0  # bytes in _frame; in _short if there is none
+        self._short = memoryview(bytearray(SHORT_BYTES))  # for short frames, and the start of a long one
+        self._frame: memoryview | None = None  # the buffer of the long frame that is arriving
+        self._filled = 0  # of the long frame's buffer if there is one, else of the short buffer
         self._transport: asyncio.Transport | None = None
-        # Short frames, which go out together when this turn of the loop is over.
+        # Short frames, which are written together at the end of this event loop iteration.
         self._waiting: list[bytes | bytearray | memoryview] = []
-        self._writable = asyncio.Event()  # clear while the transport has too many bytes to send
+        self._writable = asyncio.Event()  # cleared while the transport's write buffer is full
         self._writable.set()
         self.closed = False
         self.error: Exception | None = None
-        """the reason for which the connection was lost, if the network gave one"""
+        """The network error that ended the connection, if any."""
 
     def __repr__(self) -> str:
         return f"<Connection, {'closed' if self.closed else 'open'}, {self._filled} bytes of a frame>"
@@ -54,7 +53,7 @@ class Connection(asyncio.BufferedProtocol):
     # --- called by asyncio --------------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)  # uvloop's are one by their methods alone
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's transports are only duck-typed
         if self._on_made is not None:
             self._on_made(self)
 
@@ -72,8 +71,7 @@ class Connection(asyncio.BufferedProtocol):
             self._give(frame)
 
     def _cut(self) -> None:
-        """Pass on the complete frames in the short buffer. An incomplete one stays there, or moves to a buffer of its
-        own if it is long."""
+        """Deliver the complete frames in the short buffer. Move an incomplete long frame to its own buffer."""
         start, end = 0, self._filled
         while end - start >= LENGTH.size and not self.closed:
             (length,) = LENGTH.unpack_from(self._short, start)
@@ -96,8 +94,8 @@ class Connection(asyncio.BufferedProtocol):
             self._short[: end - start] = bytes(self._short[start:end])
 
     def _cut_record(self, header: int, start: int, end: int) -> int | None:
-        """Handle four bytes that are not the length of an acceptable frame; the short buffer has further bytes from
-        ``start`` to ``end``. Return where the next frame begins, or None if none of these bytes are left."""
+        """Handle a four-byte header that is not a valid frame length; the bytes after it are at ``start`` to ``end`` in
+        the short buffer. Return the offset of the next frame, or None to stop parsing."""
         self.close()
         return None
 
@@ -137,7 +135,7 @@ class Connection(asyncio.BufferedProtocol):
             self._write(part)
 
     def send_at_once(self, frame: bytes) -> None:
-        """Do the same as ``send``, for a frame that must not wait for the end of this turn of the loop."""
+        """Like ``send``, but without waiting for the end of the current event loop iteration."""
         if self.closed:
             return
         self._flush()
@@ -153,21 +151,19 @@ class Connection(asyncio.BufferedProtocol):
             self._write(b"".join(waiting))
 
     def _write(self, data: bytes | bytearray | memoryview) -> None:
-        """Write unless the connection is lost; ``connection_lost`` may not have been called yet."""
+        """Write unless the transport is closing; ``connection_lost`` may not have been called yet."""
         if self._transport is not None and not self._transport.is_closing():
             self._transport.write(data)
 
     @property
     def is_writable(self) -> bool:
-        """True if ``writable`` would not wait."""
         return self._writable.is_set()
 
     async def writable(self) -> None:
-        """Wait until few bytes are queued, or the connection is closed."""
+        """Wait until the write buffer has drained or the connection is closed."""
         await self._writable.wait()
 
     def extra(self, name: str) -> object:
-        """Return what asyncio's ``get_extra_info`` does."""
         return None if self._transport is None else self._transport.get_extra_info(name)
 
     def pause_reading(self) -> None:
@@ -179,44 +175,42 @@ class Connection(asyncio.BufferedProtocol):
             self._transport.resume_reading()
 
     def close(self) -> None:
-        """Send what is queued, then close."""
+        """Send the queued frames, then close."""
         self._flush()
         self.closed = True
         if self._transport is not None:
             self._transport.close()
 
     def abort(self) -> None:
-        """Close at once."""
+        """Close immediately, discarding unsent data."""
         self.closed = True
         if self._transport is not None:
             self._transport.abort()
 
 
 class PendingAnswers(Generic[Answer]):
-    """The requests of one connection that have no answer yet, by their numbers, as answers come in any order."""
+    """The outstanding requests of one connection, keyed by request number, because responses arrive in any order."""
 
     def __init__(self) -> None:
-        self._number = 0  # of the last request
+        self._number = 0
         self._waiting: dict[int, asyncio.Future[Answer]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._waiting)
 
     def expect(self) -> tuple[int, asyncio.Future[Answer]]:
-        """Return the number for a new request, and a future for its answer. Call ``forget`` in any case."""
+        """Return a new request number and a future for its response. The caller must always call ``unregister``."""
         self._number += 1
         answer = self._waiting[self._number] = asyncio.get_running_loop().create_future()
         return self._number, answer
 
     def forget(self, number: int) -> None:
-        """Stop waiting for an answer."""
         answer = self._waiting.pop(number)
         if answer.done() and not answer.cancelled():
-            answer.exception()  # mark an exception as seen, if it came while the request was cancelled
+            answer.exception()  # mark the exception as retrieved, in case the request was cancelled meanwhile
 
     def resolve(self, number: int, answer: Answer | Exception) -> None:
-        """Pass an answer to its request, or raise an exception there. Ignore an answer that is not expected any
-        more."""
+        """Complete a request with a response or an exception. Do nothing if the request is no longer pending."""
         waiting = self._waiting.get(number)
         if waiting is None or waiting.done():
             return
@@ -226,6 +220,5 @@ class PendingAnswers(Generic[Answer]):
             waiting.set_result(answer)
 
     def fail(self, error: type[Exception], detail: str) -> None:
-        """Raise an error for all requests, as the connection is lost."""
         for number in self._waiting:
             self.resolve(number, error(detail))

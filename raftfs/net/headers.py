@@ -8,6 +8,6 @@ ENTRY_HEADERS: Final = {
     "created_ms": "Raftfs-Created-Ms", "modified_ms": "Raftfs-Modified-Ms", "inode": "Raftfs-Inode",
     "contents_revision": "Raftfs-Contents-Revision",
 }  # fmt: skip
-"""The fields of an entry for which HTTP has no header. All values are integers; older servers omit the last two."""
+"""Headers for the entry fields that standard HTTP lacks. All values are integers; older servers omit the last two."""
 
-TRANSFERRING: Final = "Raftfs-Transferring"  # from /readyz: requests wait for chunks that are moving between members
+TRANSFERRING: Final = "Raftfs-Transferring"  # set by /readyz while requests wait for chunk transfers

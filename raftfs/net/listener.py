@@ -1,8 +1,5 @@
-"""A listening socket for TLS connections, with a limit for handshakes that are under way.
-
-asyncio's own server would use one TLS context for ever, while this one uses the newest certificate for each handshake.
-asyncio would also let any number of silent connections wait for their handshake.
-"""
+"""A TLS listener that uses the newest certificate for each handshake and limits concurrent handshakes. asyncio's own
+server would keep one TLS context forever, and let any number of silent connections wait for a handshake."""
 
 from __future__ import annotations
 
@@ -33,11 +30,10 @@ _PLAIN: Final = "the client did not use TLS"
 
 
 class TlsListener:
-    """Listens on ``host:port``, on all addresses of a host's name. After its handshake, each connection gets a protocol
-    made by ``factory``.
+    """Accepts TLS connections on all addresses of a host. After the handshake, ``factory`` creates the protocol.
 
-    A connection that does not begin with a TLS handshake is closed after an answer that ``plain`` makes from its first
-    bytes. At most ``handshakes_max`` handshakes are under way at once, and each may take ``handshake_s`` seconds.
+    A connection that does not start with a TLS handshake is sent the response that ``plain`` builds from its first
+    bytes, and is closed. At most ``handshakes_max`` handshakes run at once, each for up to ``handshake_s`` seconds.
     """
 
     def __init__(
@@ -52,21 +48,21 @@ class TlsListener:
     ) -> None:
         self.sockets: list[socket.socket] = []
         self.refused = 0
-        """The number of connections without a successful handshake: failed, too slow, or never begun."""
+        """The number of connections whose handshake failed, timed out or never started."""
         self._name = name
         self._tls = tls
         self._factory = factory
         self._plain = plain
         self._handshakes_max = handshakes_max
         self._handshake_s = handshake_s
-        self._handshakes: dict[asyncio.Task[None], None] = {}  # handshakes that are under way, the oldest first
-        self._logged: dict[tuple[str, str], float] = {}  # (address, reason) to the time of its last log line
+        self._handshakes: dict[asyncio.Task[None], None] = {}  # in progress, oldest first
+        self._logged: dict[tuple[str, str], float] = {}  # by (address, reason)
 
     def __repr__(self) -> str:
         return f"<TlsListener {self._name}, {len(self._handshakes)} handshakes>"
 
     async def start(self, host: str, port: int, *, backlog: int = 100) -> None:
-        """Begin to listen. Raises OSError if an address is in use or not available."""
+        """Start listening. Raises OSError if an address is in use or unavailable."""
         loop = asyncio.get_running_loop()
         addresses = await RESOLVER.resolve_to_listen(host)
         found = [one for ip in addresses for one in await loop.getaddrinfo(ip, port, type=socket.SOCK_STREAM)]
@@ -82,7 +78,7 @@ class TlsListener:
             loop.add_reader(sock.fileno(), self._accept, sock)
 
     def close(self) -> None:
-        """Accept no more connections, and cancel unfinished handshakes. Established connections stay open."""
+        """Stop accepting connections, and cancel unfinished handshakes. Established connections stay open."""
         loop = asyncio.get_running_loop()
         for sock in self.sockets:
             loop.remove_reader(sock.fileno())
@@ -117,8 +113,7 @@ class TlsListener:
             task.add_done_callback(lambda done: self._handshakes.pop(done, None))
 
     def _pause(self, sock: socket.socket) -> None:
-        """Stop accepting for a moment: the connection stays in the queue, and the selector would report it again and
-        again."""
+        """Back off briefly: the connection stays queued, so the selector would otherwise report it in a busy loop."""
         loop = asyncio.get_running_loop()
         loop.remove_reader(sock.fileno())
 
@@ -142,8 +137,7 @@ class TlsListener:
             self._refuse(address, error.strerror or str(error) or type(error).__name__)
 
     async def _accept_tls(self, conn: socket.socket) -> None:
-        """Do the handshake. If it fails, send the client the reason over a duplicate of the socket, as asyncio closes
-        the original."""
+        """Perform the handshake. On failure, send the TLS alert on a duplicate socket; asyncio closes the original."""
         spare = conn.dup()
         spare.setblocking(False)
         try:
@@ -158,7 +152,7 @@ class TlsListener:
             spare.close()
 
     async def _begins_with_tls(self, conn: socket.socket, address: str) -> bool:
-        """Return True if the connection begins with a TLS handshake. If not, answer it and close it."""
+        """Return True if the connection starts with a TLS handshake. Otherwise respond with an error and close it."""
         mine = True
         try:
             first = await _peek(conn)
@@ -172,8 +166,7 @@ class TlsListener:
         return not mine
 
     def _refuse(self, address: str, reason: str) -> None:
-        """Count a refused connection. Log each address and reason only once a minute, as refused clients usually try
-        again."""
+        """Count a rejected connection. Warn only once a minute per address and reason, because clients retry."""
         self.refused += 1
         now_s = asyncio.get_running_loop().time()
         level = logging.WARNING
@@ -187,7 +180,7 @@ class TlsListener:
 
 
 async def _peek(conn: socket.socket) -> bytes:
-    """Return the first bytes of a connection, and leave them in its buffer. Empty at the end of the stream."""
+    """Return the first bytes of a connection without consuming them, or empty bytes at the end of the stream."""
     loop = asyncio.get_running_loop()
     while True:
         try:
@@ -203,8 +196,8 @@ async def _peek(conn: socket.socket) -> bytes:
 
 
 async def _answer(conn: socket.socket, answer: bytes) -> None:
-    """Send ``answer``, then read until the client closes the connection: closing a socket with unread data resets the
-    connection, and the answer would be lost."""
+    """Send ``response``, then read until the client closes. Closing a socket with unread data resets the connection,
+    which would discard the response."""
     loop = asyncio.get_running_loop()
     await loop.sock_sendall(conn, answer)
     conn.shutdown(socket.SHUT_WR)

@@ -1,8 +1,8 @@
-"""A connection with frames that sends long frames in segments, as fast as its path delivers them.
+"""A framed connection that sends long frames in segments, paced to the capacity of the network path.
 
-The backlog stays in this process, where other frames can overtake it and cancelled ones can be withdrawn, and both
-sides know whether bytes are moving. If both sides have agreed on it (``paced``), the highest byte of a frame's length
-says which kind of record follows; 0 is a whole frame, as in ``raftfs.net.frames``.
+The backlog stays in this process, so other frames can overtake it, cancelled frames can be withdrawn, and both sides
+can observe progress. If both sides have negotiated ``paced``, the highest byte of the length prefix is the record kind;
+kind 0 is a whole frame, as in ``raftfs.net.frames``.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from raftfs.net.send_window import SendWindow
 Part = bytes | bytearray | memoryview
 
 _KIND_SHIFT: Final = 24
-_BEGIN: Final = (1, 2)  # for each lane: segments of a frame of this length follow
-_SEGMENT: Final = (3, 4)  # for each lane: so many bytes of that frame follow
-_MARK: Final = 5  # is answered with _ACK
+_BEGIN: Final = (1, 2)  # per queue: a segmented frame of this length follows
+_SEGMENT: Final = (3, 4)  # per queue: this many bytes of that frame follow
+_MARK: Final = 5  # the receiver acknowledges it
 _ACK: Final = 6
-_RECEIVING: Final = 7  # a segment is arriving slowly
-_PING: Final = 8  # is answered with _PONG
+_RECEIVING: Final = 7  # progress report: a segment is arriving slowly
+_PING: Final = 8  # the receiver responds with a pong
 _PONG: Final = 9
 
-_RECEIVING_S: Final = 0.1  # between two such records
-_OVERTAKE_S: Final = 0.25  # frames leave in their order unless one has waited for this long
-_MEASURED_BYTES_MIN: Final = 1024 * 1024  # the time of a shorter frame is mostly latency
-_MEASURED_S_MIN: Final = 0.5  # an unfinished frame shows the throughput after this time
+_RECEIVING_S: Final = 0.1  # between two progress records
+_OVERTAKE_S: Final = 0.25  # frames are sent in order until one has waited this long
+_MEASURED_BYTES_MIN: Final = 1024 * 1024  # the transfer time of a shorter frame is mostly latency
+_MEASURED_S_MIN: Final = 0.5  # an unfinished frame yields a throughput sample after this time
 
 
 def _record(kind: int, length: int = 0) -> bytes:
@@ -39,7 +39,7 @@ def _record(kind: int, length: int = 0) -> bytes:
 
 
 class QueuedFrame:
-    """A frame that is waiting or being sent. ``arrived_s``: when the other side had all but its last few bytes."""
+    """A frame that is queued or being sent. ``arrived_s`` is when the peer had all but its last few bytes."""
 
     __slots__ = ("arrived_s", "begun_s", "left_bytes", "number", "parts", "queued_s", "size")
 
@@ -65,18 +65,18 @@ class QueuedFrame:
 
 
 class _Assembly:
-    """A frame whose segments are arriving."""
+    """A frame that is being reassembled from its segments."""
 
     def __init__(self, size: int, now_s: float) -> None:
         self.buffer, self.filled, self.begun_s = new_buffer(size), 0, now_s
 
 
 class PacedConnection(Connection):
-    """A connection with two lanes, 0 and 1. The frames that ``enqueue`` puts into one lane keep their order, and the
-    lanes share a slow path equally. ``send`` and ``send_at_once`` bypass both. Unless ``paced`` is set, frames leave
-    whole, whenever the socket takes more.
+    """A connection with two send queues, 0 and 1. Frames within a queue keep their order, and the queues share a
+    congested path equally. ``send`` and ``send_immediately`` bypass both. Unless ``paced`` is set, frames are sent
+    whole whenever the socket is writable.
 
-    ``on_alive`` is called whenever the other process proves that it runs by anything but a whole frame.
+    ``on_alive`` is called for every sign of life from the peer other than a whole frame.
     """
 
     def __init__(
@@ -93,17 +93,17 @@ class PacedConnection(Connection):
         self.window = SendWindow()
         self.queued_bytes = 0
         self.delivered_s = self.received_s = -math.inf
-        """when bytes from the lanes last reached the other side, and when bytes of a long frame last arrived here"""
+        """When queued bytes last reached the peer, and when bytes of a long frame last arrived from it."""
         self.throughput = -math.inf, 0.0
-        """when a long frame last moved in either direction, and its bytes per second"""
+        """When a long frame last progressed in either direction, and its rate in bytes per second."""
         self._now = asyncio.get_running_loop().time
         self._lanes: tuple[deque[QueuedFrame], deque[QueuedFrame]] = deque(), deque()
-        self._lane_bytes = [0, 0]  # sent from each lane since they began to share the path
+        self._lane_bytes = [0, 0]  # sent from each queue since the two started to compete
         self._frames = 0
         self._timer: asyncio.TimerHandle | None = None  # sends the next segment
-        self._in_flight: deque[tuple[int, QueuedFrame]] = deque()  # frames that have left, with the marks sent by then
+        self._in_flight: deque[tuple[int, QueuedFrame]] = deque()  # sent frames, with the mark count at that time
         self._assemblies: list[_Assembly | None] = [None, None]
-        self._arriving_lane: int | None = None  # of the segment that ``_frame`` receives; None for a whole frame
+        self._arriving_lane: int | None = None  # of the segment being received; None for a whole frame
         self._reported_s = 0.0
 
     # --- sending -------------------------------------------------------------------------------------------------
@@ -119,7 +119,7 @@ class PacedConnection(Connection):
         return frame
 
     def send_in_order(self, frame: bytes) -> None:
-        """Do the same as ``enqueue`` for lane 0, at less cost for a short frame that need not wait."""
+        """Like ``enqueue`` on queue 0, but cheaper for a short frame that can be sent immediately."""
         window, size, now_s = self.window, len(frame), self._now()
         is_free = self.paced and not self.queued_bytes and not self._waiting and not self.closed and self.is_writable
         if is_free and window.admits(now_s) and size <= window.segment_bytes and not window.wait_s(now_s):
@@ -128,7 +128,7 @@ class PacedConnection(Connection):
             self.enqueue([frame])
 
     def withdraw(self, frame: QueuedFrame) -> None:
-        """Drop a frame, unless some of it has been sent."""
+        """Remove a frame from its queue, unless part of it has already been sent."""
         if frame.left_bytes == frame.size:
             for lane in self._lanes:
                 if frame in lane:
@@ -136,11 +136,11 @@ class PacedConnection(Connection):
                     self.queued_bytes -= frame.size
 
     def advanced_s(self, frame: QueuedFrame) -> float:
-        """Return when the frame, or those ahead of it, last came closer to the other side."""
+        """Return when ``frame``, or a frame ahead of it, last made progress towards the peer."""
         return self.delivered_s if frame.arrived_s is None else frame.arrived_s
 
     def ping(self) -> None:
-        """Have ``on_alive`` called on both sides, ahead of all queued frames. Requires ``paced``."""
+        """Trigger ``on_alive`` on both sides, bypassing all queued frames. Requires ``paced``."""
         self._write(_record(_PING))
 
     def resume_writing(self) -> None:
@@ -228,7 +228,7 @@ class PacedConnection(Connection):
         return start
 
     def _obey(self, kind: int, length: int) -> bool:
-        """Process a record without a body. Return False if no correct peer sends it."""
+        """Handle a record without a payload. Return False if it violates the protocol."""
         now_s = self._now()
         if kind in _BEGIN and 0 < length <= self.frame_bytes_max and self._assemblies[_BEGIN.index(kind)] is None:
             self._assemblies[_BEGIN.index(kind)] = _Assembly(length, now_s)

@@ -1,4 +1,4 @@
-"""Finds out why OpenSSL does not accept certificate files: which file is wrong, and what it contains instead."""
+"""Diagnoses certificate files that OpenSSL rejects: which file is wrong, and what it contains instead."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ _OTHERS: Final = {
     "X509 CRL": "a certificate revocation list",
     "OPENSSH PRIVATE KEY": "an SSH key",
 }
-_DER: Final = 0x30  # the first byte of a sequence in ASN.1
+_DER: Final = 0x30
 _PKCS12: Final = re.compile(rb"\x30(?:[\x00-\x7f]|[\x81-\x84].{1,4}?)\x02\x01\x03", re.DOTALL)
 
 
 def find_fault(cert: Path | None, key: Path | None = None, ca: Path | None = None) -> str | None:
-    """Return what is wrong with the files of a certificate, its key and a CA, in words for users; None if no mistake is
-    found. Without ``key``, the key is in the same file as the certificate. Raises OSError."""
+    """Return an error message about the certificate, key and CA files, or None if no problem is found. Without ``key``,
+    the key is expected in the certificate's file. Raises OSError."""
     held = {path: _contents(path.read_bytes()) for path in (cert, key, ca) if path is not None}
     if cert is not None and key is not None and (held[cert], held[key]) == ([_KEY], [_CERTIFICATE]):
         return f"certificate and key are swapped: {cert} contains {_KEY}, and {key} contains {_CERTIFICATE}"
@@ -42,7 +42,7 @@ def find_fault(cert: Path | None, key: Path | None = None, ca: Path | None = Non
 
 
 def _contents(data: bytes) -> Sequence[str]:
-    """Return what a file contains, in words."""
+    """Return a description of each kind of object in a file, for error messages."""
     if text_files.encoding_of(data) != "utf-8":
         return ["text with a byte order mark or in UTF-16 (save it as UTF-8 without a byte order mark)"]
     found = [label.decode() for label in _BEGINNING.findall(data)]
@@ -57,7 +57,6 @@ def _contents(data: bytes) -> Sequence[str]:
 
 
 def _label_text(label: str) -> str:
-    """Return the name that users know for the label of a PEM block."""
     if label in _OTHERS:
         return _OTHERS[label]
     return _KEY if label.endswith("PRIVATE KEY") else _CERTIFICATE if label.endswith("CERTIFICATE") else label.lower()
@@ -72,7 +71,7 @@ def _is_certificate(data: bytes) -> bool:
 
 
 def _find_mismatch(cert: Path, key: Path, ca: Path | None) -> str | None:
-    """Return why files of the right kinds do not belong together, in words; None if they do."""
+    """Return an error message if the certificate, key and CA do not belong together, otherwise None."""
     data = key.read_bytes()
     if any(mark in data for mark in _PASSWORD):
         return (
@@ -111,8 +110,7 @@ def _is_ca(certificate: x509.Certificate) -> bool:
 
 
 def is_only_for_signing(certificate: x509.Certificate) -> bool:
-    """Return True for the certificate of a CA that TLS clients refuse as a server's certificate, as it may only sign
-    others."""
+    """Return True for a CA certificate that may only sign others, which TLS clients reject as a server certificate."""
     try:
         usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
     except (x509.ExtensionNotFound, ValueError):

@@ -1,8 +1,8 @@
-"""Resolves host names so that a slow or failing name server delays only the first connection to a host.
+"""A caching DNS resolver, so that a slow or failing name server delays only the first connection to a host.
 
-A lookup runs in a thread of its own, at most one for each name, so it blocks neither the event loop nor a shared thread
-pool. It continues when its caller gives up, and its result serves the next one. Known addresses are used while the
-name server is slow or fails.
+Each lookup runs in its own thread, at most one per name, and blocks neither the event loop nor a shared thread pool. It
+continues if its caller gives up, and serves the next caller. Cached addresses are used while the name server is slow or
+failing.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 _FRESH_S: Final = 1.0
-_QUICK_S: Final = 0.1  # with known addresses, a caller waits this long for newer ones, unless the last lookup was slow
+_QUICK_S: Final = 0.1  # wait for a refresh before using cached addresses, unless the last one was slow
 _NAMES_MAX: Final = 256
 _LISTEN_RETRY_S: Final = 1.0
-_LISTEN_S_MAX: Final = 60.0  # a server that starts waits this long for the name server
+_LISTEN_S_MAX: Final = 60.0  # how long a starting server waits for the name server
 
 
 def _ask_system(host: str) -> list[str]:
     found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    # getnameinfo keeps the scope of a link-local address.
+    # getnameinfo preserves the scope of a link-local address.
     return list(dict.fromkeys(socket.getnameinfo(entry[4][:4], socket.NI_NUMERICHOST)[0] for entry in found))
 
 
@@ -39,15 +39,15 @@ class _Name:
 
     def __init__(self) -> None:
         self.addresses: list[str] = []
-        self.error: tuple[int, str] | None = None  # number and text, if the last lookup failed
+        self.error: tuple[int, str] | None = None  # errno and message, if the last lookup failed
         self.resolved_s = float("-inf")  # when the last lookup ended
         self.is_slow = self.is_running = False
         self.waiters: set[asyncio.Future[None]] = set()
 
 
 class Resolver:
-    """A cache of addresses, for any number of threads and event loops. ``lookup`` returns the IP addresses of a name,
-    and may block. ``fresh_s``: a result is used for this long without another lookup."""
+    """A thread-safe DNS cache that any number of event loops can share. ``lookup`` returns a name's IP addresses and
+    may block. A result is reused for ``fresh_s`` seconds without another lookup."""
 
     def __init__(self, lookup: Callable[[str], list[str]] = _ask_system, fresh_s: float = _FRESH_S) -> None:
         self._lookup, self._fresh_s = lookup, fresh_s
@@ -57,12 +57,12 @@ class Resolver:
         return f"<Resolver of {sorted(self._names)}>"
 
     def reset(self) -> None:
-        """Forget everything. A forked process must, as the threads of its parent do not run in it."""
+        """Clear the cache. This is required after a fork, because the parent's threads do not exist in the child."""
         self._names: dict[str, _Name] = {}
         self._lock = threading.Lock()
 
     def prefetch(self, host: str) -> None:
-        """Begin to resolve a name in the background."""
+        """Start resolving a name in the background."""
         if not _is_address(host):
             with self._lock:
                 self._refresh(host)
@@ -92,7 +92,7 @@ class Resolver:
             raise socket.gaierror(*name.error or ())
 
     def _refresh(self, host: str) -> _Name:
-        """Start a lookup unless one is running or has just ended. Requires the lock."""
+        """Start a lookup unless one is running or the cached result is fresh. The caller must hold the lock."""
         name = self._names[host] = self._names.pop(host) if host in self._names else _Name()
         if len(self._names) > _NAMES_MAX:
             del self._names[next(iter(self._names))]
@@ -120,9 +120,8 @@ class Resolver:
                 waiter.get_loop().call_soon_threadsafe(waiter.set_result, None)
 
     async def connect(self, host: str, attempt: Callable[[str], Awaitable[T]], timeout_s: float) -> T:
-        """Call ``attempt`` with each address of a host, and return the first result. ``timeout_s`` applies to each
-        attempt, and not to the resolution. Raises the OSError of the resolution, or of the last attempt that did not
-        merely find no listener."""
+        """Call ``attempt`` with each address of a host until one succeeds, and return its result. ``timeout_s`` applies
+        to each attempt, not to the lookup. Raises the last OSError, preferring any other to "connection refused"."""
         failure: OSError | None = None
         for address in await self.resolve(host):
             try:
@@ -135,7 +134,7 @@ class Resolver:
         raise failure
 
     async def resolve_to_listen(self, host: str) -> list[str]:
-        """Do the same as ``resolve`` for a server that starts, which outlasts temporary failures of the name server."""
+        """Like ``resolve``, but retry temporary DNS failures, so that they do not prevent a server from starting."""
         ends_s = time.monotonic() + _LISTEN_S_MAX
         while True:
             try:
@@ -156,7 +155,6 @@ def _is_address(host: str) -> bool:
 
 
 RESOLVER: Final = Resolver()
-"""The resolver of this process."""
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=RESOLVER.reset)

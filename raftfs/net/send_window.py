@@ -1,8 +1,8 @@
-"""Delay-based flow control: how many bytes a connection may have in flight without building a queue on its path.
+"""Delay-based flow control: limits the bytes in flight so that a connection builds no queue on its network path.
 
-TCP fills every buffer between two machines, and on a slow link a heartbeat then waits for seconds. So the sender puts
-*marks* between its bytes, which the receiving process acknowledges. A round trip that takes longer than the path's
-latency shows a queue, and the window shrinks until that queue is short. Sans-IO; all times are in seconds.
+TCP fills every buffer between two machines, so on a slow link a heartbeat can wait for seconds. The sender therefore
+inserts *marks* into the stream, which the receiving process acknowledges. A round trip longer than the path's latency
+indicates a queue, and the window shrinks until that queue is short. Sans-IO; all times are in seconds.
 """
 
 from __future__ import annotations
@@ -14,42 +14,42 @@ _WINDOW_BYTES_MIN: Final = 8 * 1024
 _WINDOW_BYTES_INITIAL: Final = 32 * 1024
 _WINDOW_BYTES_MAX: Final = 32 * 1024 * 1024
 _SEGMENT_BYTES_MIN: Final = 4 * 1024
-_SEGMENT_BYTES_MAX: Final = 2052 * 1024  # two of them hold a chunk with its header
+_SEGMENT_BYTES_MAX: Final = 2052 * 1024  # two segments hold a chunk with its header
 _SEGMENTS_PER_WINDOW: Final = 8
-_QUEUE_S: Final = 0.05  # the queueing delay to aim at, plus a quarter of the latency
-_IDLE_S: Final = 1.0  # after this time without traffic, the capacity of the path is measured anew
+_QUEUE_S: Final = 0.05  # a quarter of the latency is added
+_IDLE_S: Final = 1.0  # after this long without traffic, the path's capacity is measured again
 _GAP_S_MIN: Final = 0.01  # shorter gaps between segments are not worth a timer
 _GAP_S_MAX: Final = 0.1
 _DRAIN_PERIOD_S: Final = 8.0
-_PROBES: Final = 2  # the first one may still meet the rest of another connection's queue
+_PROBES: Final = 2  # the first probe may still meet the remains of another connection's queue
 
 
 class _Mark(NamedTuple):
     sent_s: float
     covered_bytes: int  # sent between the previous mark and this one
-    flight_bytes: int  # that had to cross the path before the acknowledgement
-    is_first: bool  # it measures the latency anew
+    flight_bytes: int  # had to cross the path before the acknowledgement
+    is_first: bool  # its round trip replaces the latency estimate
 
 
 class SendWindow:
-    """The window of one direction of a connection.
+    """The send window for one direction of a connection.
 
-    The latency is the shortest round trip since the path was last empty. Another connection's queue would count as
-    latency, so all connections of a machine drain at the same moments, and then probe with single segments. A pause
-    between two acknowledgements does not shrink the window: it shows a busy receiver, as a queue delivers steadily.
+    Latency is the shortest round trip since the path was last empty. Another connection's queue would count as latency,
+    so all connections of a machine drain at the same moments, then probe with single segments. A pause between two
+    acknowledgements does not shrink the window: it indicates a busy receiver, whereas a queue delivers steadily.
     """
 
     def __init__(self) -> None:
         self._resize(_WINDOW_BYTES_INITIAL)
         self.marks_sent = self.marks_acknowledged = 0
         self._latency_s = 0.0
-        self._marks: deque[_Mark] = deque()  # unacknowledged, the oldest first
+        self._marks: deque[_Mark] = deque()  # unacknowledged, oldest first
         self._flight_bytes = 0  # covered by these marks
         self._unmarked_bytes = 0
-        self._heard_s = 0.0  # when the receiver last reported progress, or the present flight began
-        self._period = 0  # the drain period in which the present flight began
-        self._probes = 0  # acknowledgements to wait for before more than one segment may be in flight
-        self._pause = 0.0, 0.0  # the longest recent time without a report, and when it ended
+        self._heard_s = 0.0  # the receiver's last report, or the start of the current flight
+        self._period = 0  # the drain period in which the current flight started
+        self._probes = 0  # acknowledgements needed before several segments may be in flight
+        self._pause = 0.0, 0.0  # the longest recent gap between reports, and when it ended
 
     def __repr__(self) -> str:
         return f"<SendWindow, {self._flight_bytes} of {self.size_bytes} bytes in flight>"
@@ -57,11 +57,11 @@ class SendWindow:
     def _resize(self, size_bytes: int) -> None:
         self.size_bytes = size_bytes
         self.segment_bytes = max(_SEGMENT_BYTES_MIN, min(size_bytes // _SEGMENTS_PER_WINDOW, _SEGMENT_BYTES_MAX))
-        """the most bytes to send between two marks"""
+        """The maximum number of bytes between two marks."""
 
     @property
     def bytes_per_s(self) -> float:
-        """The throughput that the present window allows."""
+        """The throughput that the current window allows."""
         return self.size_bytes / (self._latency_s + self._target_s)
 
     @property
@@ -69,7 +69,7 @@ class SendWindow:
         return _QUEUE_S + self._latency_s / 4
 
     def admits(self, now_s: float) -> bool:
-        """Return True if another segment may be sent. If not, an acknowledgement is still to come."""
+        """Return True if another segment may be sent. If not, an acknowledgement is still outstanding."""
         if self._marks:
             if now_s // _DRAIN_PERIOD_S != self._period:
                 self._period, self._probes = int(now_s // _DRAIN_PERIOD_S), len(self._marks) + _PROBES
@@ -79,8 +79,8 @@ class SendWindow:
         return True
 
     def wait_s(self, now_s: float) -> float:
-        """Return how long to wait before a segment that the window admits. On a long path, the window is spread over
-        the round trip: sent at once, all of it would stand in the queue."""
+        """Return how long to wait before sending the next segment. On a high-latency path, the window is spread over
+        the round trip, because a burst would queue up."""
         if self._flight_bytes < _WINDOW_BYTES_INITIAL:
             return 0.0
         last = self._marks[-1]
@@ -93,10 +93,10 @@ class SendWindow:
         self._unmarked_bytes += size
         if self._unmarked_bytes < self.segment_bytes:
             return False
-        is_first = not self._marks and self._probes != 1  # the last probe can only lower what the first has measured
+        is_first = not self._marks and self._probes != 1  # the last probe may only lower the estimate
         if not self._marks:
             self._heard_s, self._period = now_s, int(now_s // _DRAIN_PERIOD_S)
-        # Small frames without a mark may have arrived long ago, so they say nothing about the throughput.
+        # Small unmarked frames may have arrived long ago, so they say nothing about throughput.
         self._marks.append(_Mark(now_s, self._unmarked_bytes, self._flight_bytes + size, is_first))
         self._flight_bytes += self._unmarked_bytes
         self._unmarked_bytes = 0
@@ -104,11 +104,11 @@ class SendWindow:
         return True
 
     def progressed(self, now_s: float) -> None:
-        """The receiver has reported that it is in the middle of a segment."""
+        """Record the receiver's report that it is in the middle of a segment."""
         self._heard_s = now_s
 
     def acknowledged(self, now_s: float) -> None:
-        """The oldest mark has arrived. Raises IndexError if there is none."""
+        """Record the acknowledgement of the oldest mark, and adjust the window. Raises IndexError if there is none."""
         mark = self._marks.popleft()
         self.marks_acknowledged += 1
         self._flight_bytes -= mark.covered_bytes

@@ -1,4 +1,4 @@
-"""TCP settings that the connections of clients and of members share."""
+"""TCP socket options that client and member connections share."""
 
 from __future__ import annotations
 
@@ -7,22 +7,22 @@ import sys
 from contextlib import suppress
 from typing import Final, Protocol, runtime_checkable
 
-_TCP_RXT_CONNDROPTIME: Final = 0x80  # of macOS and Windows, in seconds; Python does not name them
+_TCP_RXT_CONNDROPTIME: Final = 0x80  # macOS and Windows options, in seconds, that Python does not define
 _TCP_MAXRT: Final = 5
 _PROBES: Final = 3
 
 
 @runtime_checkable
 class Adjustable(Protocol):
-    """A socket, or the object that asyncio returns for one."""
+    """A socket, or asyncio's wrapper around one."""
 
     def setsockopt(self, level: int, name: int, value: int, /) -> None: ...
 
 
 def end_when_unacked(sock: Adjustable, after_s: int) -> None:
-    """Let TCP break a connection when the other machine has acknowledged nothing for ``after_s`` seconds. This detects
-    a dead machine or network, not a busy process: the kernel acknowledges data for that."""
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # without data to acknowledge, the kernel sends probes
+    """Make TCP drop the connection if the peer acknowledges nothing for ``after_s`` seconds. This detects a dead
+    machine or network, but not a busy process, whose kernel still acknowledges data."""
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # probe the peer while there is no data to send
     between_s = max(1, after_s // 2)
     if sys.platform == "linux":
         options = {socket.TCP_USER_TIMEOUT: after_s * 1000, socket.TCP_KEEPIDLE: between_s}
@@ -31,5 +31,5 @@ def end_when_unacked(sock: Adjustable, after_s: int) -> None:
     else:
         options = {_TCP_MAXRT: after_s, socket.TCP_KEEPIDLE: between_s, socket.TCP_KEEPCNT: _PROBES}
     for name, value in (options | {socket.TCP_KEEPINTVL: between_s}).items():
-        with suppress(OSError):  # an old kernel lacks some
+        with suppress(OSError):  # old kernels lack some of the options
             sock.setsockopt(socket.IPPROTO_TCP, name, value)

@@ -9,8 +9,7 @@ from contextlib import asynccontextmanager
 
 @asynccontextmanager
 async def stall_timeout(timeout_s: float, progress_s: Callable[[], float]) -> AsyncIterator[None]:
-    """Do the same as ``asyncio.timeout``, but count from the last progress. ``progress_s`` returns when that was, by
-    the clock of the event loop."""
+    """Like ``asyncio.timeout``, but counted from the last progress, which ``progress_s`` returns in event loop time."""
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle
 

@@ -1,9 +1,9 @@
-"""TLS contexts from certificate files, and new contexts when the files change.
+"""TLS contexts built from certificate files, and reloaded when the files change.
 
-A TLS context never changes after it was made. A CA could not be removed from it, and a client with a session ticket
-could return without a check of its certificate. So changed files get a new context, every handshake uses the newest
-one, and there are no session tickets. Established connections are not checked again. If the new files are invalid, the
-old context stays in use, and an error is logged.
+A context is never modified: a CA cannot be removed from one, and a session ticket would let a client skip certificate
+verification. Changed files therefore get a new context, every handshake uses the newest one, and session tickets are
+disabled. Established connections are not verified again. If the new files are invalid, an error is logged and the old
+context stays in use.
 """
 
 from __future__ import annotations
@@ -30,15 +30,14 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _NO_PASSWORD: Final = ""
-"""The password for keys. Without one, OpenSSL would ask for the password of a protected key on the terminal, and
-wait."""
+"""An empty key password. Without one, OpenSSL would prompt on the terminal for an encrypted key, and block."""
 
 _RESTART: Final = (
     "systemd passes credentials to a service only when it starts. Renew the files named in LoadCredential=, and "
     "restart this server"
 )
 
-# Alerts about a certificate (RFC 8446, 6.2); they come in a handshake only.
+# Certificate-related TLS alerts (RFC 8446, 6.2), which occur only during a handshake.
 _ALERT = re.compile(
     r"ALERT_(CERTIFICATE_REQUIRED|UNKNOWN_CA|BAD_CERTIFICATE|CERTIFICATE_EXPIRED|CERTIFICATE_UNKNOWN"
     r"|CERTIFICATE_REVOKED|UNSUPPORTED_CERTIFICATE|ACCESS_DENIED|HANDSHAKE_FAILURE)"
@@ -48,7 +47,7 @@ _NO_TLS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH
 
 
 class Contexts(Protocol):
-    """The TLS contexts for handshakes that begin now."""
+    """A source of the current TLS contexts for new handshakes."""
 
     @property
     def server(self) -> ssl.SSLContext: ...
@@ -61,8 +60,7 @@ Files: TypeAlias = tuple[Path | None, Path | None, Path | None]
 
 
 class Made(NamedTuple):
-    """TLS contexts that were made from one state of the files. ``expires_ms`` is when the own certificate expires; None
-    without one."""
+    """The TLS contexts from one load of the certificate files, and the local certificate's expiry time, if any."""
 
     server: ssl.SSLContext | None
     client: ssl.SSLContext | None
@@ -73,11 +71,8 @@ def server_context(
     cert: Path, key: Path, *, ca: Path | None = None, need: bool = True,
     lowest: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2,
 ) -> ssl.SSLContext:  # fmt: skip
-    """Return a context for accepting connections.
-
-    With ``ca``, a client must show a certificate of this CA; with ``need=False`` it may connect without one. Raises
-    OSError, of which ssl.SSLError is a subclass.
-    """
+    """Return a context for accepting connections. With ``ca``, clients must present a certificate from that CA, or may
+    connect without one if ``need`` is False. Raises OSError, including ssl.SSLError."""
     context = _ServerContext(ssl.PROTOCOL_TLS_SERVER)
     context.sslobject_class = _ServerSide
     if ca is not None:
@@ -94,12 +89,9 @@ def client_context(
     ca: Path | None = None, cert: Path | None = None, key: Path | None = None,
     *, lowest: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2,
 ) -> ssl.SSLContext:  # fmt: skip
-    """Return a context for connecting to servers.
-
-    A server must show a certificate for its host's name that was issued by ``ca``; None stands for the CAs that this
-    machine trusts. ``cert`` is the own certificate, for servers that ask for one; its key is in ``key`` or in the same
-    file. Raises OSError, of which ssl.SSLError is a subclass.
-    """
+    """Return a context for connecting to servers. A server must present a certificate for its host name from ``ca``, or
+    from the system's CAs if ``ca`` is None. ``cert`` is the client certificate; its key is in ``key`` or in the same
+    file. Raises OSError, including ssl.SSLError."""
     context = ssl.create_default_context(ssl.Purpose.SERVER_AUTH, cafile=ca)
     context.hostname_checks_common_name = False
     context.minimum_version = lowest
@@ -109,9 +101,9 @@ def client_context(
 
 
 def explain(error: BaseException) -> str | None:
-    """Return the cause of a failed TLS handshake in words for users; None if ``error`` has another cause."""
+    """Return a user-facing explanation of a failed TLS handshake, or None if ``error`` is not one."""
     causes = list(_causes(error))
-    for cause in reversed(causes):  # the original error of OpenSSL says more than those raised from it
+    for cause in reversed(causes):  # OpenSSL's original error is more specific than those that wrap it
         if isinstance(cause, ssl.SSLCertVerificationError):
             return f"its certificate failed verification: {getattr(cause, 'verify_message', None) or cause}"
     text = " ".join(map(str, causes))
@@ -124,13 +116,13 @@ def explain(error: BaseException) -> str | None:
 
 
 def refused_by_server(error: BaseException) -> bool:
-    """Return True if the server ended the handshake because of the client's certificate. In TLS 1.3, the client only
-    learns this after it has sent a request; the server has not processed that."""
+    """Return True if the server rejected the client's certificate. In TLS 1.3 the client learns this only after it has
+    sent a request, but the server has not processed that request."""
     return any(_alert(str(cause)) is not None for cause in _causes(error))
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:
-    """Yield an exception and all exceptions from which it was raised."""
+    """Yield an exception, followed by its chain of causes."""
     cause: BaseException | None = error
     while cause is not None:
         yield cause
@@ -138,29 +130,27 @@ def _causes(error: BaseException) -> Iterator[BaseException]:
 
 
 def _alert(text: str) -> str | None:
-    """Return the TLS alert in an error message of OpenSSL: ``certificate required`` for ``[SSL:
-    TLSV13_ALERT_CERTIFICATE_REQUIRED] tlsv13 alert certificate required``."""
+    """Return the certificate-related TLS alert in an OpenSSL error message, such as ``certificate required``."""
     found = _ALERT.search(text)
     return None if found is None else found[1].lower().replace("_", " ")
 
 
 def dns_names(certificate: object) -> set[str]:
-    """Return the DNS names in a verified certificate, which has the form that ``getpeercert`` returns."""
+    """Return the DNS names in a verified certificate, given as the result of ``getpeercert``."""
     names = certificate.get("subjectAltName", ()) if isinstance(certificate, dict) else ()
     return {value for kind, value in names if kind == "DNS"}
 
 
 def common_name(certificate: object) -> str | None:
-    """Return the subject's common name in a verified certificate, which has the form that ``getpeercert`` returns. None
-    if there is none, or if it could not be sent in an HTTP header."""
+    """Return the common name in a ``getpeercert`` result, or None if it is missing or not valid in an HTTP header."""
     subject = certificate.get("subject", ()) if isinstance(certificate, dict) else ()
     found = next((value for parts in subject for kind, value in parts if kind == "commonName"), None)
     return found if found and found.isascii() and found.isprintable() else None
 
 
 class _ServerSide(ssl.SSLObject):
-    """Adds the alert that OpenSSL wants to send to the error of a failed handshake, as the attribute ``alert``. asyncio
-    closes the connection without sending it, so the listener has to."""
+    """Attaches OpenSSL's outgoing alert to a handshake error, as the attribute ``alert``. asyncio closes the connection
+    without sending the alert, so the listener has to send it."""
 
     outgoing: ssl.MemoryBIO
 
@@ -175,7 +165,7 @@ class _ServerSide(ssl.SSLObject):
 
 
 class _ServerContext(ssl.SSLContext):
-    """A context whose connections are ``_ServerSide`` objects."""
+    """A server context whose connections are ``_AlertCapturingSSLObject`` instances."""
 
     def wrap_bio(
         self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, server_side: bool = False,
@@ -188,20 +178,17 @@ class _ServerContext(ssl.SSLContext):
 
 
 class Credentials:
-    """The certificate files of a port, or for connecting to nodes, and the TLS contexts made from them. ``name`` is
-    used in metrics; ``table``, the table of the configuration, in logs and errors.
-
-    The constructor raises ConfigError if the files cannot be used. Later, the last valid contexts stay in use.
-    """
+    """A set of certificate files and their reloadable TLS contexts. ``name`` labels the metrics; ``table`` is the
+    configuration section, for logs and errors. The constructor raises ConfigError for unusable files; after a failed
+    reload, the last valid contexts stay in use."""
 
     def __init__(self, name: str, table: str, files: Files, make: Callable[[], Made]) -> None:
         self.name = name
         self.table = table
         self.failures = 0
-        """How often changed files could not be used."""
         self._named = files
         self._files = tuple(path for path in files if path is not None)
-        handed_over = os.environ.get("CREDENTIALS_DIRECTORY")  # with systemd's copies of certificate files
+        handed_over = os.environ.get("CREDENTIALS_DIRECTORY")  # holds systemd's copies of the files
         self._is_handed_over = handed_over is not None and any(path.is_relative_to(handed_over) for path in self._files)
         self._make, self._reloading = make, threading.Lock()
         self._tried = self._seen = self._fingerprint()
@@ -224,19 +211,19 @@ class Credentials:
 
     @property
     def expires_ms(self) -> int | None:
-        """The time at which the present certificate expires, in milliseconds since the epoch; None if there is none."""
+        """The current certificate's expiry time in milliseconds since the epoch, or None without a certificate."""
         return self._made.expires_ms
 
     async def reload_changed(self) -> None:
-        """Use changed files if they are the same as at the previous call: certificate and key cannot be replaced in one
-        step. Log a warning, once a day, if the certificate expires soon."""
+        """Reload changed files once they have been stable between two calls, because a certificate and its key cannot
+        be replaced atomically. Also warn if the certificate expires soon."""
         before, self._seen = self._seen, await asyncio.to_thread(self._fingerprint)
         if self._seen == before and self._seen != self._tried:
             await asyncio.to_thread(self.reload)
         self.warn()
 
     def warn(self) -> None:
-        """Log a warning if the certificate expires soon or has expired; at most once in TLS_WARN_S."""
+        """Log a warning if the certificate expires soon or has expired, at most once per TLS_WARN_S."""
         now_s = time()
         if self.expires_ms is None or now_s - self._warned_s < TLS_WARN_S:
             return
@@ -248,8 +235,7 @@ class Credentials:
             log.warning("%s: the certificate in %s %s: %s", self.table, self._files[0], when, way)
 
     def reload(self) -> bool:
-        """Use the present files for new handshakes. Return False, and log an error, if they are invalid. Can be called
-        from any thread."""
+        """Load the files for new handshakes. If they are invalid, log an error and return False. Thread-safe."""
         with self._reloading:
             before, self._tried = self._tried, self._fingerprint()
             try:
@@ -286,9 +272,8 @@ class Credentials:
 
 
 def name_fault(error: OSError, cert: Path | None, key: Path | None, ca: Path | None) -> str:
-    """Return why certificate files cannot be used, in words for users. ``error`` is OpenSSL's error, which does not
-    name the wrong file."""
-    from raftfs.net.pem_files import find_fault  # slow to import, and only needed after a mistake
+    """Return a user-facing reason why certificate files are unusable; OpenSSL's ``error`` does not name the file."""
+    from raftfs.net.pem_files import find_fault  # slow to import, and only needed after an error
 
     try:
         if (fault := find_fault(cert, key, ca)) is not None:
@@ -304,8 +289,7 @@ def name_fault(error: OSError, cert: Path | None, key: Path | None, ca: Path | N
 
 
 def peer_credentials(files: PeerTLS) -> Credentials:
-    """Return the credentials for the peer port, for both directions: TLS 1.3, and each side shows a certificate of the
-    same CA."""
+    """Return the credentials for both directions of the peer port: mutual TLS 1.3 with a single CA."""
     cert, key, ca, lowest = files.cert, files.key, files.ca, ssl.TLSVersion.TLSv1_3
     return Credentials("peer", "peer_tls", (cert, key, ca), lambda: Made(
         server_context(cert, key, ca=ca, lowest=lowest), client_context(ca, cert, key, lowest=lowest), _expiry(cert)
@@ -313,8 +297,7 @@ def peer_credentials(files: PeerTLS) -> Credentials:
 
 
 def node_credentials(files: ClientTLS, *, ask: bool = False) -> Credentials:
-    """Return the credentials for a node's client port, and for forwarding to other nodes. With ``ask``, clients may
-    show a certificate."""
+    """Return the credentials for a node's client port and for forwarding. ``ask`` allows client certificates."""
     cert, key, ca, need = files.cert, files.key, files.ca, files.require_client_cert
     return Credentials("client", "client_tls", (cert, key, ca), lambda: Made(
         server_context(cert, key, ca=ca if need or ask else None, need=need), client_context(ca, cert, key),
@@ -323,8 +306,7 @@ def node_credentials(files: ClientTLS, *, ask: bool = False) -> Credentials:
 
 
 def frontend_credentials(files: FrontendTLS) -> Credentials:
-    """Return the credentials for a frontend's port, without a client context. With a CA, clients may show a
-    certificate."""
+    """Return the server-only credentials for a frontend's port. With a CA, clients may present a certificate."""
     cert, key, ca = files.cert, files.key, files.ca
     return Credentials("frontend", "tls", (cert, key, ca), lambda: Made(
         server_context(cert, key, ca=ca, need=files.require_client_cert), None, _expiry(cert)
@@ -332,7 +314,7 @@ def frontend_credentials(files: FrontendTLS) -> Credentials:
 
 
 def dialing_credentials(files: NodesTLS) -> Credentials:
-    """Return the credentials with which a frontend connects to nodes, without a server context."""
+    """Return the client-only credentials with which a frontend connects to nodes."""
     cert, key, ca = files.cert, files.key, files.ca
     return Credentials("nodes", "nodes_tls", (cert, key, ca), lambda: Made(
         None, client_context(ca, cert, key), None if cert is None else _expiry(cert)
@@ -340,9 +322,8 @@ def dialing_credentials(files: NodesTLS) -> Credentials:
 
 
 def _expiry(cert: Path) -> int:
-    """Return the earliest time at which a certificate of a chain expires. Raises ConfigError for a certificate that
-    clients would refuse."""
-    from raftfs.net.certificates import read_shown  # slow to import, and only needed with certificates
+    """Return the earliest expiry time in a certificate chain. Raises ConfigError if clients would reject the chain."""
+    from raftfs.net.certificates import read_shown  # slow to import, so only on demand
 
     return min(certificate.not_after_ms for certificate in read_shown(cert))
 

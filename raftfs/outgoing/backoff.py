@@ -1,4 +1,4 @@
-"""How long a node that failed is left alone."""
+"""Exponential backoff for a node that has failed."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 
 
 class Rest:
-    """A time without requests, from ``min_s`` up to ``max_s``: each one in a row is twice as long as the last."""
+    """A period without requests. It doubles with each consecutive failure, from ``min_s`` up to ``max_s``."""
 
     __slots__ = ("_max_s", "_min_s", "_next_s", "_until_s")
 
@@ -23,5 +23,5 @@ class Rest:
         self._next_s = min(self._next_s * 2, self._max_s)
 
     def end(self) -> None:
-        """End it, as the node works again. The next one is short."""
+        """End the backoff because the node has recovered. The next one lasts ``min_s`` again."""
         self._next_s, self._until_s = self._min_s, 0.0

@@ -1,12 +1,11 @@
-"""Tells a server that is working on a long read from one that is frozen or cut off.
+"""Distinguishes a server that is busy with a long read from one that is frozen or unreachable.
 
-Both send nothing. So while a read waits, its server is probed with ``GET /readyz``, and each response extends the wait.
-Reads that are answered quickly cause no probe, and concurrent reads share one. A probe proves nothing about the
-read's own connection or the server's disk, so the last part of a read's time is kept for another attempt.
+Both are silent, so while a read waits, its server is probed with ``GET /readyz``, and each response extends the wait.
+Fast reads cause no probe, and concurrent reads share one. A probe proves nothing about the read's own connection or the
+server's disk, so the last part of a read's timeout is reserved for another attempt.
 
-A write or a read may also wait for chunks that cross a slow link between the members. The server reports that in its
-response to the probe, and the wait then continues for as long as it does: another attempt would only send the same
-bytes again.
+A request may also be waiting for chunks that cross a slow link between members. The probe's response reports this, and
+the wait continues for as long as it does, because a retry would only send the same bytes again.
 """
 
 from __future__ import annotations
@@ -24,28 +23,28 @@ from raftfs.outgoing.sessions import ATTEMPT_ERRORS, Answer, read_body
 PROBE_TARGET: Final = "/readyz"
 _PROBES_PER_SILENCE: Final = 4
 _SHARE_OF_DEADLINE: Final = 2 / 3
-_TRANSFER_S_MAX: Final = 1800.0  # the reported transfers may be those of other requests
-_TRANSFERRING_S: Final = 2.0  # a forwarder passes the report on for this long
+_TRANSFER_S_MAX: Final = 1800.0  # a limit, because the reported transfers may belong to other requests
+_TRANSFERRING_S: Final = 2.0  # a forwarder relays a transfer report for this long
 _PROBE_BYTES_MAX: Final = 64 * 1024
 
 
 class Health(IntEnum):
-    """The result of a probe."""
+    """A server's health as seen by a liveness probe, from worst to best."""
 
     SILENT = 0
     RUNNING = 1
-    """The server responds, but has no quorum or lags: it can serve only stale reads."""
+    """The server responds, but has no quorum or is lagging, so it can serve only stale reads."""
     READY = 2
     TRANSFERRING = 3
-    """The server is ready, and requests wait for chunks that are moving between the members."""
+    """The server is ready, and requests are waiting for chunk transfers between members."""
 
 
 Probe: TypeAlias = Callable[[str], Awaitable[Answer]]
-"""Sends ``GET PROBE_TARGET`` to the server with this URL."""
+"""Sends ``GET PROBE_TARGET`` to the server with the given URL."""
 
 
 async def _health(answer: Answer) -> Health:
-    """Interpret the response to a probe. Anything unexpected, such as a proxy's error page, proves nothing."""
+    """Classify the response to a probe. Anything unexpected, such as a proxy's error page, counts as silence."""
     try:
         lines = (await read_body(answer, _PROBE_BYTES_MAX, RaftfsError)).splitlines()
     finally:
@@ -59,24 +58,24 @@ async def _health(answer: Answer) -> Health:
 
 
 class Liveness:
-    """The probes of one client or frontend. Belongs to one event loop."""
+    """Runs and caches the liveness probes of one client or frontend. It must be used from a single event loop."""
 
     def __init__(self, probe: Probe) -> None:
         self._probe = probe
         self._running: dict[str, asyncio.Task[Health]] = {}
-        self._last: dict[str, tuple[float, Health]] = {}  # server → time and result of its last probe
+        self._last: dict[str, tuple[float, Health]] = {}  # server → (time, result)
 
     def __repr__(self) -> str:
         return f"<Liveness, probing {sorted(self._running)}>"
 
     @property
     def is_transferring(self) -> bool:
-        """True if a server has just reported ``Health.TRANSFERRING``."""
+        """True if a server has recently reported ``ProbeResult.TRANSFERRING``."""
         since_s = asyncio.get_running_loop().time() - _TRANSFERRING_S
         return any(health is Health.TRANSFERRING and at_s > since_s for at_s, health in self._last.values())
 
     def check(self, server: str, fresh_s: float, timeout_s: float, report: Callable[[float, Health], None]) -> None:
-        """Call ``report`` with the time and result of a probe that is at most ``fresh_s`` old."""
+        """Call ``report`` with the time and result of a probe, reusing a result that is less than ``fresh_s`` old."""
         loop = asyncio.get_running_loop()
         last = self._last.get(server)
         if last is not None and loop.time() - last[0] < fresh_s:
@@ -110,11 +109,12 @@ def _report(report: Callable[[float, Health], None], probe: asyncio.Task[Health]
 
 
 class Heartbeat:
-    """A context for the wait for one response. Whenever a probe finds the server as healthy as ``needed``, it calls
-    ``extend`` with the time until which to wait: ``silence_s`` after that probe, by the clock of the event loop.
-    ``deadline_s``: the end of the whole read, by the same clock. ``on_transfer`` is also called
-    whenever the server reports a transfer. ``moved_s`` returns when the request itself last made progress, after which
-    no probe is needed for a while."""
+    """A context manager that probes a server while one response is awaited. Times are in event loop time.
+
+    Whenever a probe's result is at least ``needed``, ``extend`` is called with a new timeout, ``silence_s`` after that
+    probe. ``deadline_s`` is the deadline of the whole request. ``on_transfer`` is called whenever the server reports a
+    chunk transfer. ``moved_s`` returns when the request last made progress, which postpones the next probe.
+    """
 
     __slots__ = ("_begun_s", "_extend", "_latest_s", "_liveness", "_moved_s", "_needed", "_on_transfer", "_server",
                  "_silence_s", "_timer")  # fmt: skip
@@ -162,6 +162,6 @@ class Heartbeat:
 
 
 def postpone(timeout: asyncio.Timeout, deadline_s: float, until_s: float) -> None:
-    """Move a timeout to ``until_s``, but not beyond ``deadline_s``: an ``extend`` for ``Heartbeat``."""
+    """Move a timeout to ``until_s``, but not past ``deadline_s``. Serves as the ``extend`` of a ``LivenessWatch``."""
     if not timeout.expired():
         timeout.reschedule(min(until_s, deadline_s))

@@ -1,8 +1,7 @@
-"""Links: connections to nodes that carry many small requests at once (``raftfs.http.multiplexed_connection``), one to
-each node.
+"""The client side of multiplexed connections (``raftfs.http.multiplexed_connection``), one per node.
 
-A link is made in the background after a node has answered by HTTP. Until it stands, requests go by HTTP, and so do long
-ones, and all to a node that is older and has no such connections.
+A connection is opened in the background once a node has responded over HTTP. Requests use HTTP until it is established,
+and also if they are large or the node is too old to support multiplexing.
 """
 
 from __future__ import annotations
@@ -38,28 +37,27 @@ from raftfs.outgoing.sessions import Answer, Tls
 log = logging.getLogger(__name__)
 
 Tell: TypeAlias = Callable[[FramedAnswer | Exception], None]
-"""Gets the answer to a request, with the status 0 if that does not fit into a frame, or
-aiohttp.ClientConnectionError."""
+"""Receives a request's response (status 0 if it does not fit into a frame), or an aiohttp.ClientConnectionError."""
 _decode: Final = msgspec.msgpack.Decoder(FramedAnswer).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 _NO_HEADERS: Final = encode_headers([])
 
-_MAKE_S_MAX: Final = 5.0  # several round trips; no request waits for them
+_MAKE_S_MAX: Final = 5.0  # several round trips; no request waits for this
 _HEADS_KEPT: Final = 1024
 _PASSING: Final = tuple((istr(name), f"\r\n{name}: ".encode()) for name in ("Raftfs-Revision", "Date"))
-"""The headers that differ between answers about the same version of a file."""
+"""The headers that differ between responses for the same version of a file."""
 
 
 @lru_cache(_HEADS_KEPT)
 def _read_lines(head: bytes) -> SentHeaders:
-    """Return the headers in the head of an HTTP response, without its end."""
+    """Parse the headers of an HTTP response head that lacks its terminating blank line."""
     found = [line.partition(": ") for line in head.decode("utf-8", "replace").split("\r\n")[1:]]
     return SentHeaders(CIMultiDict([(name, value) for name, _, value in found]))
 
 
 def split_whole(answer: bytes) -> tuple[SentHeaders, list[tuple[str, str]], bytes]:
-    """Split an HTTP response into the headers that all answers about the same version of a file have, those that differ
-    between them, and the body. The first ones are the same object again, so what is made of them can be kept."""
+    """Split a serialized HTTP response into stable headers, volatile headers and body. The stable headers are the same
+    interned object for every response about one file version, so values derived from them can be cached."""
     head, _, body = answer.partition(b"\r\n\r\n")
     passing = list[tuple[str, str]]()
     for name, mark in _PASSING:
@@ -72,13 +70,13 @@ def split_whole(answer: bytes) -> tuple[SentHeaders, list[tuple[str, str]], byte
 
 
 class WholeAnswer:
-    """An answer with all of its body. It has the attributes and methods of aiohttp's answers that callers use."""
+    """A complete response from a multiplexed connection, with the part of aiohttp's interface that callers use."""
 
     connection = None
-    """None, as other requests use the connection, too"""
+    """Always None, because the connection is shared with other requests."""
 
     lasting: SentHeaders | None = None
-    """the first part of ``split_whole``, if the answer came as a whole response"""
+    """The interned headers from ``split_raw_response``, if the response arrived as raw HTTP."""
 
     def __init__(self, node: str, method: str, target: str, answer: FramedAnswer) -> None:
         self._node, self._target = node, target
@@ -96,7 +94,7 @@ class WholeAnswer:
 
     @classmethod
     def read(cls, node: str, method: str, target: str, answer: FramedAnswer) -> Self | None:
-        """Return an answer, None if it did not fit into a frame."""
+        """Convert a framed response. Return None if it has status 0, meaning that it did not fit into a frame."""
         return cls(node, method, target, answer) if answer.status else None
 
     @property
@@ -109,7 +107,7 @@ class WholeAnswer:
 
     @property
     def address(self) -> str:
-        """The URL as text, which takes no parsing."""
+        """The URL as a string, which avoids the cost of parsing."""
         return self._node + self._target
 
     @property
@@ -127,19 +125,18 @@ class WholeAnswer:
 
 
 def settle(answer: asyncio.Future[FramedAnswer], found: FramedAnswer | Exception) -> None:
-    """Give a future what ``Tell`` gets."""
+    """Complete a future with a response or an exception, unless it is already done."""
     if answer.done():
         return
     if isinstance(found, Exception):
         answer.set_exception(found)
-        answer.exception()  # the request may have been given up
+        answer.exception()  # mark it as retrieved, because the request may have been abandoned
     else:
         answer.set_result(found)
 
 
 class Deadline:
-    """When the wait for a response ends, by the clock of the event loop: at ``ends_s``, which can be extended up to
-    ``latest_s``. It costs a fifth of ``asyncio.timeout``."""
+    """A deadline in event loop time, extensible up to ``latest_s``. It costs a fifth of ``asyncio.timeout``."""
 
     __slots__ = ("_ends_s", "_latest_s", "_timer")
 
@@ -151,7 +148,7 @@ class Deadline:
         self._ends_s = min(until_s, self._latest_s)
 
     def start(self, answer: asyncio.Future[FramedAnswer]) -> None:
-        """Give ``answer`` a TimeoutError at the deadline."""
+        """Fail ``future`` with a TimeoutError at the deadline."""
         self._timer = answer.get_loop().call_at(self._ends_s, self._expire, answer, self._ends_s)
 
     def stop(self) -> None:
@@ -166,19 +163,19 @@ class Deadline:
 
 
 class Links:
-    """The links of one process. ``on_made`` is called with the socket of each new one."""
+    """A pool with one multiplexed connection per node. ``on_connected`` receives the socket of each new connection."""
 
     def __init__(self, on_made: Callable[[Adjustable], None] | None = None) -> None:
         self._on_made = on_made
         self._links: dict[str, Link] = {}  # by node
-        self._making: dict[str, asyncio.Task[None]] = {}  # node → the task that makes a link to it
-        self._not_before_s: dict[str, float] = {}  # node → when to try again after a failure (time of the event loop)
+        self._making: dict[str, asyncio.Task[None]] = {}  # by node
+        self._not_before_s: dict[str, float] = {}  # node → earliest next connection attempt, in event loop time
 
     def __repr__(self) -> str:
         return f"<Links to {sorted(self._links)}>"
 
     async def close(self) -> None:
-        """Close all links, also those with unfinished requests."""
+        """Close all connections, even those with requests in flight."""
         for task in self._making.values():
             task.cancel()
         await asyncio.gather(*self._making.values(), return_exceptions=True)
@@ -187,7 +184,7 @@ class Links:
         await asyncio.sleep(0)
 
     def get(self, node: str, tls: Tls) -> Link | None:
-        """Return the link to a node if it stands, and was made with this TLS context."""
+        """Return the connection to a node, if it is established and uses this TLS context."""
         link = self._links.get(node)
         return link if link is not None and link.tls is tls and not link.connection.closed else None
 
@@ -196,9 +193,9 @@ class Links:
         by_http: Callable[[], Awaitable[Answer]], on_reached: Callable[[], None] | None = None,
         begun: asyncio.Future[FramedAnswer] | None = None,
     ) -> Answer:  # fmt: skip
-        """Send a request and return its answer. ``by_http`` does the same if the request cannot go on a link.
-        ``on_reached`` is called before the first byte is sent on one. ``begun``: the request was sent on a link, and
-        this future gets the answer. Raises aiohttp.ClientConnectionError."""
+        """Send a request and return its response, falling back to ``send_http`` if it cannot be multiplexed.
+        ``on_reached`` is called before the first byte is sent on a multiplexed connection. ``pending`` is the future of
+        the response, if the request has already been sent on one. Raises aiohttp.ClientConnectionError."""
         link, whole = self.get(node, tls), None
         if begun is not None:
             whole = WholeAnswer.read(node, method, target, await begun)
@@ -211,7 +208,7 @@ class Links:
         return answer
 
     def want(self, node: str, tls: Tls) -> None:
-        """Try in the background to make a link, if there is none."""
+        """Start connecting to a node, unless a connection exists, is being opened, or has failed recently."""
         if node in self._making or self.get(node, tls) is not None:
             return
         if self._not_before_s.get(node, 0.0) > asyncio.get_running_loop().time():
@@ -244,8 +241,8 @@ class Links:
 
 
 async def _connect(node: str, tls: Tls, ip: str) -> tuple[asyncio.Transport, str]:
-    """Return a connection on which the node expects frames, and the newest protocol for them that it knows. Raises
-    OSError or IncompleteReadError, also if the node knows no frames."""
+    """Return an upgraded connection and the newest protocol version that the node supports. Raises OSError or
+    IncompleteReadError, also if the node does not support multiplexing."""
     for protocol in PROTOCOLS:
         if (transport := await _upgrade(node, tls, ip, protocol)) is not None:
             return transport, protocol
@@ -253,7 +250,7 @@ async def _connect(node: str, tls: Tls, ip: str) -> tuple[asyncio.Transport, str
 
 
 async def _upgrade(node: str, tls: Tls, ip: str, protocol: str) -> asyncio.Transport | None:
-    """Return a connection that carries frames of this protocol, None if the node refuses. Raises as ``_connect``."""
+    """Open a connection and upgrade it to ``protocol``. Return None if the node declines."""
     url, answer = URL(node), asyncio.StreamReader()
     used_tls = tls if url.scheme == "https" else None
     transport, _ = await asyncio.get_running_loop().create_connection(
@@ -273,15 +270,15 @@ async def _upgrade(node: str, tls: Tls, ip: str, protocol: str) -> asyncio.Trans
 
 
 class Link:
-    """A link that stands. ``takes_whole``: the node knows what ``FramedRequest.takes_whole`` means."""
+    """An established multiplexed connection to a node. ``supports_raw``: the node can send raw HTTP responses."""
 
     def __init__(self, node: str, tls: Tls, on_lost: Callable[[Link], None], *, takes_whole: bool) -> None:
         self.node, self.tls, self._on_lost, self.takes_whole = node, tls, on_lost, takes_whole
         self._clock = asyncio.get_running_loop().time
-        self._heard_s = 0.0  # when the last answer arrived
-        self._retired = False  # a newer link has taken its place
-        self._number = 0  # of the last request
-        self._waiting: dict[int, Tell] = {}  # requests without an answer, by number
+        self._heard_s = 0.0
+        self._retired = False  # replaced by a newer connection
+        self._number = 0
+        self._waiting: dict[int, Tell] = {}  # of pending requests, by number
         self.connection = Connection(
             frame_bytes_max=limits.FRAMED_ANSWER_BYTES_MAX, on_frame=self._frame, on_lost=self._lost
         )
@@ -293,11 +290,11 @@ class Link:
         self, method: str, target: str, headers: Mapping[str, str], body: bytes,
         on_reached: Callable[[], None] | None = None, deadline: Deadline | None = None,
     ) -> WholeAnswer | None:  # fmt: skip
-        """Send a request and return its answer; None if one of them does not fit into a frame. ``deadline``: as in
-        ``wait``. Raises aiohttp.ClientConnectionError, TimeoutError."""
+        """Send a request and return its response, or None if either does not fit into a frame. Raises
+        aiohttp.ClientConnectionError, or TimeoutError at the ``deadline``."""
         try:
             lines, sent_s = encode_headers([(str(name), value) for name, value in headers.items()]), self._clock()
-        except UnicodeEncodeError:  # a header that is no UTF-8
+        except UnicodeEncodeError:  # a header is not valid UTF-8
             return None
         number = self.begin(method, target, lines, body, lambda _: None, on_reached)
         if number is None:
@@ -308,8 +305,8 @@ class Link:
         self, method: str, target: str, headers: msgspec.Raw, body: bytes, tell: Tell,
         on_reached: Callable[[], None] | None = None, key: str = "",
     ) -> int | None:  # fmt: skip
-        """Send a request, and return its number; None if it does not fit into a frame. ``tell`` is called later, once,
-        unless ``wait`` is. ``headers`` and ``key``: as in ``FramedRequest``."""
+        """Send a request and return its number, or None if it does not fit into a frame. ``on_response`` is called
+        once, later, unless ``response_future`` replaces it. ``headers`` and ``key`` are as in ``FramedRequest``."""
         self._number = number = self._number + 1
         request = _encode(FramedRequest(number, method, target, headers, body, self.takes_whole, key))
         if len(request) > limits.FRAMED_REQUEST_BYTES_MAX:
@@ -321,8 +318,8 @@ class Link:
         return number
 
     def wait(self, number: int, sent_s: float, deadline: Deadline | None = None) -> asyncio.Future[FramedAnswer]:
-        """Return a future for the answer to a request that has none yet. Cancel it to give the request up. ``sent_s``:
-        when the request was sent, by the clock of the event loop. At the ``deadline``, it gets a TimeoutError."""
+        """Return a future for the response to a pending request, which was sent at ``sent_s`` in event loop time.
+        Cancelling the future abandons the request. It fails with TimeoutError at the ``deadline``."""
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[FramedAnswer] = loop.create_future()
         self._waiting[number] = partial(settle, answer)
@@ -337,14 +334,14 @@ class Link:
         if self._waiting.pop(number, None) is None and not answer.cancelled():
             return
         if self._heard_s < sent_s < self._clock() - limits.FRAMED_SILENCE_S_MAX:
-            self.connection.abort()  # the connection may be dead while the node is well
+            self.connection.abort()  # the connection may be dead although the node is healthy
         elif not self.connection.closed:
             self.connection.send(_encode(FramedRequest(number, CANCEL, TARGET, _NO_HEADERS)))
         if self._retired:
             self.retire()
 
     def retire(self) -> None:
-        """Close the link after its last answer, as a newer one has taken its place."""
+        """Close the connection after its last response, because a newer one has replaced it."""
         self._retired = True
         if not self._waiting:
             self.connection.close()
@@ -360,7 +357,7 @@ class Link:
             self.connection.abort()
             return
         tell = self._waiting.pop(answer.number, None)
-        if tell is not None:  # else the request was given up
+        if tell is not None:  # otherwise the request was abandoned
             tell(answer)
         if self._retired:
             self.retire()

@@ -1,4 +1,4 @@
-"""Sessions of aiohttp for requests to nodes; the errors and answers of requests, however they are sent."""
+"""aiohttp sessions for requests to nodes, and the errors and response helpers that all transports share."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ if TYPE_CHECKING:
     from raftfs.outgoing.multiplexing import WholeAnswer
 
 Tls: TypeAlias = ssl.SSLContext | bool
-"""a context, or True for the certificates that this machine trusts"""
+"""An SSL context, or True to trust the system's CAs."""
 Answer: TypeAlias = "aiohttp.ClientResponse | WholeAnswer"
-"""an answer whose headers have arrived"""
+"""A response whose headers have arrived."""
 
 
 class ConnectFailed(aiohttp.ClientConnectionError):
-    """There was no connection, so the node did nothing."""
+    """No usable connection was established, so the node received nothing."""
 
 
 class CertificateRefused(aiohttp.ClientConnectionError):
-    """The node ended the handshake over our certificate, or because we have none."""
+    """The node aborted the TLS handshake because the client certificate is invalid or missing."""
 
 
 ATTEMPT_ERRORS: Final = (aiohttp.ClientError, OSError, asyncio.TimeoutError)
-"""Errors of an attempt for which the node or the network is the reason, and not the request."""
+"""The errors of an attempt that are caused by the node or the network, not by the request."""
 
 CONNECT_ERRORS: Final = (
     aiohttp.ClientConnectorError,
@@ -46,12 +46,11 @@ CONNECT_ERRORS: Final = (
     ConnectFailed,
     CertificateRefused,
 )
-"""The errors of an attempt after which the node has certainly done nothing: no byte was sent, or the node did not look
-at any."""
+"""The errors that guarantee that the node did nothing: no byte of the request was sent, or none was read."""
 
 
 class CachingResolver(AbstractResolver):
-    """Lets aiohttp use ``raftfs.net.resolver``."""
+    """An adapter that lets aiohttp use ``raftfs.net.resolver``."""
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
@@ -69,7 +68,7 @@ class CachingResolver(AbstractResolver):
 
 
 class Connector(aiohttp.TCPConnector):
-    """Makes connections, and keeps them for the next request."""
+    """aiohttp's connection pool, with cached DNS lookups and a check for unsolicited data on reused connections."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(resolver=CachingResolver(), **options)
@@ -79,15 +78,15 @@ class Connector(aiohttp.TCPConnector):
     ) -> Connection:
         connection = await super().connect(req, traces, timeout)
         if getattr(connection.protocol, "should_close", False):
-            # Something has arrived since the last answer. By itself, aiohttp takes it for the next one.
+            # Data has arrived since the last response, and aiohttp would mistake it for the next one.
             connection.close()
             raise ConnectFailed("the node sent unsolicited data")
         return connection
 
 
 async def _no_hidden_retry(request: aiohttp.ClientRequest, handler: ClientHandlerType) -> aiohttp.ClientResponse:
-    """Send a request, and raise errors of classes after which aiohttp does not repeat it. By itself, aiohttp sends a
-    PUT again if a kept connection turns out to be closed, and the beginning of the body may be lost by then."""
+    """Send a request, and convert its errors to classes that aiohttp does not retry. Otherwise aiohttp resends a PUT
+    when a pooled connection turns out to be closed, although the start of the body may already be consumed."""
     try:
         return await handler(request)
     except aiohttp.ClientConnectorError:
@@ -98,7 +97,7 @@ async def _no_hidden_retry(request: aiohttp.ClientRequest, handler: ClientHandle
 
 
 def new_session(connector: Connector, connect_s: float, **options: Any) -> aiohttp.ClientSession:
-    """Return a session that sends each request once, keeps no cookies, and leaves compressed bodies as they are."""
+    """Return a session that never retries, stores no cookies and does not decompress bodies."""
     return aiohttp.ClientSession(
         connector=connector,
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=connect_s),
@@ -112,20 +111,19 @@ def new_session(connector: Connector, connect_s: float, **options: Any) -> aioht
 
 
 def url_of(answer: Answer) -> str:
-    """Return the URL of an answer as text, for messages."""
     return str(answer.url) if isinstance(answer, aiohttp.ClientResponse) else answer.address
 
 
 async def next_piece(answer: Answer) -> bytes:
-    """Return the next bytes of an answer's body; none at its end. Raises ATTEMPT_ERRORS."""
+    """Return the next bytes of a response's body, or empty bytes at its end. Raises ATTEMPT_ERRORS."""
     if answer.content_length is None:
         return await answer.content.readany()
-    # readany joins what has arrived, and to copy so much takes longer than to receive it.
+    # Avoid readany: it joins the buffered pieces, and that copy takes longer than receiving them.
     return (await answer.content.readchunk())[0]
 
 
 async def read_body(answer: Answer, bytes_max: int, too_long: type[RaftfsError]) -> bytes:
-    """Return the body of an answer. Raises ATTEMPT_ERRORS, and ``too_long`` if it has more than ``bytes_max`` bytes."""
+    """Return a response's body. Raises ATTEMPT_ERRORS, or ``too_long`` if the body exceeds ``bytes_max``."""
     pieces, size = [], 0
     while piece := await next_piece(answer):
         size += len(piece)
@@ -136,13 +134,13 @@ async def read_body(answer: Answer, bytes_max: int, too_long: type[RaftfsError])
 
 
 def take_socket(answer: Answer | None, left_bytes: int) -> tuple[bytes, Descriptor] | None:
-    """Stop reading an answer, and return the bytes that have arrived, and the connection from which the kernel can copy
-    the others. Return None if fewer than RELAYED_BYTES_MIN are left, or if they are encrypted or encoded on the way."""
+    """Stop reading a response, and return its buffered bytes and its socket, so that the kernel can splice the rest.
+    Return None if fewer than RELAYED_BYTES_MIN remain, or if TLS or a transfer encoding is in use."""
     if left_bytes < limits.RELAYED_BYTES_MIN or not isinstance(answer, aiohttp.ClientResponse):
         return None
     transport = None if answer.connection is None or answer.content.exception() else answer.connection.transport
     if transport is None or transport.get_extra_info("sslcontext") or "Transfer-Encoding" in answer.headers:
         return None
     arrived = answer.content.read_nowait()
-    transport.pause_reading()  # not before, as aiohttp reads on as soon as its buffer has room
+    transport.pause_reading()  # only now, because aiohttp resumes reading whenever its buffer is drained
     return arrived, socket_of(transport)

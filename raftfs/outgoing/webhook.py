@@ -28,7 +28,7 @@ _ANSWER_S_MAX: Final = limits.WEBHOOK_ANSWER_S_MAX
 
 
 class Webhook:
-    """A URL that takes events, for ``async with``. Raises ConfigError for a wrong URL or secret."""
+    """A webhook endpoint, used with ``async with``. Raises ConfigError for an invalid URL or secret."""
 
     def __init__(self, url: str, secret: Path) -> None:
         try:
@@ -49,16 +49,16 @@ class Webhook:
         await self._session.close()
 
     async def post(self, id: str, body: bytes, what: str, say: Callable[[str], None]) -> None:
-        """Post a JSON document until it is taken. ``id``: the same whenever this event is posted. ``say`` gets a
-        message about ``what`` for each failure, which names only the URL's host, as its path may be a secret."""
+        """Post a JSON document, retrying until it is accepted. ``id`` must be stable for an event. ``on_failure`` gets
+        a message about ``what`` for each failure; it names only the host, because the URL's path may be secret."""
         pause_s = limits.WEBHOOK_PAUSE_S_MIN
-        while (why := await self._send(id.replace(".", "_"), body)) is not None:  # dots divide the signed text
+        while (why := await self._send(id.replace(".", "_"), body)) is not None:  # dots delimit the signed text
             say(f"could not deliver {what} to {self._url.host}: {why}. Retrying in {pause_s:g} s")
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, limits.WEBHOOK_PAUSE_S_MAX)
 
     async def _send(self, name: str, body: bytes) -> str | None:
-        """Post once. Returns why it was not taken; None if it was."""
+        """Return the reason for a failed delivery, or None on success."""
         now = str(int(time.time()))
         signature = base64.b64encode(hmac.digest(self._key, f"{name}.{now}.".encode() + body, "sha256")).decode()
         headers = {
@@ -75,10 +75,11 @@ class Webhook:
 
 
 def _read_key(path: Path) -> bytes:
-    """Return the key in a file: the bytes in base64 after ``whsec_``, or else its text.
+    """Return the key in a secret file: the decoded base64 after ``whsec_``, or otherwise the text itself.
 
-    The Standard Webhooks libraries decode a secret without the prefix, too. A second signature for them would break
-    the existing receivers of such a secret that compare the whole header, so there is a warning instead."""
+    The Standard Webhooks libraries also decode a secret without the prefix. Adding a second signature for them would
+    break existing receivers that compare the whole header, so a warning is logged instead.
+    """
     try:
         text = text_files.read(path).strip()
     except (OSError, text_files.NotText) as error:
@@ -102,7 +103,7 @@ def _read_key(path: Path) -> bytes:
 
 
 def _decode(text: str) -> bytes | None:
-    """Decode base64 that may be wrapped or lack its padding. Returns None for any other text."""
+    """Decode base64 that may be line-wrapped or unpadded. Return None if the text is not base64."""
     joined = "".join(text.splitlines()).rstrip("=")
     try:
         return base64.b64decode(joined + "=" * (-len(joined) % 4), validate=True)
