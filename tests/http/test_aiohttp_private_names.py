@@ -1,4 +1,4 @@
-"""aiohttp may rename what its request handler keeps to itself, and raftfs goes on serving."""
+"""The server keeps working if aiohttp renames the private attributes of its request handler."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from aiohttp import web
 
 from tests.support.repository import ROOT
 
-USERS = ("web_protocol.py", "web_server.py", "web_ws.py")  # the modules that know those names
-KEPT = "_cache"  # propcache looks for it
+USERS = ("web_protocol.py", "web_server.py", "web_ws.py")  # they use the private names
+KEPT = "_cache"  # propcache looks it up by name
 
 PROGRAM = """
 import asyncio
@@ -37,7 +37,7 @@ def test_a_server_needs_no_private_name_and_says_once_what_it_lacks(tmp_path: Pa
 
 
 def _renamed_aiohttp(folder: Path) -> None:
-    """The installed aiohttp, with other names for all private attributes of its request handler."""
+    """Copy the installed aiohttp, renaming all private attributes of its request handler."""
     names = [name for name in web.RequestHandler.__slots__ if name.startswith("_") and name != KEPT]
     assert "_messages" in names
     folder.mkdir()

@@ -1,4 +1,4 @@
-"""A server does not start beside a library that is too old for right results."""
+"""A server does not start if an installed library is too old to work correctly."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ async def test_a_library_that_is_too_old_is_named_with_the_way_out(
     frontend = Frontend(FrontendConfig(listen=f"127.0.0.1:{here}", nodes=[f"http://127.0.0.1:{node}"]))
     if library == "aiohttp":
         monkeypatch.setattr(aiohttp, "__version__", version)
-    else:  # servers do not import it to know
+    else:  # servers read pydantic's version without importing it
         (tmp_path / library).mkdir()
         (tmp_path / library / "__init__.py").touch()
         (tmp_path / library / "version.py").write_text(f"VERSION = '{version}'\n")
@@ -39,7 +39,7 @@ async def test_a_library_that_is_too_old_is_named_with_the_way_out(
 
 
 def test_the_versions_are_those_of_the_project() -> None:
-    """A client needs no newer ones than a server, which is tested with the oldest that it takes."""
+    """Clients need no newer versions than servers, and servers are tested with their minimum versions."""
     needed = dict(
         one.split(">=") for one in tomllib.loads(PROJECT.read_text())["project"]["dependencies"] if ">=" in one
     )

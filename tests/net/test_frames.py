@@ -1,4 +1,4 @@
-"""Answers that are matched to their requests."""
+"""Matching of responses to pending requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Waits that grow with the delays that were seen lately."""
+"""Adaptive timeouts, which grow with recently observed delays."""
 
 from __future__ import annotations
 

@@ -16,8 +16,8 @@ MBIT = 125_000
 def simulate(
     bytes_per_s: float, starts_s: list[float], acknowledged_s: Callable[[float], float]
 ) -> tuple[float, float]:
-    """Let connections that start at these times share a link for a minute. ``acknowledged_s`` returns when the sender
-    learns of bytes that have crossed the link at a given time. Return the link's utilization and its longest queue."""
+    """Simulate connections that start at ``starts_s`` and share a link for a minute. ``acknowledged_s`` maps the time
+    at which bytes cross the link to the time of their acknowledgement. Return utilization and peak queueing delay."""
     order, free_s, busy_s, longest_s = itertools.count(), 0.0, 0.0, 0.0
     events = [(start_s, next(order), SendWindow(), False) for start_s in starts_s]
     while (event := heapq.heappop(events))[0] < 60:

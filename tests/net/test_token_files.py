@@ -1,4 +1,4 @@
-"""A token from a file that a user has saved."""
+"""Reading tokens from files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Answers on a link read like those by HTTP."""
+"""Responses from a multiplexed connection have the same interface as HTTP responses."""
 
 from __future__ import annotations
 

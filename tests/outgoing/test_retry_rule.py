@@ -1,7 +1,7 @@
-"""Every case of a write's attempt, in order: how far it came, what was answered, and what a client and a frontend do.
+"""The retry decisions of clients and frontends for every result of a write attempt.
 
-The columns: the facts; what follows if the write can be repeated under one key; if it cannot be repeated; if it can,
-but has no key. In the lower half an earlier attempt may have been applied.
+Each expectation has two rows: without and with an earlier attempt that may have been applied. The columns are the
+decisions for a write that is repeatable with an idempotency key, not repeatable, and repeatable without a key.
 """
 
 from __future__ import annotations
@@ -38,28 +38,28 @@ def frontend(
 
 
 PASSING = (RETRY, FINAL, RETRY), (RETRY, UNKNOWN, UNKNOWN)
-"""The attempt did nothing, and the next one may do better."""
+"""The attempt had no effect, and a retry may succeed."""
 DOUBTFUL = (RETRY, UNKNOWN, UNKNOWN), (RETRY, UNKNOWN, UNKNOWN)
 REFUSED = (FINAL, FINAL, FINAL), (UNKNOWN, UNKNOWN, UNKNOWN)
-"""The attempt did nothing, and says nothing about an earlier one."""
+"""The attempt had no effect, and reveals nothing about an earlier one."""
 OPEN = (UNKNOWN, UNKNOWN, UNKNOWN), (UNKNOWN, UNKNOWN, UNKNOWN)
-"""An error in the middle of the work. A frontend passes the first such answer on, as it says that itself."""
+"""An error during processing. A frontend relays the first such response, which already reports an unknown outcome."""
 SETTLED = (FINAL, FINAL, FINAL), (FINAL, FINAL, FINAL)
 
 CASES: dict[str, tuple[Attempt, tuple[Follows, Follows]]] = {
-    # no answer
+    # No response.
     "no connection": (lost(connected=False, sent=False), PASSING),
     "no connection for a small body, which needs no sending": (lost(connected=False, sent=True), PASSING),
     "lost within the body": (lost(connected=True, sent=False), PASSING),
     "lost after the body": (lost(connected=True, sent=True), DOUBTFUL),
-    # answered: applied
+    # The write was applied.
     "done": (answered(201, None, None, repeated=REPEATED_BY_FRONTENDS), SETTLED),
     "client: done, a member did not confirm": (
         client("unavailable", "applied"),
         ((RETRY, FINAL, FINAL), (RETRY, FINAL, FINAL)),
     ),
     "frontend: done, a member did not confirm": (frontend("unavailable", "applied", all_members=True), SETTLED),
-    # answered: this node cannot, another one may
+    # This node cannot serve the write, but another one may.
     "client: not the leader": (client("not_leader"), PASSING),
     "frontend: not the leader": (frontend("not_leader"), PASSING),
     "client: unavailable": (client("unavailable"), PASSING),
@@ -67,27 +67,27 @@ CASES: dict[str, tuple[Attempt, tuple[Follows, Follows]]] = {
     "client: a member is missing": (client("unavailable"), PASSING),
     "frontend: a member is missing": (frontend("unavailable", all_members=True), REFUSED),
     "client: a proxy answers 503": (client("unavailable", None), DOUBTFUL),
-    # answered: too much, or too late
+    # Overload or timeout.
     "client: overloaded": (client("overloaded"), PASSING),
     "frontend: overloaded": (frontend("overloaded"), REFUSED),
     "client: too many requests": (client("too_many_requests"), PASSING),
     "frontend: too many requests": (frontend("too_many_requests"), REFUSED),
     "client: deadline passed": (client("deadline_exceeded", "unknown"), DOUBTFUL),
     "frontend: deadline passed": (frontend("deadline_exceeded", "unknown"), OPEN),
-    # answered: the outcome is unknown
+    # The outcome is unknown.
     "client: unknown outcome": (client("unknown_outcome", "unknown"), DOUBTFUL),
     "frontend: unknown outcome": (frontend("unknown_outcome", "unknown"), DOUBTFUL),
     "client: a bug": (client("internal", "unknown"), OPEN),
     "frontend: a bug": (frontend("internal", "unknown"), OPEN),
     "client: not an answer of raftfs": (client("bad_answer", "unknown"), OPEN),
-    # answered: refused before the key was looked up
+    # Rejected before the idempotency key was looked up.
     "client: disk full": (client("storage_full"), REFUSED),
     "frontend: disk full": (frontend("storage_full"), REFUSED),
     "client: not known": (client("unauthorized"), REFUSED),
     "frontend: not known": (frontend("unauthorized"), REFUSED),
     "client: not allowed": (client("forbidden"), REFUSED),
     "frontend: not allowed": (frontend("forbidden"), REFUSED),
-    # answered: refused, and the key was looked up
+    # Rejected after the idempotency key was looked up.
     "client: malformed": (client("invalid_request"), SETTLED),
     "frontend: malformed": (frontend("invalid_request"), SETTLED),
     "client: not found": (client("not_found"), SETTLED),
@@ -96,7 +96,7 @@ CASES: dict[str, tuple[Attempt, tuple[Follows, Follows]]] = {
     "frontend: conflict": (frontend("conflict"), SETTLED),
     "client: precondition failed": (client("precondition_failed"), SETTLED),
     "frontend: precondition failed": (frontend("precondition_failed"), SETTLED),
-    # uploads: a client continues its own; a part that is sent through a frontend has no key
+    # Uploads: a client resumes its own upload; a part that is sent through a frontend has no key.
     "client: its upload holds more": (client("conflict", upload=True), PASSING),
     "client: its upload was cut off": (client("incomplete_body", upload=True), PASSING),
     "frontend: the upload holds more": (frontend("conflict", part=True), REFUSED),

@@ -1,9 +1,8 @@
-"""``python -m tests.system.conformance``: schemathesis makes requests of what ``/openapi.json`` says, good and bad
-ones, for a cluster of real processes: through the frontend, and at a follower. ``schemathesis.toml`` says which, and
-what for. The frontend gets one of each kind (a parameter too long, one missing, ...), the follower what chance and a
-seed make.
+"""OpenAPI conformance test: ``python -m tests.system.conformance [schemathesis arguments]``.
 
-Exits with 0 if each answer was as documented, and no server died or reported a bug. Arguments go to schemathesis.
+schemathesis generates valid and invalid requests from ``/openapi.json`` for a cluster of real processes, as configured
+in ``schemathesis.toml``. The frontend gets the systematic coverage cases, and a follower gets seeded random ones. The
+exit code is 0 if every response was as documented and no server died or logged an internal error.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ def main(arguments: list[str]) -> int:
 
 
 def ask(url: str, arguments: list[str]) -> int:
-    """The exit code of schemathesis. It leaves notes in the folder where it runs."""
+    """Return schemathesis's exit code. It runs in a temporary directory because it leaves files behind."""
     command = [str(Path(sys.executable).with_name("schemathesis")), "--config-file", str(CONFIG), "run"]
     environment = os.environ | {"PYTHONPATH": str(ROOT)}
     with tempfile.TemporaryDirectory() as folder:

@@ -1,4 +1,4 @@
-"""What schemathesis cannot know of requests and answers."""
+"""schemathesis hooks for the rules that the OpenAPI document cannot express."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ schemathesis.serializer.alias("application/offset+octet-stream", "application/oc
 
 @schemathesis.hook
 def before_call(context: Any, case: Any, kwargs: Any) -> None:
-    """A deadline that the server accepts becomes one that it can keep, and that this test can wait for."""
+    """Replace any valid request timeout with one that the server can meet and that the test can wait for."""
     headers = case.headers or {}
     try:
         if 0 < float(headers.get("Raftfs-Timeout", 0)) <= 3600:
@@ -24,8 +24,8 @@ def before_call(context: Any, case: Any, kwargs: Any) -> None:
 
 @schemathesis.hook
 def filter_failure(context: Any, failure: Any, case: Any, response: Any) -> bool:
-    """Whether the failure counts. A header that nobody knows is no mistake; and who is content with a node that lags,
-    but wants a revision that no node has reached, or to have heard the leader within an instant, has asked for 503."""
+    """Return False for expected failures. Unknown headers are legal, and 503 is correct for a stale or bounded read of
+    a future revision, or with a tiny ``max_staleness``."""
     if "x-schemathesis-unknown-property" in (case.headers or {}):
         return False
     query = case.query or {}

@@ -1,1 +1,1 @@
-"""Everything that parses bytes from outside, given damaged ones. See docs/design/fault-injection.md."""
+"""Fuzz tests for every parser of external input. See docs/design/fault-injection.md."""

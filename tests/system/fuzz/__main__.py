@@ -1,4 +1,4 @@
-"""A longer run by hand: ``python -m tests.system.fuzz [TARGET ...] --seconds 600 --seed 7``."""
+"""Run the fuzzer for longer: ``python -m tests.system.fuzz [TARGET ...] --seconds 600 --seed 7``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is fuzzed of a node's own files. Each target is as in ``targets``."""
+"""Fuzz targets for a node's files on disk. See ``targets`` for the interface of a target."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def _check_names(error: CorruptData, path: Path) -> None:
 
 @contextmanager
 def journal(open_journal: Callable[..., Journal] = Journal) -> Iterator[Check]:
-    """Exactly the records that were there, perhaps without an end that looks torn; or damage, by file and offset. The
-    first byte says which of the segments it is."""
+    """The journal yields its original records, possibly without a torn tail, or reports corruption by file and offset.
+    The first input byte selects the segment."""
     originals = dict(JOURNAL_ENTRIES)
     with folder_in_memory() as folder:
         number = 0
@@ -56,7 +56,7 @@ def journal(open_journal: Callable[..., Journal] = Journal) -> Iterator[Check]:
 
 @contextmanager
 def term_file(open_file: Callable[[Path], TermFile] = TermFile) -> Iterator[Check]:
-    """The very vote, or a refusal."""
+    """The term file yields the original vote or is rejected."""
     with folder_in_memory() as folder:
         path = folder / "term"
 
@@ -75,7 +75,7 @@ def term_file(open_file: Callable[[Path], TermFile] = TermFile) -> Iterator[Chec
 
 @contextmanager
 def identity(read: Callable[[Path], Identity | None] = read_identity) -> Iterator[Check]:
-    """Who the node is, or a refusal."""
+    """The identity file yields the original identity or is rejected."""
     with folder_in_memory() as folder:
         ours = Identity("6f9619ff-8b86-4d01-b42d-00cf4fc964ff", "n1", "c")
         write_identity(folder, ours)
@@ -92,7 +92,7 @@ def identity(read: Callable[[Path], Identity | None] = read_identity) -> Iterato
 
 @contextmanager
 def rejoin(read: Callable[[Path], Content | None] = lambda folder: RejoinFile(folder).content) -> Iterator[Check]:
-    """The stage that was kept, or a refusal: a later one would let a member that forgot its votes vote."""
+    """The rejoin file yields its original stage or is rejected: a later stage could let a member vote twice."""
     with folder_in_memory() as folder:
 
         def check(data: bytes) -> None:
@@ -113,7 +113,7 @@ def _begun(folder: Path) -> Recovery | None:
 
 @contextmanager
 def recovery(read: Callable[[Path], Recovery | None] = _begun) -> Iterator[Check]:
-    """The recovery that was decided on, or a refusal."""
+    """The recovery file yields the original recovery plan or is rejected."""
     with folder_in_memory() as folder:
 
         def check(data: bytes) -> None:
@@ -128,7 +128,7 @@ def recovery(read: Callable[[Path], Recovery | None] = _begun) -> Iterator[Check
 
 @contextmanager
 def snapshot(check_it: Callable[[Path], bool] = check_fetched) -> Iterator[Check]:
-    """A fetched copy is announced as what it is, or refused."""
+    """The manifest of a fetched state snapshot yields the correct index and term or is rejected."""
     with folder_in_memory() as folder:
         (folder / "snapshot").mkdir()
         (folder / "snapshot" / "incoming.db").write_bytes(COPY)

@@ -1,4 +1,4 @@
-"""Fuzzing over real sockets: a node's HTTP server, a frontend given a node's answers, and a client given a server's."""
+"""Fuzz targets over real sockets: requests to a node, and responses to a frontend or a client."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.system.fuzz.workspace import Check
 from tests.system.security.token_requests import sha256
 
 ANSWER_S_MAX = 30.0
-"""Far beyond every deadline of the product: what takes longer hangs."""
+"""Far above every deadline in the product, so anything slower is a hang."""
 
 _PIECE_BYTES = 65536
 BUG = b"internal server error"
@@ -32,8 +32,7 @@ AUTH = AuthConfig(root_tokens=[sha256(TOKEN)])
 
 
 async def exchange(url: str, data: bytes) -> bytes:
-    """All that comes back for these bytes until the server closes, after our side has ended. A stream of events has no
-    end; its beginning will do."""
+    """Send ``data``, half-close, and return all bytes received until the server closes or an event stream starts."""
     host, port = url.removeprefix("http://").split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     try:
@@ -52,7 +51,7 @@ async def exchange(url: str, data: bytes) -> bytes:
 
 
 def check_answer(said: bytes) -> None:
-    """Nothing, if the request had no end; or an answer with a well-formed head, and never one that tells of a bug."""
+    """Assert that the response is empty (for an incomplete request), or well-formed and not an internal error."""
     assert BUG not in said, said[:1000]
     if not said:
         return
@@ -78,7 +77,7 @@ async def _still_serves(url: str) -> None:
 
 @contextmanager
 def http(url: str | None = None) -> Iterator[Check]:
-    """A node answers everything that is sent to it, never with a 500, and the next one too."""
+    """A node responds to any input without an internal error, and keeps serving."""
     with tempfile.TemporaryDirectory() as folder, asyncio.Runner() as runner:
         stack = AsyncExitStack()
 
@@ -102,7 +101,7 @@ def http(url: str | None = None) -> Iterator[Check]:
 
 @contextmanager
 def frontend(make: Callable[[FrontendConfig], Any] = Frontend) -> Iterator[Check]:
-    """Whatever a node answers, a frontend's client gets an answer that is HTTP."""
+    """A frontend gives its client an HTTP response, whatever the node sends."""
     with asyncio.Runner() as runner:
         stack, node = AsyncExitStack(), ScriptedServer()
 
@@ -121,7 +120,7 @@ def frontend(make: Callable[[FrontendConfig], Any] = Frontend) -> Iterator[Check
                 b"GET /v1/dirs/ HTTP/1.1\r\nHost: t\r\n\r\n",
             ):
                 said = await exchange(url, request)
-                # A body that breaks off, or an answer that a node made up, goes on as it is; a bug of ours does not.
+                # A truncated or nonsensical node response may be relayed, but must not cause an internal error.
                 assert BUG not in said, said[:500]
                 assert not said or said.startswith(b"HTTP/1."), said[:200]
             await _still_serves(url)
@@ -134,7 +133,7 @@ def frontend(make: Callable[[FrontendConfig], Any] = Frontend) -> Iterator[Check
 
 @contextmanager
 def client(make: Callable[..., Any] = AsyncClient) -> Iterator[Check]:
-    """Whatever a server answers, a call of the library returns or raises one of our errors."""
+    """A client call returns or raises a RaftfsError, whatever the server sends."""
     with asyncio.Runner() as runner:
         stack, server = AsyncExitStack(), ScriptedServer()
         runner.run(stack.enter_async_context(server))

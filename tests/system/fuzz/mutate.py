@@ -1,4 +1,4 @@
-"""Inputs that are nearly right: real ones with bits flipped, pieces cut, copied, moved, and lengths made absurd."""
+"""Mutations of valid inputs: flipped bits, deleted, duplicated or spliced ranges, and extreme lengths."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _MARKS = (
 
 
 def inputs(seeds: Sequence[bytes], number: int, dice: random.Random) -> Iterator[bytes]:
-    """All seeds as they are, then ``number`` that were made from them."""
+    """Yield all seeds unchanged, then ``count`` mutations of them."""
     yield from seeds
     for _ in range(number):
         data = bytearray(dice.choice(seeds))

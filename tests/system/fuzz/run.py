@@ -1,4 +1,4 @@
-"""One target, its corpus first, then inputs made from it by a seed. What fails is written down."""
+"""Runs one fuzz target on its corpus and on seeded mutations of it, and saves a failing input to a file."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.system.fuzz.targets import TARGETS, Target
 
 
 class Finding(AssertionError):
-    """An input that broke an oracle. It lies in ``path``: fix the bug, and keep the file in the corpus as found-*."""
+    """An input that violated an oracle. It is saved at ``path``: fix the bug, and add the file to the corpus."""
 
     def __init__(self, target: str, seed: int, data: bytes, error: BaseException) -> None:
         self.path = Path(tempfile.gettempdir()) / f"found-{target}-{hashlib.sha256(data).hexdigest()[:12]}.bin"
@@ -29,7 +29,7 @@ def http_names() -> list[str]:
 
 
 def fuzz_one(name: str, number: int, seed: int, target: Target | None = None) -> int:
-    """How many inputs were tried. Raises Finding."""
+    """Return the number of inputs tried. Raises Finding."""
     dice = random.Random(seed)
     seeds = corpus({"frontend": "answers", "client": "answers"}.get(name, name))
     tried = 0

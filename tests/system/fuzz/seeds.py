@@ -1,6 +1,5 @@
-"""Inputs to begin with: real ones, as today's encoders make them, and the corpus. That keeps those of before
-(``real-*``, written by ``python -m tests.system.fuzz.seeds``) and all that once found something (``found-*``).
-"""
+"""Seed inputs: valid data from the current encoders, and the corpus. The corpus holds earlier valid data (``real-*``,
+written by ``python -m tests.system.fuzz.seeds``) and every input that has exposed a bug (``found-*``)."""
 
 from __future__ import annotations
 
@@ -86,7 +85,7 @@ from tests.system.security.route_table import examples
 
 CORPUS = Path(__file__).parent / "corpus"
 TOKEN = "raftfs_" + 43 * "A"
-"""Whoever has it may do everything on the nodes that are fuzzed."""
+"""The root token of the fuzzed nodes."""
 JOURNAL_ENTRIES = {
     index: (1 + index // 4, NO_OP if index % 4 == 0 else b"\x10" + bytes([index]) * (3 * index))
     for index in range(1, 13)
@@ -175,7 +174,7 @@ FURNITURE = [
 
 
 def journal_files() -> dict[str, bytes]:
-    """Two segments and the term, of a log with JOURNAL_ENTRIES."""
+    """Return the files of a two-segment journal that contains JOURNAL_ENTRIES."""
     global _journal
     if not _journal:
         with tempfile.TemporaryDirectory() as folder:
@@ -297,8 +296,7 @@ _ANSWERS = [
 
 
 def _requests() -> list[bytes]:
-    """Those that are written above, and one for each route and method that there is; all from a client with the
-    rights."""
+    """Return ``_REQUESTS`` and one example request per route and method, all with the root token."""
     plain = [request.encode() for request in _REQUESTS]
     for method, target, body in examples():
         content = b"" if body is None else body if isinstance(body, bytes) else json.dumps(body).encode()
@@ -308,14 +306,14 @@ def _requests() -> list[bytes]:
 
 
 def corpus(target: str) -> list[bytes]:
-    """What a target is given first."""
+    """Return a target's stored corpus, followed by the current valid inputs that it lacks."""
     kept = [path.read_bytes() for path in sorted((CORPUS / target).iterdir())]
     return kept + [value for value in real()[target] if value not in kept]
 
 
 @cache
 def real() -> dict[str, list[bytes]]:
-    """Target to inputs. What a first byte chooses is told by the target."""
+    """Return the valid inputs of each target. Where the first byte is a selector, the target documents its meaning."""
     stream = b"".join(struct.pack(">I", size) + bytes(size) for size in (0, 1, 5, 1000, 3))
     raft = [m.encode(message) for message in _messages()]
     lists = [(b"\0\0", Query("/", False, None), ["a"]), (b"\0\xff", Query("/", True, None), ["a", "b"])]
@@ -364,7 +362,7 @@ def _cursor(query: Query, last: list[str]) -> bytes:
 
 
 def write() -> None:
-    """Write them anew; what was found before stays."""
+    """Regenerate the ``real-*`` files of the corpus, and keep the ``found-*`` files."""
     for target, values in real().items():
         folder = CORPUS / target
         folder.mkdir(parents=True, exist_ok=True)

@@ -1,6 +1,5 @@
-"""What is fuzzed, each with its oracle: a context manager that gives a function from bytes to nothing. The function
-raises AssertionError if the parser did something that it must not do. Each takes the parser, so that a broken one can
-be handed in."""
+"""Fuzz targets. Each is a context manager that yields an oracle: a function that takes bytes and raises AssertionError
+if the parser misbehaves. The parser is a parameter, so that tests can substitute a broken one."""
 
 from __future__ import annotations
 
@@ -61,7 +60,7 @@ Target = Callable[..., AbstractContextManager[Check]]
 
 
 class _Wire(asyncio.Transport):
-    """A transport that goes nowhere."""
+    """A transport that discards all writes."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -91,7 +90,7 @@ FRAME_BYTES_MAX = 2000
 
 @contextmanager
 def frames_(connection: type[frames.Connection] = frames.Connection) -> Iterator[Check]:
-    """Frames come out as they went in, however the stream is cut into pieces; one too long ends it."""
+    """Frames are delivered unchanged however the stream is split, and an oversized frame closes the connection."""
 
     def expected(data: bytes) -> tuple[list[bytes], bool]:
         found = []
@@ -126,7 +125,7 @@ def frames_(connection: type[frames.Connection] = frames.Connection) -> Iterator
 
 @contextmanager
 def greetings(transport: type[PeerTransport] = PeerTransport) -> Iterator[Check]:
-    """Whoever does not say who it is, as a member of this cluster, is not welcomed and not heard; the next one is."""
+    """Only a valid handshake from a cluster member is accepted, and an invalid one does not affect the next."""
     address = free_address()
     records = (MemberRecord("a", address, "", "ua"), MemberRecord("b", "127.0.0.1:1", "", "ub"))
     under_test = transport(
@@ -174,7 +173,7 @@ def greetings(transport: type[PeerTransport] = PeerTransport) -> Iterator[Check]
 def bulk(
     client: type[rpc.BulkClient] = rpc.BulkClient, server: type[rpc.BulkServer] = rpc.BulkServer
 ) -> Iterator[Check]:
-    """A request or an answer that is none ends its connection, and nothing else happens."""
+    """A malformed bulk request or response closes its connection and has no other effect."""
 
     async def run(data: bytes) -> None:
         answering, wires = server(), [_Wire(), _Wire()]
@@ -199,8 +198,8 @@ def bulk(
 
 @contextmanager
 def handlers(store: type[ChunkStore] = ChunkStore) -> Iterator[Check]:
-    """What a member asks in bulk is answered or refused; the first byte says which question it is. No chunk is taken
-    or given under the digest of another."""
+    """A member's bulk request is served or rejected, and no chunk is stored or returned under a wrong digest. The first
+    input byte selects the kind of request."""
     with folder_in_memory() as folder, asyncio.Runner() as runner:
         network = FakeNetwork(["n1"])
         machine = StateMachine(folder / "state.db", version=FORMAT_VERSION)
@@ -220,7 +219,7 @@ def handlers(store: type[ChunkStore] = ChunkStore) -> Iterator[Check]:
 
         service = runner.run(make_service())
         service.replicas.store.put(hash_chunk(KEPT_CHUNK), KEPT_CHUNK)
-        kinds = [  # the seeds go by their numbers
+        kinds = [  # the seeds refer to these by index
             "chunk.get", "chunk.put", "chunk.have", "snapshot.read", "chunk.puts", "chunk.add", "chunk.part",
             "chunk.end", "chunk.confirm", "chunk.reclaim",
         ]  # fmt: skip
@@ -250,8 +249,8 @@ def handlers(store: type[ChunkStore] = ChunkStore) -> Iterator[Check]:
 
 @contextmanager
 def messages(raft: type[Raft] = Raft) -> Iterator[Check]:
-    """A message of a member, whatever it says, changes nothing that is committed; it is refused as a violation of the
-    protocol, or lets the node stop for safety. The first byte says from whom to whom."""
+    """No Raft message changes committed entries; at worst it is rejected as a protocol violation or stops the node for
+    safety. The first input byte selects sender and receiver."""
     with folder_in_memory() as folder, virtual_engine() as clock:
         made: list[GuardedCluster] = []
         numbers = itertools.count()
@@ -291,14 +290,13 @@ def messages(raft: type[Raft] = Raft) -> Iterator[Check]:
                 assert cluster.term(name) >= term, f"{name} went back to term {cluster.term(name)}"
                 assert _committed(cluster, name)[: len(committed)] == committed, f"{name} lost what was committed"
             if not cluster.is_leader("a"):
-                fresh()  # a message of a newer term ended it; what comes next is to meet a leader again
+                fresh()  # a newer term deposed the leader, and the next input should meet a leader again
 
         yield check
         made.pop().close()
 
 
 def _committed(cluster: GuardedCluster, name: str) -> list[Any]:
-    """The log up to the commit index."""
     return cluster.log(name)[: cluster.nodes[name].raft.state.commit_index]
 
 
@@ -307,8 +305,8 @@ def _committed(cluster: GuardedCluster, name: str) -> list[Any]:
 
 @contextmanager
 def commands(machine: type[StateMachine] = StateMachine) -> Iterator[Check]:
-    """Whatever is in an entry, applying it gives a result, the same on two nodes, and a state that can be read. Only a
-    switch to a format of the future is left unapplied."""
+    """Applying any log entry yields the same result on two nodes and leaves a readable state. Only a switch to an
+    unknown future format is not applied."""
 
     def apply(node: StateMachine, data: bytes) -> Any:
         index = node.applied_index + 1
@@ -338,7 +336,7 @@ def commands(machine: type[StateMachine] = StateMachine) -> Iterator[Check]:
 
 @contextmanager
 def cursors(list_page: Callable[..., Any] = Reader.list) -> Iterator[Check]:
-    """A cursor continues its own list or is refused. The first byte says which list."""
+    """A listing cursor yields a valid page or is rejected. The first two input bytes select encoding and listing."""
     with folder_in_memory() as folder:
         machine = StateMachine(folder / "state.db", version=FORMAT_VERSION)
         from tests.system.fuzz.seeds import FURNITURE
@@ -369,7 +367,7 @@ def cursors(list_page: Callable[..., Any] = Reader.list) -> Iterator[Check]:
 
 @contextmanager
 def heads(read: Callable[[bytes], fastpath.Head | None] = fastpath.read_head) -> Iterator[Check]:
-    """What takes the short way through the server, aiohttp's parser reads in the same way, and refuses nothing of."""
+    """aiohttp's parser accepts every request that the fast parser accepts, and parses it identically."""
 
     def check(data: bytes) -> None:
         head = read(data)
@@ -402,7 +400,7 @@ def heads(read: Callable[[bytes], fastpath.Head | None] = fastpath.read_head) ->
 def bodies(
     parse: Callable[..., Any] = responses.parse, error_of: Callable[..., Any] = responses.error_of
 ) -> Iterator[Check]:
-    """A body that a server sent becomes a model or one of our errors. The first byte is a status."""
+    """Any response body is parsed into a model or raises a RaftfsError. The first input byte selects the status."""
 
     def check(data: bytes) -> None:
         for model in (Entry, EntryList, ClusterStatus):

@@ -1,4 +1,4 @@
-"""A little of it at each run of the tests, and that each oracle notices a parser that is broken on purpose."""
+"""A short fuzzing run of every target, and proof that each oracle detects a deliberately broken parser."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ from tests.system.fuzz.seeds import COMMANDS, CORPUS
 
 EXAMPLES = int(os.environ.get("RAFTFS_TEST_FUZZ_EXAMPLES", "300"))
 SEED = int(os.environ.get("RAFTFS_TEST_SEED", "1"))
-"""0: another one each time."""
+"""0 picks a random seed for each run."""
 SLOW = {"messages": 5, "http": 4, "frontend": 40, "client": 40, "commands": 2, "journal": 2, "greetings": 4}
-"""How many times fewer inputs a target gets, because each costs more."""
+"""Slow targets get fewer inputs: the count is divided by this factor."""
 
 
 @pytest.mark.parametrize("name", [*targets.TARGETS, *over_http.WEB])
@@ -58,28 +58,28 @@ def test_fuzz(name: str) -> None:
 
 
 class LateLimit(frames.Connection):
-    """Takes a frame of any length."""
+    """Accepts frames of any length."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**{**options, "frame_bytes_max": 10**9})
 
 
 class TrustingClient(rpc.BulkClient):
-    """Takes every frame for an answer."""
+    """Decodes every frame as a response, without handling errors."""
 
     def _frame(self, connection: frames.Connection, raw: bytes) -> None:
         msgspec.msgpack.decode(raw[2:])
 
 
 class ForgetfulRaft(Raft):
-    """Lets a leader's entries replace what is committed."""
+    """Lets a leader's entries overwrite committed ones."""
 
     def _skip_known(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
         return prev, entries
 
 
 def journal_without_checksums(directory: Path, **options: Any) -> Journal:
-    """Makes the checksum of each record fit before it is looked at."""
+    """Open a journal after recomputing every record's checksum, which hides corruption."""
     for path in directory.glob("*.segment"):
         raw, offset = bytearray(path.read_bytes()), segments.SEGMENT_HEADER_BYTES
         while offset + segments.RECORD_HEADER_BYTES < len(raw):
@@ -96,7 +96,7 @@ def journal_without_checksums(directory: Path, **options: Any) -> Journal:
 
 
 class GuessingTermFile(TermFile):
-    """Takes a bad copy for a vote that was never given."""
+    """Treats a corrupt slot as if no vote had been cast."""
 
     def _load(self) -> None:
         if self._read_slot(0) is None:
@@ -105,36 +105,33 @@ class GuessingTermFile(TermFile):
 
 
 def identity_as_it_stands(data_dir: Path) -> Identity | None:
-    """Without its checksum."""
     found = msgspec.json.decode((data_dir / "node.json").read_bytes())
     return Identity(str(found["uuid"]), str(found["id"]), str(found["cluster_id"]))
 
 
 class TrustingStore(ChunkStore):
-    """Takes a chunk under any digest."""
+    """Stores a chunk under any digest."""
 
     def put(self, digest: bytes, data: Any, *, verified: bool = False) -> bool:
         return super().put(digest, data, verified=True)
 
 
 def rejoin_as_it_stands(data_dir: Path) -> Content:
-    """Without its checksum."""
     return msgspec.convert(msgspec.json.decode((data_dir / "rejoin.json").read_bytes())["content"], Content)
 
 
 def recovery_as_it_stands(data_dir: Path) -> Recovery:
-    """Without its checksum."""
     found = msgspec.json.decode((data_dir / "recovery.json").read_bytes())
     return msgspec.convert(found["recovery"], Recovery)
 
 
 def copy_as_announced(data_dir: Path) -> bool:
-    """Without a look at the copy."""
+    """Accept a state snapshot's manifest without checking the snapshot."""
     return "index" in msgspec.json.decode((data_dir / "snapshot" / "ready.json").read_bytes())
 
 
 class StrictMachine(StateMachine):
-    """Raises for what it cannot decode."""
+    """Raises an exception for a command that it cannot decode."""
 
     def apply(self, index: int, term: int, commands: Any) -> Any:
         for command in commands:
@@ -143,7 +140,7 @@ class StrictMachine(StateMachine):
 
 
 def list_anything(reader: Reader, path: str, *, limit: int, cursor: str, recursive: bool) -> Any:
-    """Gives a wrong cursor the first page, in the wrong length."""
+    """Return the first page for any cursor, with one entry too many."""
     return reader.list(path, limit=limit + 1, recursive=True)
 
 
@@ -152,8 +149,6 @@ def parse_anything(model: Any, body: bytes, url: str) -> Any:
 
 
 class _Buggy:
-    """An application with a bug in it."""
-
     metrics, deadline_s, audited = HttpMetrics(), 2.0, False
 
     async def respond(self, request: Request) -> Response:
@@ -187,7 +182,7 @@ def http_with_a_bug() -> Iterator[Callable[[bytes], None]]:
 
 
 class GuessingForwarder(Forwarder):
-    """Takes every tag of a node for one of ours."""
+    """Assumes that every ETag from a node has raftfs's format."""
 
     async def read(self, request: Request, *, leader_first: bool = False) -> Response:
         answer = await super().read(request, leader_first=leader_first)
@@ -209,21 +204,21 @@ async def frontend_that_guesses(config: FrontendConfig) -> AsyncIterator[HttpSer
 
 
 class RaisingClient(AsyncClient):
-    """Lets an error of another kind out."""
+    """Raises an exception that is not a RaftfsError."""
 
     async def stat(self, *arguments: Any, **options: Any) -> Any:
         raise KeyError("size")
 
 
 class Hospitable(PeerTransport):
-    """Welcomes every connection that names a member."""
+    """Accepts every handshake that names a member."""
 
     def _check_hello(self, hello: Hello, connection: frames.Connection) -> str | None:
         return None if hello.sender in self._peers else "no member"
 
 
 def read_lenient_head(data: bytes) -> Head | None:
-    """Takes any spaces, as people write them."""
+    """Parse a request head, but tolerate spaces before a header's colon."""
     head = read_head(re.sub(rb" +:", b":", data))
     return head if head is None or head.ends is None else head._replace(ends=len(data))
 
@@ -255,7 +250,7 @@ def test_each_target_has_a_broken_parser() -> None:
 
 
 @pytest.mark.parametrize("name", first(3, BROKEN))
-@pytest.mark.filterwarnings("ignore")  # what is broken leaves things behind
+@pytest.mark.filterwarnings("ignore")  # broken parsers leak resources
 def test_a_broken_parser_is_noticed(name: str, tmp_path: Path) -> None:
     with pytest.raises(Finding) as found:
         fuzz_one(name, 3000, 3, BROKEN[name])

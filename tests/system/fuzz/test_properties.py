@@ -1,7 +1,5 @@
-"""The same targets, with hypothesis making the inputs: what it finds it also shortens.
-
-An input is one of the corpus, changed in a few places, or a few bytes that resemble nothing.
-"""
+"""The fuzz targets driven by hypothesis, which shrinks failing inputs. An input is a mutated corpus entry or a few
+random bytes."""
 
 from __future__ import annotations
 
@@ -31,7 +29,7 @@ _change = st.one_of(
 
 
 def changed(data: bytes, changes: list[tuple[str, int, Any]]) -> bytes:
-    """``data`` with each change made at its place, counted from the beginning or, past the end, around again."""
+    """Return ``data`` with all ``changes`` applied. Offsets past the end wrap around."""
     found = bytearray(data)
     for kind, place, what in changes:
         at = place % (len(found) + 1)
@@ -54,7 +52,7 @@ def inputs(target: str) -> st.SearchStrategy[bytes]:
 
 
 def search(name: str, target: Any, examples: int) -> None:
-    """Raises what the target's oracle does, for the shortest input that hypothesis finds."""
+    """Raise the oracle's error for the smallest failing input that hypothesis finds."""
     with target() as check:
 
         @settings(
@@ -75,7 +73,7 @@ def test_no_input_breaks_what_a_parser_promises(name: str) -> None:
 
 @pytest.mark.deep
 @pytest.mark.parametrize("name", ["frames", "greetings", "journal", "term", "commands"])
-@pytest.mark.filterwarnings("ignore")  # what is broken leaves things behind
+@pytest.mark.filterwarnings("ignore")  # broken parsers leak resources
 def test_a_broken_parser_is_found(name: str) -> None:
     with pytest.raises(Exception):  # noqa: B017 - each oracle has its own
         search(name, BROKEN[name], 3000)

@@ -1,4 +1,4 @@
-"""Where targets put their files, and what a target gives."""
+"""The oracle type and the scratch directory that fuzz targets share."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 Check = Callable[[bytes], None]
-"""Raises AssertionError if the parser did something with these bytes that it must not do."""
+"""An oracle: raises AssertionError if the parser misbehaves on the given bytes."""
 
 
 @contextmanager

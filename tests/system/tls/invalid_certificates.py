@@ -1,4 +1,4 @@
-"""Wrong certificates, of a CA made by ``raftfs certs``, and TLS contexts that use them."""
+"""Valid and invalid test certificates from a ``raftfs certs`` CA, and TLS contexts that present them."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from raftfs.net import certificates
 
 
 def forge(ca: Path, into: Path, name: str, *, start_days: float, end_days: float) -> PeerTLS:
-    """A certificate for ``name`` (and 127.0.0.1) of the CA in the folder ``ca``, valid from and until so many days from
-    now, in the folder ``into``."""
+    """Write a certificate for ``name`` and 127.0.0.1 to the directory ``into``, signed by the CA in the directory
+    ``ca``. Its validity period is given in days from now."""
     crt, key_file = ca / "ca.crt", ca / "ca.key"
     issuer = x509.load_pem_x509_certificate(crt.read_bytes())
     ca_key = serialization.load_pem_private_key(key_file.read_bytes(), password=None)
@@ -47,7 +47,7 @@ def forge(ca: Path, into: Path, name: str, *, start_days: float, end_days: float
 
 
 def issued(ca: Path, name: str) -> PeerTLS:
-    """A certificate as it should be, for ``name``, 127.0.0.1 and localhost. The CA is made if there is none."""
+    """Return a valid certificate for ``name``, 127.0.0.1 and localhost, creating it and the CA if necessary."""
     if not (ca / "ca.crt").exists():
         certificates.make_ca(ca)
     crt = ca / f"{name}.crt"
@@ -57,7 +57,7 @@ def issued(ca: Path, name: str) -> PeerTLS:
 
 
 def attacker(files: PeerTLS | None = None, *, version: ssl.TLSVersion | None = None) -> ssl.SSLContext:
-    """A client that trusts every server and shows the certificate in ``files``, or none. ``version``: the highest."""
+    """Return a client context that trusts any server and presents ``files``. ``version`` caps the TLS version."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

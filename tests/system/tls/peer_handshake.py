@@ -1,4 +1,4 @@
-"""Somebody who dials a peer port and greets, with any certificate and under any name."""
+"""A test client that performs the peer port's handshake with any certificate and under any name."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ANSWER_S_MAX = 60.0
 
 
 def greet(address: str, hello: Hello, context: ssl.SSLContext | None) -> str:
-    """What becomes of it: ``welcome``, ``refused: ...``, ``closed``, or ``handshake: ...``. No context: plain TCP."""
+    """Return ``welcome``, ``refused: ...``, ``closed`` or ``handshake: ...``. Without a context, use plain TCP."""
     host, port = address.rsplit(":", 1)
     try:
         with socket.create_connection((host, int(port)), timeout=ANSWER_S_MAX) as plain:

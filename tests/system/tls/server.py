@@ -1,4 +1,4 @@
-"""A small HTTP server of the product, over TLS, for what is about connections alone."""
+"""A minimal raftfs HTTP server with TLS, for tests that only concern connections."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.system.tls.invalid_certificates import issued
 
 
 class Hello:
-    """Answers everything with an empty list of a directory."""
+    """Responds to every request except ``/metrics`` with an empty directory listing."""
 
     def __init__(self) -> None:
         self.metrics = HttpMetrics()
@@ -35,7 +35,7 @@ def credentials_of(ca: Path, *, name: str = "server", require_client_cert: bool 
 
 @asynccontextmanager
 async def serving(credentials: Credentials | None) -> AsyncIterator[str]:
-    """The URL."""
+    """Run the server and yield its URL."""
     app = Hello()
     app.metrics.certificates = [] if credentials is None else [credentials]
     async with HttpServer(app, "127.0.0.1:0", tls=credentials) as server:

@@ -1,4 +1,4 @@
-"""Certificate files that change while a server runs: new ones are used, bad ones change nothing and are told of."""
+"""Reloading certificates in a running server: valid files take effect, and invalid ones are reported and ignored."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ FAILURES = "raftfs_certificate_reload_failures_total"
 
 
 def put(source: Path, live: Path, *, ca: Path | None = None) -> None:
-    """The certificate ``server`` of the CA in ``source`` goes where the server looks, and its CA, or another one."""
+    """Copy the server certificate from ``source`` to the server's directory ``live``, with its own CA or with
+    ``ca``."""
     files = issued(source, "server")
     live.mkdir(exist_ok=True)
     for old, new in ((files.cert, "s.crt"), (files.key, "s.key"), ((ca or source) / "ca.crt", "ca.crt")):
@@ -53,7 +54,7 @@ async def test_new_files_are_used_for_new_connections(tmp_path: Path) -> None:
         put(new, live)
         assert credentials.reload()
         assert (await trusted(url, old), await trusted(url, new)) == (False, True)
-        await client.list_page("/")  # on the connection that stood
+        await client.list_page("/")  # on the connection that was established before the reload
 
 
 async def test_bad_files_change_nothing(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -134,7 +135,7 @@ async def test_a_server_looks_by_itself(tmp_path: Path) -> None:
 def test_a_reload_says_where_it_cannot_see_new_files(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """systemd's copies (LoadCredential=) are made at a start; a change of the originals would never have an effect."""
+    """systemd copies LoadCredential= files only at startup, so a reload never sees changes to the originals."""
     put(tmp_path / "ca", tmp_path / "live")
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path / "live"))
     credentials = load(tmp_path / "live")

@@ -1,4 +1,4 @@
-"""``raftfs certs``: TLS libraries believe what it makes, keys are their owner's alone, nothing is overwritten."""
+"""``raftfs certs``: TLS libraries accept its certificates, keys are private, and no file is overwritten."""
 
 from __future__ import annotations
 

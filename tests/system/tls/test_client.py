@@ -1,5 +1,4 @@
-"""The library and the command as clients of servers that speak TLS: which servers they trust, and their messages about
-others."""
+"""The client library and the CLI over TLS: which servers they trust, and which errors they report."""
 
 from __future__ import annotations
 
@@ -20,7 +19,7 @@ from tests.system.tls.invalid_certificates import forge, issued
 from tests.system.tls.server import credentials_of, serving
 
 FOR_EVER_S = 3600.0
-"""Who went on until the deadline would run into the time that a test may take."""
+"""A client that retried until this deadline would exceed the test's timeout."""
 
 
 def client(url: str, **files: Path) -> AsyncClient:

@@ -1,4 +1,4 @@
-"""A cluster of real processes that speaks TLS everywhere: attacked, and its certificates replaced while it works."""
+"""A real cluster with TLS on every port: rejection of invalid peers, and certificate rotation under load."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ pytestmark = pytest.mark.cluster
 MIB = 1024 * 1024
 BODY_BYTES = 192 * MIB
 MEMORY_GROWTH_BYTES_MAX = 160 * MIB
-"""What uploads and downloads together may hold (128 and 96 MiB by their limits, never both full here), and some air;
-a body that is held whole, in one place or two, goes beyond it."""
+"""The upload and download buffers (limits of 128 and 96 MiB, never both full here) plus headroom. Buffering a whole
+body would exceed this."""
 
 
 @pytest.fixture(scope="module")
@@ -48,7 +48,7 @@ def ca_of(cluster: LocalCluster) -> Path:
 
 
 def identity(cluster: LocalCluster, node: str) -> tuple[str, str]:
-    """Cluster and UUID, as a thief of a data directory, but not of a certificate, would know them."""
+    """Return a node's cluster id and UUID, which anyone with a copy of its data directory would know."""
     values = json.loads((cluster.data_dir(node) / "node.json").read_text())
     return values["cluster_id"], values["uuid"]
 
@@ -135,7 +135,7 @@ def test_large_files_go_through_without_being_held_in_memory(cluster: LocalClust
 
 
 class Traffic:
-    """Clients that write and read through every door, each on new connections again and again, and forgive nothing."""
+    """Clients that keep writing and reading through every endpoint on new connections, and record each failure."""
 
     def __init__(self, cluster: LocalCluster, ca: Path) -> None:
         self._urls = [cluster.url, *cluster.node_urls.values()]
@@ -149,7 +149,7 @@ class Traffic:
             if self._stop.is_set():
                 return
             url = self._urls[(number + count) % len(self._urls)]
-            # One attempt for each call: whatever goes wrong is seen, and not mended by trying again.
+            # One attempt per call, so that retries cannot hide a failure.
             with Client(url, ca=self._ca, deadline_s=30.0, attempt_s=30.0) as client:
                 data = f"{number} {count}".encode()
                 try:
@@ -171,7 +171,6 @@ class Traffic:
                 each.result()
 
     def _more(self, count: int) -> None:
-        """Wait until so many more calls were done."""
         goal = self.done + count
         wait_until("more calls to be done", lambda: self.done >= goal or bool(self.failed))
 
@@ -184,7 +183,7 @@ def replace(path: Path, data: bytes) -> None:
 
 
 def reload(cluster: LocalCluster) -> None:
-    """SIGHUP to all, and wait until each has taken its files over."""
+    """Send SIGHUP to every server, and wait until each has reloaded its certificate files."""
     names = [*cluster.nodes, "frontend"]
     count = {name: cluster.log_path(name).read_text().count("reloaded the certificate files") for name in names}
     for name in names:
@@ -230,7 +229,7 @@ def test_ca_and_certificates_are_replaced_under_traffic_and_no_request_fails(tmp
         cluster_id, uuid = identity(cluster, "n2")
         hello = greeting(cluster_id, "n2", "n1", uuid=uuid)
         assert greet(cluster.peer("n1"), hello, attacker(issued(old, "n2"))) == "handshake: TLSV1_ALERT_UNKNOWN_CA"
-        # Peers find each other again with what they have now.
+        # A restarted peer reconnects with the new certificates.
         victim = next(node for node in cluster.nodes if node != cluster.leader())
         cluster.stop(victim)
         cluster.start(victim)
@@ -240,7 +239,7 @@ def test_ca_and_certificates_are_replaced_under_traffic_and_no_request_fails(tmp
 
 @pytest.mark.deep
 def test_traffic_notices_a_rotation_in_the_wrong_order(tmp_path: Path) -> None:
-    """A new certificate before any client trusts its CA: the clients, and the test above with them, see it."""
+    """Validates the previous test: clients fail if a certificate is installed before they trust its CA."""
     with running(tmp_path / "cluster", tls=True) as cluster:
         ca, new = ca_of(cluster), tmp_path / "new"
         traffic = Traffic(cluster, ca / "ca.crt")
@@ -266,7 +265,7 @@ def test_a_removed_member_is_not_heard_any_more_although_its_certificate_is_good
         context = attacker(issued(ca, victim))
         assert greet(cluster.peer(other), hello, context) == "welcome"
         port = int(cluster.peer(victim).rsplit(":", 1)[1])
-        # That greeting came from another process, so the connections with the member are opened again.
+        # That handshake came from another process, so the connections to the member are reopened.
         wait_until("it to be connected", lambda: established(cluster, other, port))
         with cluster.client() as client:
             client.cluster_remove(victim)
@@ -278,7 +277,7 @@ def test_a_removed_member_is_not_heard_any_more_although_its_certificate_is_good
 
 
 def established(cluster: LocalCluster, node: str, port: int) -> bool:
-    """Whether a node has a connection to the peer port ``port``, by what the kernel says of its sockets."""
+    """Return True if /proc shows an established connection from ``node`` to ``port``."""
     process = cluster.process(node)
     assert process is not None
     sockets = set()

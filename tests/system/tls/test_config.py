@@ -1,5 +1,4 @@
-"""What a configuration may leave open: beyond loopback, nothing goes in the clear and nobody comes in unasked, unless
-it says ``insecure = true``."""
+"""Beyond loopback, a configuration must enable TLS and authentication, unless it sets ``insecure = true``."""
 
 from __future__ import annotations
 

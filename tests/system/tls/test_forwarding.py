@@ -1,4 +1,4 @@
-"""What is forwarded goes to nodes that are trusted, with our certificate, and never in the clear."""
+"""Forwarded requests go only to trusted nodes, with a client certificate, and never in plain text."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def test_a_node_that_demands_a_certificate_gets_ours(tmp_path: Path) -> No
 
 
 async def test_a_write_that_met_no_trust_was_not_applied_and_may_go_to_another_node(tmp_path: Path) -> None:
-    """These are the errors after which the forwarder knows that no byte of it was looked at."""
+    """A connect error guarantees that the node read nothing, so the write may be retried on another node."""
     ca = tmp_path / "ca"
     mine, other = issued(ca, "frontend"), issued(tmp_path / "other", "frontend")
     expired = forge(ca, tmp_path, "frontend", start_days=-2, end_days=-1)

@@ -1,4 +1,4 @@
-"""Handshakes: which are offered, how long and how many at once; and the answer to a client without TLS."""
+"""The TLS listener: protocol versions, handshake timeouts and limits, and the response to plain-text clients."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ async def test_half_a_handshake_is_ended_in_time(tmp_path: Path, half: str) -> N
 async def test_many_half_handshakes_keep_nobody_out_and_hold_no_more_than_their_number(
     tmp_path: Path, half: str
 ) -> None:
-    """The time is for ever here, so it is their number that ends them."""
+    """The timeout is effectively infinite here, so only the limit on their number can end the handshakes."""
     async with (
         listening(tmp_path, handshake_s=3600.0, handshakes_max=8) as (listener, port),
         asyncio.timeout(WAIT_S_MAX),
@@ -82,14 +82,14 @@ async def test_many_half_handshakes_keep_nobody_out_and_hold_no_more_than_their_
             if len(held) % 10 == 0:
                 assert await echoed(port)
         for reader, _ in held[:40]:
-            await asyncio.gather(reader.read(), return_exceptions=True)  # comes to an end, with a reset or without
+            await asyncio.gather(reader.read(), return_exceptions=True)  # the connection ends, with or without a reset
         assert len(listener._handshakes) <= 8
         for _, writer in held:
             writer.close()
 
 
 async def test_a_server_that_bounds_nothing_would_be_noticed(tmp_path: Path) -> None:
-    """asyncio's own, with a time that is for ever: every half handshake is held."""
+    """Validates the previous test against a server without a handshake limit."""
     files = issued(tmp_path, "server")
     loop = asyncio.get_running_loop()
     context = server_context(files.cert, files.key)
@@ -122,7 +122,7 @@ async def test_old_versions_of_tls_are_not_offered(tmp_path: Path) -> None:
 
 
 async def renegotiates(port: int, openssl: str) -> bool:
-    """Whether the server takes part in a second handshake on a connection."""
+    """Return True if the server accepts a second handshake on a connection."""
     process = await asyncio.create_subprocess_exec(
         openssl, "s_client", "-tls1_2", "-connect", f"127.0.0.1:{port}",
         stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
@@ -136,7 +136,7 @@ async def renegotiates(port: int, openssl: str) -> bool:
             assert piece, said.decode()
             said += piece
         process.stdin.write(b"R\n")
-        while b"RENEGOTIATING" not in said:  # a command is one only if it comes alone
+        while b"RENEGOTIATING" not in said:  # s_client recognises a command only if it arrives alone
             piece = await process.stdout.read(65536)
             assert piece, said.decode()
             said += piece
@@ -163,7 +163,7 @@ async def test_renegotiation_is_not_offered(tmp_path: Path) -> None:
 
 
 async def test_a_session_does_not_outlive_the_files(tmp_path: Path) -> None:
-    """Otherwise a client could come back after its CA was removed."""
+    """Otherwise a client could reconnect after its CA was removed."""
     credentials = credentials_of(tmp_path)
     async with serving(credentials) as url:
 

@@ -1,7 +1,6 @@
-"""The peer port attacked over real sockets: only a node with a certificate for the member that it claims to be is
-heard.
+"""The peer port over real sockets accepts only a node whose certificate matches the member that it claims to be.
 
-The attacks are shown to work on ports that leave out what is checked.
+Control tests show that the same invalid handshakes succeed on ports without these checks.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ from tests.system.tls.peer_handshake import greet, greeting
 
 
 class Nameless(PeerTransport):
-    """The planted fault: it does not compare the certificate with the name."""
+    """A planted fault: the certificate is not compared with the member's name."""
 
     def _check_hello(self, hello: Hello, connection: Connection) -> str | None:
         tls, self._tls = self._tls, None
@@ -56,7 +55,7 @@ async def member(
 
 
 def nobody() -> dict[str, str]:
-    """Member n2 is known, and does not run."""
+    """Return the address of member n2, which is configured but not running."""
     return {"n2": free_address()}
 
 
@@ -110,7 +109,7 @@ async def test_an_attack_on_the_peer_port_is_not_heard(tmp_path: Path, name: str
 
 @asynccontextmanager
 async def recorder(address: str, sent: bytearray) -> AsyncIterator[str]:
-    """Somebody on the wire to ``address``, who passes everything on and keeps in ``sent`` what goes there."""
+    """Run a TCP proxy to ``address`` that appends all client bytes to ``sent``, and yield its address."""
 
     async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, kept: bytearray) -> None:
         while piece := await reader.read(65536):
@@ -130,7 +129,7 @@ async def recorder(address: str, sent: bytearray) -> AsyncIterator[str]:
 
 @pytest.mark.parametrize("secure", [True, False])
 async def test_what_was_recorded_is_not_heard_again(tmp_path: Path, *, secure: bool) -> None:
-    """Without TLS it is, which shows that the recording is good."""
+    """Without TLS the replay succeeds, which proves that the recording is valid."""
     heard = []
 
     class Hearing(PeerTransport):
@@ -173,7 +172,7 @@ async def test_a_port_that_does_not_verify_certificates_would_be_noticed(tmp_pat
     ("presented", "reason"),
     [
         ("mallory", "certificate failed verification: Hostname mismatch"),
-        ("N2", "is not issued for 'n2'"),  # OpenSSL takes it for n2
+        ("N2", "is not issued for 'n2'"),  # OpenSSL treats it as n2
         ("expired", "certificate failed verification: certificate has expired"),
         ("another CA", "certificate failed verification: unable to get local issuer certificate"),
     ],
@@ -207,7 +206,7 @@ async def test_a_dialer_does_not_trust_an_impostor(tmp_path: Path, presented: st
 
 
 async def test_a_wrong_certificate_of_ours_is_said_by_its_reason(tmp_path: Path) -> None:
-    """A refused node has to learn the reason: in TLS 1.3 its own side of the handshake is over by then."""
+    """The rejected node must learn the reason, although in TLS 1.3 its side of the handshake has already finished."""
     ca = tmp_path / "ca"
     old = forge(ca, tmp_path, "n1", start_days=-2, end_days=-1) if issued(ca, "n2") else None
     assert old is not None
@@ -260,7 +259,7 @@ async def test_a_dropped_ca_is_not_accepted_and_what_stands_lives_on(tmp_path: P
 
 
 async def test_what_stands_outlives_its_certificate_and_nobody_new_comes_in_with_it(tmp_path: Path) -> None:
-    """As a certificate that expires at night must not stop a cluster that works."""
+    """A certificate that expires overnight must not stop a working cluster."""
     ca = tmp_path / "ca"
     files = issued(ca, "n1")
     heard: list[tuple[str, m.Message]] = []
@@ -268,7 +267,7 @@ async def test_what_stands_outlives_its_certificate_and_nobody_new_comes_in_with
         transport.on = Callbacks(message=lambda peer, message: heard.append((peer, message)))
         host, port = address.split(":")
         hello = msgspec.msgpack.encode(msgspec.structs.replace(greeting("c", "n2", "n1"), channel="raft"))
-        for valid_s in (2, 8, 32):  # a slow machine may need more than the first of them for its handshake
+        for valid_s in (2, 8, 32):  # a slow machine may need longer than the first value for its handshake
             expires_s = time.time() + valid_s
             expiring = attacker(forge(ca, tmp_path, "n2", start_days=-1, end_days=valid_s / 86_400))
             reader, writer = await asyncio.open_connection(host, port, ssl=expiring, server_hostname="n1")
@@ -280,7 +279,7 @@ async def test_what_stands_outlives_its_certificate_and_nobody_new_comes_in_with
                 writer.close()
         else:
             pytest.fail("no handshake in 32 s")
-        await asyncio.sleep(max(0.0, expires_s + 1.5 - time.time()))  # certificates count whole seconds
+        await asyncio.sleep(max(0.0, expires_s + 1.5 - time.time()))  # validity is in whole seconds
         said = await asyncio.to_thread(greet, address, greeting("c", "n2", "n1"), expiring)
         assert said == "handshake: SSLV3_ALERT_CERTIFICATE_EXPIRED"
         probe = m.encode(m.Probe(1, 1))

@@ -1,4 +1,4 @@
-"""Certificate files that were mixed up: the error names the one at fault, and what it is."""
+"""For mixed-up certificate files, the error names the wrong file and says what it contains."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ async def test_a_mixup_is_named_to_servers_and_clients(tmp_path: Path, name: str
     mix(tmp_path)
     with pytest.raises(ConfigError, match=f"^tls: .*{words}"):
         frontend_credentials(FrontendTLS(cert=files.cert, key=files.key, ca=files.ca))
-    if name == "all of the CA":  # a client finds that in the answer of the server
+    if name == "all of the CA":  # a client learns this only from the server's response
         return
     async with AsyncClient("https://127.0.0.1:1", ca=files.ca, cert=files.cert, key=files.key) as client:
         with pytest.raises(ConfigError, match=words):
