@@ -1,12 +1,11 @@
-"""The client library, which reads and writes the files of a cluster over HTTP.
+"""The client library, which reads and writes a cluster's files over HTTP.
 
-``AsyncClient`` implements all calls; ``Client`` runs them on a thread of its own. A call sends requests to a node or
-frontend, and returns a model or raises one of ``raftfs.errors``. Failed requests are repeated at all endpoints until
-the deadline: reads always, writes under one idempotency key.
+``AsyncClient`` implements all calls; ``Client`` runs them on a background thread. Failed requests are retried across
+all endpoints until the deadline, writes with the same idempotency key. Start reading at ``async_client``.
 
 Must never happen: a write is applied twice, a download mixes two versions, an exception makes a half-written file
-visible, or a write with an unknown outcome is reported as failed. This package never imports the server, and loads each
-of its modules only when a program uses a name from it.
+visible, or a write with an unknown outcome is reported as failed. This package never imports the server, and imports
+its own modules lazily.
 """
 
 from importlib import import_module

@@ -1,4 +1,4 @@
-"""``AsyncClient``, the client for asyncio. The blocking ``Client`` runs the calls of this one."""
+"""``AsyncClient``, the asyncio client. It combines the mixins in ``api`` and adds file and tree transfers."""
 
 from __future__ import annotations
 
@@ -145,8 +145,8 @@ class AsyncClient(
         metadata: Mapping[str, str] | None = None,
         **options: Any,
     ) -> Entry:
-        """Write one local file to the store. Of a large file, send only the chunks that differ from the stored version,
-        or the rest of an upload that an earlier process left unfinished."""
+        """Upload one local file. For a large file, send only the chunks that differ from the stored version, or resume
+        an upload that an earlier process left unfinished."""
         options |= {"content_type": content_type or encoding.guess_type(name), "timeout": timeout}
         options["metadata"] = kept_of(body.mode) | dict(metadata or {})
         body.moved = tally.file(name)
@@ -200,8 +200,7 @@ class AsyncClient(
         self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: Tally, timeout: float | None,
         changed_ns: int | None = None,
     ) -> int:  # fmt: skip
-        """Download one file to a path or an open file, and return its size. ``changed_ns``: the modification time that
-        a local file gets; None: the present time."""
+        """Download one file and return its size. ``changed_ns``: the modification time to set, or None for now."""
         download = await open_download(self._transport, name, query, timeout)
         tally.announce(download.stop)
         try:
@@ -307,11 +306,10 @@ class AsyncClient(
     async def _send_bundle(
         self, files: list[LocalFile], tally: Tally, keep: transfer.Keep, conditions: Mapping[str, Mapping[str, Any]]
     ) -> dict[str, OperationResult]:
-        """Write small files with their missing directories in one transaction. Returns the result for each file that
-        was written, by path in the store.
+        """Upload small files and create their parents in one transaction. Return the results by store path.
 
-        Returns nothing if the store refuses the transaction: sent one by one, only the file at fault is refused. Raises
-        an error if the servers could not be reached or the outcome is unknown, as sending the files again would not
+        If the transaction is rejected, return no results, so that the caller retries the files individually and only
+        the offending file fails. Raise if no server is reachable or the outcome is unknown, because retrying would not
         help.
         """
         contents = await asyncio.to_thread(transfer.read_contents, files, keep)
@@ -548,7 +546,7 @@ class AsyncClient(
                 top, revision=revision, data_since=0, limit=transfer.page_entries(small), consistency=consistency
             )
             step = limits.CLIENT_BUNDLE_FILES_MAX
-            # What everybody may read can be listed and read without a token, but not exported.
+            # Public paths can be listed and read without a token, but not exported.
             with suppress(Unauthorized, Forbidden):
                 async with aclosing(exported):
                     async for page in exported:
@@ -559,6 +557,6 @@ class AsyncClient(
 
 
 def _local_target(local: StrPath, remote: str) -> Path:
-    """Return the local path for a download: inside of ``local`` if that is a directory, else ``local`` itself."""
+    """Return ``local``, or the path of the downloaded file inside ``local`` if that is a directory."""
     path = Path(local)
     return local_names.local_path(path, paths.split(remote)[1]) if path.is_dir() else path

@@ -1,5 +1,4 @@
-"""The client of the other interfaces to the store, such as S3 and WebDAV. It has calls that programs do not need: to
-pass on bytes as they arrive, and to keep unfinished uploads in the cluster."""
+"""The client used by gateways such as S3 and WebDAV."""
 
 from __future__ import annotations
 
@@ -33,11 +32,11 @@ class _OpenTransport(LinkedTransport):
         return await super().send(replace(request, query={**request.query, "public": "true"}), consume)
 
     def begin(self, target: str, tell: Tell) -> BegunRead | None:
-        return None  # it would go without the parameter
+        return None  # the request would lack the "public" parameter
 
 
 class DoorClient(AsyncClient):
-    """An ``AsyncClient`` with more calls. They raise the same errors."""
+    """An ``AsyncClient`` that also relays downloads, lists in S3 key order and manages unfinished uploads."""
 
     @cached_property
     def _transport(self) -> LinkedTransport:
@@ -46,23 +45,24 @@ class DoorClient(AsyncClient):
     async def open_version(
         self, path: StorePath, *, part: str | None = None, revision: int | None = None, begun: BegunRead | None = None
     ) -> tuple[Entry, Download]:
-        """Return the entry of a file and a download of its bytes, with one request. ``part``: the value of a Range
-        header with a single range. ``begun``: what ``begin_read`` has returned for the path; without part and revision.
-        Read the download to its end, or close it."""
+        """Return a file's entry and a download of its contents, using one request. Read the download fully or close it.
+
+        ``byte_range``: a Range header with a single range. ``pending``: the result of ``start_read`` for this path; it
+        cannot be combined with ``byte_range`` or ``revision``.
+        """
         query = encoding.read_query("linearizable", None, revision)
         return await open_entry(self._transport, paths.normalize(path), query, part, begun)
 
     def begin_read(self, target: str, tell: Tell) -> BegunRead | None:
-        """Ask the leader for a file at once, without a call. ``target``: from ``encoding.file_target``. ``tell`` gets
-        the answer, unless ``open_version`` goes on with it before. None if that would have to wait for anything."""
+        """Send a GET for ``target`` (see ``encoding.file_target``) to the leader, or return None if that would require
+        waiting. ``on_response`` receives the response, unless ``open_version`` takes over the read first."""
         return self._transport.begin(target, tell)
 
     async def keys_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, recursive: bool = False, prefix: str = "",
         after: str | None = None,
     ) -> EntryList:  # fmt: skip
-        """Return one page of a directory in the order of whole paths, as S3 lists keys. Pass its ``next`` as ``after``
-        to get the following page."""
+        """Return one page of a directory in S3 key order (by full path). Pass its ``next`` as ``after`` to continue."""
         query = {"order": "keys", "limit": str(limit), "prefix": prefix, **encoding.flags(recursive=recursive)}
         query |= {} if after is None else {"after": after}
         return await self._json(Request("GET", encoding.directory_target(path), query=query), EntryList)
@@ -71,15 +71,14 @@ class DoorClient(AsyncClient):
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, prefix: str = "", after: str = "",
         before: int | None = None,
     ) -> VersionList:  # fmt: skip
-        """Return one page of the versions of all files below a directory, by path, and of each path the newest first.
-        Pass its ``after``, and its ``next`` as ``before``, to get the following page."""
+        """Return one page of the versions of all files below a directory, sorted by path and then newest first. To
+        continue, pass the page's ``after`` as ``after`` and its ``next`` as ``before``."""
         query = {"limit": str(limit), "prefix": prefix, "after": after, **encoding.flags(recursive=True)}
         query |= {} if before is None else {"before": str(before)}
         return await self._json(Request("GET", f"/v1/history{encoding.quoted(path)}", query=query), VersionList)
 
     async def begin_upload(self, name: str, path: StorePath, metadata: Mapping[str, str]) -> None:
-        """Create an upload to the path, of which no bytes are there yet. The cluster forgets it after
-        ``upload_expiry_s``."""
+        """Create an empty upload for ``path``. It expires after ``upload_expiry_s``."""
         query = {"upload": name, "path": paths.normalize(path), **encoding.flags(parents=True)}
         headers = {"Upload-Length": "1", **encoding.content(None, metadata)}
         await self._transport.send(
@@ -87,8 +86,7 @@ class DoorClient(AsyncClient):
         )
 
     async def hold(self, name: str, path: StorePath, pieces: AsyncIterator[bytes], size: int | None) -> None:
-        """Send bytes that are to become part of the file at the path, and keep them in the cluster under ``name``.
-        ``size``: None if it is not known. Raises what ``pieces`` raises, too."""
+        """Store data for the file at ``path`` as the upload ``name``. Exceptions raised by ``pieces`` propagate."""
         query = {"upload": name, "path": paths.normalize(path)}
         body = StreamBody(pieces, size)
         await self._transport.send(
@@ -96,20 +94,19 @@ class DoorClient(AsyncClient):
         )
 
     async def drop(self, name: str) -> None:
-        """Delete an upload. If that fails now, the cluster forgets it later."""
+        """Delete an upload, ignoring errors: it will expire anyway."""
         await drop_upload(self._transport, name)
 
     async def uploads_page(
         self, path: StorePath, *, beginning: str = "", after: str = "", limit: int = limits.PAGE_ENTRIES_MAX
     ) -> UploadList:
-        """Return one page of the uploads to a path, or below it, whose names start with ``beginning``. Pass its
-        ``next`` as ``after`` to get the following page."""
+        """Return one page of the uploads at or below ``path``. Pass its ``next`` as ``after`` to continue."""
         query = {"path": paths.normalize(path), "beginning": beginning, "after": after, "limit": str(limit)}
         return await self._json(Request("GET", "/v1/uploads", query=query), UploadList)
 
 
 class OpenClient(DoorClient):
-    """A client that reads files and directories only where everybody may, also in a cluster without access control."""
+    """A client that reads only public paths, even in a cluster without access control."""
 
     @cached_property
     def _transport(self) -> LinkedTransport:

@@ -1,5 +1,4 @@
-"""The configuration of a client: endpoints, time limits, certificates and token. It is plain data, so that a client can
-be pickled and used after a fork."""
+"""Client configuration. It is pure data, so that a client can be pickled and used after a fork."""
 
 from __future__ import annotations
 
@@ -28,7 +27,7 @@ C = TypeVar("C", bound="Configured")
 
 
 def check_time(name: str, seconds: object, error: type[InvalidRequest | ConfigError] = InvalidRequest) -> None:
-    """Raise ``error`` unless this is a number above zero. ``name``: the argument that has it."""
+    """Raise ``error`` unless ``seconds``, the value of the argument ``name``, is a positive number."""
     if not (isinstance(seconds, int | float) and seconds > 0):
         raise error(f"{name} must be a positive number of seconds, not {seconds!r}")
 
@@ -66,7 +65,7 @@ class Options:
 
 
 class Configured:
-    """Base class of both clients: makes the options from arguments and environment, and is pickled as them."""
+    """Base class of both clients. Builds ``options`` from arguments and the environment; only they are pickled."""
 
     def __init__(
         self,
@@ -109,19 +108,15 @@ class Configured:
 
 
 def exactly(kind: type[C], options: Options) -> C:
-    """Return a client with this configuration and nothing from the environment, which may have the token for another
-    store."""
+    """Create a client from ``options`` alone, because the environment may hold the token of another cluster."""
     made = kind.__new__(kind)
     made.options = options
     return made
 
 
 def resolve_endpoints(endpoints: str | Iterable[str] | None) -> tuple[str, ...]:
-    """Return URLs from the argument, else from RAFTFS_ENDPOINTS (separated by commas), else that of a server on this
-    machine.
-
-    Raises ConfigError for what is not an ``http://`` or ``https://`` URL of a server.
-    """
+    """Return the normalized endpoint URLs. The default is RAFTFS_ENDPOINTS (comma-separated), or else a local server.
+    Raises ConfigError for anything but the ``http://`` or ``https://`` URL of a server."""
     if endpoints is None:
         endpoints = os.environ.get(ENDPOINTS_VARIABLE) or ENDPOINT_DEFAULT
     if isinstance(endpoints, str):
@@ -135,7 +130,6 @@ def resolve_endpoints(endpoints: str | Iterable[str] | None) -> tuple[str, ...]:
 
 
 def _check(given: object) -> str:
-    """Return an endpoint in its normal form. Raises ConfigError."""
     if not isinstance(given, str):
         raise ConfigError(f"an endpoint must be a str such as 'http://127.0.0.1:7400', not {given!r}")
     endpoint = given.strip()

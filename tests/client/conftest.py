@@ -1,4 +1,4 @@
-"""A real server with one member for the calls, and a scripted one for what a network can do to them."""
+"""Fixtures: a real single-node cluster, and a scripted server that simulates network faults."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ _numbers = itertools.count(1)
 
 @contextmanager
 def _node(folder: Path) -> Iterator[str]:
-    """A node that is a cluster of its own, on a loop thread of this process."""
+    """Run a single-node cluster on an event loop thread in this process, and yield its URL."""
     if (
         sys.platform != "linux"
-    ):  # so it seems (tests/support/platform_emulation), but servers run as usual, in their own process
+    ):  # an emulated platform (tests/support/platform_emulation): the server needs its own, unemulated process
         with LocalCluster(nodes=1, dir=folder) as cluster:
             yield cluster.node_urls["n1"]
         return
@@ -61,7 +61,7 @@ def server_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 @pytest.fixture(scope="session")
 def other_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Another store."""
+    """The URL of a second, independent cluster."""
     with _node(tmp_path_factory.mktemp("other")) as url:
         yield url
 
@@ -80,7 +80,7 @@ def blocking(server_url: str) -> Iterator[Client]:
 
 @pytest.fixture
 def folder(server_url: str) -> str:
-    """A directory of the store for one test, not made yet."""
+    """A unique directory path in the store, which does not exist yet."""
     return f"/test-{next(_numbers)}"
 
 
@@ -92,14 +92,14 @@ async def scripted() -> AsyncIterator[ScriptedServer]:
 
 @pytest.fixture
 async def quick(scripted: ScriptedServer) -> AsyncIterator[AsyncClient]:
-    """A client with patience for the scripted server, but not much."""
+    """A client of the scripted server, with moderate timeouts."""
     async with AsyncClient(scripted.url, deadline_s=20, attempt_s=5) as client:
         yield client
 
 
 @pytest.fixture
 def scripted_aside() -> Iterator[ScriptedServer]:
-    """A scripted server on a thread of its own, for tests that block."""
+    """A scripted server on its own thread, for blocking tests."""
     thread = LoopThread()
     server = thread.run(ScriptedServer().start())
     yield server

@@ -1,4 +1,4 @@
-"""What gateways do with a client: small requests share a connection, and long answers go through without a stop."""
+"""The gateway client multiplexes small requests, and relays large downloads without copying them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TIMES = {"Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "2"}
 
 
 class Store:
-    """Takes writes. ``breaks``: the first one that comes in a frame is not answered, and ends the connection."""
+    """Accepts writes, but closes the connection instead of responding to the first multiplexed one."""
 
     audited, deadline_s = False, 60.0
 
@@ -29,7 +29,7 @@ class Store:
 
     async def respond(self, request: Request) -> Response:
         self.keys.append(request.headers["Idempotency-Key"])
-        if self.breaks and "Host" not in request.headers:  # HTTP has one
+        if self.breaks and "Host" not in request.headers:  # only HTTP requests have a Host header
             self.breaks = False
             raise ConnectionResetError
         return json_response(ENTRY)
@@ -46,7 +46,7 @@ async def test_a_write_whose_shared_connection_breaks_is_repeated_under_its_key(
 
 
 class Forgetful:
-    """Answers reads. The first one that comes in a frame gets no answer."""
+    """Serves reads, but never responds to the first multiplexed one."""
 
     audited, deadline_s = False, 60.0
 
@@ -71,7 +71,7 @@ async def test_a_read_without_an_answer_on_a_shared_connection_is_repeated() -> 
 
 
 class Door:
-    """Sends on what a client reads."""
+    """Relays a file that it downloads with a gateway client."""
 
     audited, deadline_s = False, 60.0
 
@@ -91,7 +91,7 @@ class Door:
 
 
 async def sent_on(fs: DoorClient) -> int:
-    """Get the file through a door, and say how much of it the kernel moved."""
+    """Download the file through a gateway, and return the number of bytes that the kernel relayed."""
     door = Door(fs)
     async with (
         HttpServer(door, "127.0.0.1:0", grace_s=0.1) as server, aiohttp.ClientSession() as http,

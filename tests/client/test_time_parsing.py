@@ -1,4 +1,4 @@
-"""Times as people type them."""
+"""Parsing human-readable times."""
 
 from __future__ import annotations
 

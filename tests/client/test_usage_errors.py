@@ -1,4 +1,4 @@
-"""Mistakes that beginners make: each error says in one sentence what helps."""
+"""Common usage errors: each message says in one sentence how to fix the call."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ TREE = [
 
 @pytest.fixture
 async def tree(fs: AsyncClient, folder: str) -> AsyncIterator[str]:
-    """A directory with a file, a removed file, and a directory with a file."""
+    """A directory that contains a file, a deleted file, and a subdirectory with a file."""
     await fs.write(f"{folder}/gone", b"", parents=True)
     await fs.remove(f"{folder}/gone")
     await fs.write(f"{folder}/f", b"data", parents=True)

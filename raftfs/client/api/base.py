@@ -1,4 +1,4 @@
-"""The base of all parts of ``AsyncClient``: sends a request and returns the answer as a model."""
+"""The base class of the ``AsyncClient`` mixins, which owns the transport."""
 
 from __future__ import annotations
 
@@ -12,14 +12,11 @@ from raftfs.client.options import Configured
 
 
 class Calls(Configured):
-    """Base class of the parts of ``AsyncClient``, each of which has the calls about one subject."""
-
     @cached_property
     def _transport(self) -> Transport:
         return Transport(self.options)
 
     async def _json(self, request: Request, model: type[Model]) -> Model:
-        """Send a request, and return its JSON answer as a model."""
         return await self._transport.send(request, partial(read_model, model))
 
     async def _delete(
@@ -30,6 +27,5 @@ class Calls(Configured):
         query: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> None:
-        """Send a DELETE request that changes something."""
         request = Request("DELETE", target, query=query or {}, headers=headers or {}, mutation=True, timeout_s=timeout)
         await self._transport.send(request, read_answer)

@@ -1,4 +1,4 @@
-"""The calls of ``AsyncClient`` about the cluster itself: its members, its settings, and which clients it admits."""
+"""The ``AsyncClient`` methods for cluster administration: membership, placement, settings and access control."""
 
 from __future__ import annotations
 
@@ -42,8 +42,6 @@ _ROLES: Final = ("reader", "writer", "admin")
 
 
 class ClusterCalls(Calls):
-    """The part of ``AsyncClient`` that is about servers and access, not files."""
-
     async def cluster_status(self, *, timeout: float | None = None) -> ClusterStatus:
         """Return the leader, the members and their health, as seen by the responding node. Works without a quorum."""
         return await self._json(Request("GET", "/v1/cluster", timeout_s=timeout), ClusterStatus)
@@ -124,8 +122,8 @@ class ClusterCalls(Calls):
         await self._transport.send(request, read_answer)
 
     async def _find_directory_uuid(self, member: str, timeout: float | None) -> tuple[str | None, float]:
-        """Return the UUID of a member's data directory, and the remaining seconds of the call. A request that names the
-        directory can be repeated safely: it does not affect a directory that has replaced that one meanwhile."""
+        """Return the UUID of a member's data directory and the seconds left in the call. A request that carries the
+        UUID is safe to retry: it cannot affect a data directory that has replaced the original in the meantime."""
         loop = asyncio.get_running_loop()
         ends_s = loop.time() + (self._transport.options.deadline_s if timeout is None else timeout)
         present = (await self.cluster_status(timeout=timeout)).members
@@ -148,7 +146,7 @@ class ClusterCalls(Calls):
             try:
                 status = await self.cluster_status(timeout=left_s)
             except (Unavailable, DeadlineExceeded) as error:
-                if goal is None or left_s > limits.CLIENT_LOOK_S_MAX:  # else the time was too short for a response
+                if goal is None or left_s > limits.CLIENT_LOOK_S_MAX:  # otherwise too little time was left to respond
                     missing = [f"no node responds: {error.detail}"]
             else:
                 if goal is None:
@@ -271,7 +269,7 @@ class ClusterCalls(Calls):
         self, name: str, grants: Iterable[str], expires_s: float | None, requests_per_s: int, timeout: float | None,
         **shown: Any,
     ) -> None:  # fmt: skip
-        """Register a token or certificate. ``shown``: the fields that tell by what the servers recognise it."""
+        """Register a token or certificate. ``credential``: the fields by which the servers identify it."""
         asked = made(
             TokenRequest,
             name=name,
@@ -310,15 +308,14 @@ class ClusterCalls(Calls):
 
 
 def _member_target(member: str) -> str:
-    """Return the request target of a member."""
     return f"/v1/cluster/members/{quote(member, safe='')}"
 
 
 def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) -> Iterator[str]:
-    """Iterate over the reasons, in words, why no member should be stopped now.
+    """Yield the reasons why it is not safe to stop a member now. The members in ``away`` are ignored.
 
-    ``away``: ids of members that do not count. ``goal``: the index of the log up to which every member must have
-    applied all entries and have all chunks; newer ones are always on their way while clients write.
+    Every member must have applied the entries and stored the chunks up to ``log_index``. Later entries are not checked,
+    because some are always in flight while clients write.
     """
     if not status.quorum:
         yield "no quorum"
@@ -346,7 +343,7 @@ def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) 
 
 
 def describe_outages(status: ClusterStatus, member: Member) -> Iterator[tuple[str, str]]:
-    """Iterate over the members that are up, but to which ``member`` cannot connect, each with a sentence about it."""
+    """Yield the ID and a message for each running member that ``member`` cannot connect to."""
     up = {other.id for other in status.members if other.reachable}
     for peer, reason in (member.cannot_connect or {}).items():
         if peer in up:

@@ -1,4 +1,4 @@
-"""``compose``: creating a file from parts of other files, whose bytes are not sent again."""
+"""``AsyncClient.compose``, which builds a file from parts of other files without uploading their data again."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ Part: TypeAlias = StorePath | Slice | Held | Bytes | SeekableBody
 
 
 def to_file_part(part: Part) -> FilePart:
-    """Return the JSON form of a part whose bytes are in the store, or so few that they are sent in the request."""
+    """Convert a part to its JSON model. The part's data must be in the store, or small enough to send inline."""
     if isinstance(part, (bytes, bytearray, memoryview)):
         return FilePart(data=bytes(part))
     if isinstance(part, Held):
@@ -58,8 +58,6 @@ def to_file_part(part: Part) -> FilePart:
 
 
 class ComposeCalls(Calls):
-    """The part of ``AsyncClient`` with ``compose``."""
-
     async def compose(
         self,
         path: StorePath,
@@ -105,7 +103,7 @@ class ComposeCalls(Calls):
                     file_parts[number] = FilePart(data=b"".join([chunk async for chunk in body.chunks()]))
                 else:
                     file_parts[number] = FilePart(upload=await stager.send(target, body))
-                body.moved(body.size)  # the stager reports no progress of contents that share a request
+                body.moved(body.size)  # the stager reports no progress for batched contents
 
             await transfer.each(new_bodies, add_part, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
             await stager.finish()

@@ -1,4 +1,4 @@
-"""The calls of ``AsyncClient`` that read, write, move and open files."""
+"""The ``AsyncClient`` methods that read, write, move and open files."""
 
 from __future__ import annotations
 
@@ -40,8 +40,6 @@ _NAME: Final = "include the file name in the target path"
 
 
 class FileCalls(ListingCalls):
-    """The part of ``AsyncClient`` that reads and writes files."""
-
     async def read(
         self,
         path: StorePath,
@@ -154,7 +152,7 @@ class FileCalls(ListingCalls):
         self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
         checksum: bool, timeout: float | None,
     ) -> Entry:  # fmt: skip
-        """Send data that become a file (PUT), or the end of one (PATCH), and return the file's entry."""
+        """Write (PUT) or append to (PATCH) a file, and return its entry."""
         target, body = encoding.file_target(path), make_body(data)
         if body.size is None and not parents:
             with helping(no_directory=_PARENTS):
@@ -172,10 +170,10 @@ class FileCalls(ListingCalls):
             return await self._json(request, Entry)
 
     async def _require_directory_above(self, path: StorePath) -> None:
-        """Raise NotFound or NotADirectory if the file has no directory to be written to.
+        """Raise NotFound or NotADirectory unless the parent of ``path`` is a directory.
 
-        A body of unknown length may be gigabytes long, and a server refuses it only at its end, so this is asked first.
-        If the question fails for another reason, the write itself will show that error.
+        A server rejects a body of unknown length only at its end, possibly after gigabytes, so the client checks first.
+        Other errors are ignored here, because the write itself will report them.
         """
         above = paths.split(paths.normalize(path))[0]
         if above == paths.ROOT:

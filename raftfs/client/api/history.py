@@ -1,4 +1,4 @@
-"""The calls of ``AsyncClient`` about old versions, snapshots and quotas."""
+"""The ``AsyncClient`` methods for old versions, snapshots and quotas."""
 
 from __future__ import annotations
 
@@ -31,8 +31,6 @@ from raftfs.paths import StorePath
 
 
 class HistoryCalls(ListingCalls):
-    """The part of ``AsyncClient`` about old versions, snapshots and quotas."""
-
     async def history(
         self,
         path: StorePath,

@@ -1,5 +1,4 @@
-"""The calls of ``AsyncClient`` about leases: one for each step, and ``lease``, which takes, renews and releases a
-lease."""
+"""The ``AsyncClient`` methods for leases, and the context manager that acquires, renews and releases a lease."""
 
 from __future__ import annotations
 
@@ -21,7 +20,7 @@ from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
 from raftfs.models.validation import made
 
-_RENEWALS = 3  # attempts to renew a lease before it expires; two of them may fail
+_RENEWALS = 3  # so that two renewals may fail before the lease expires
 
 
 class HeldLease:
@@ -33,9 +32,9 @@ class HeldLease:
         self.token = 0
         """The fencing token, or 0 before the lease is acquired. It increases with each new holder. Include it in
         requests to other systems, so that they can reject any token lower than the highest they have seen."""
-        self._ends_s = 0.0  # monotonic time at which the lease expires, as far as this client knows; never too late
+        self._ends_s = 0.0  # on the monotonic clock; never later than the expiry in the cluster
         self._lost = False
-        self._cause = ""  # why the renewals fail
+        self._cause = ""
 
     @property
     def lost(self) -> bool:
@@ -64,8 +63,6 @@ class HeldLease:
 
 
 class LeaseCalls(Calls):
-    """The part of ``AsyncClient`` about leases."""
-
     def lease(
         self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
         timeout: float | None = None,
@@ -114,7 +111,7 @@ class LeaseCalls(Calls):
 
 
 class AsyncLease(HeldLease):
-    """A lease for ``async with``, as ``AsyncClient.lease`` returns it. Enter it only once."""
+    """The asynchronous context manager returned by ``AsyncClient.lease``. It can be entered only once."""
 
     def __init__(self, calls: LeaseCalls, name: str, ttl_s: float, holder: str | None, wait_s: float | None) -> None:
         super().__init__(paths.normalize(name))
@@ -124,14 +121,15 @@ class AsyncLease(HeldLease):
     async def __aenter__(self) -> Self:
         give_up_s = math.inf if self._wait_s is None else time.monotonic() + self._wait_s
         while True:
-            # Time counts from before the request, so this client considers the lease expired before the cluster does.
+            # The TTL counts from before the request, so the lease expires for this client before it does in the
+            # cluster.
             began_s = time.monotonic()
             try:
                 taken = await self._calls.lease_acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
                 if time.monotonic() < began_s + self._ttl_s:
                     break
-                # The answer came so late, after several attempts, that the lease may have expired. If it has not, it
-                # would block the next attempt: release it.
+                # Retries delayed the response so much that the lease may have expired. Release it, because it would
+                # otherwise block the next attempt.
                 with suppress(RaftfsError):
                     await self._calls.lease_release(self.name, taken.token)
                 if time.monotonic() >= give_up_s:
@@ -146,7 +144,6 @@ class AsyncLease(HeldLease):
         return self
 
     async def _renew(self) -> None:
-        """Renew the lease until it is lost or the task is cancelled."""
         while not self.lost:
             await asyncio.sleep(self._ttl_s / _RENEWALS)
             began_s = time.monotonic()
@@ -164,7 +161,7 @@ class AsyncLease(HeldLease):
         self._lost = True
 
     async def wait_lost(self) -> None:
-        """Wait until the lease is lost, for a program that has to stop its work then."""
+        """Wait until the lease is lost, so that the program can stop the work that the lease protects."""
         assert self._renewing is not None, "it was not entered"
         await asyncio.shield(self._renewing)
 
@@ -182,7 +179,7 @@ class AsyncLease(HeldLease):
         except LeaseLost:
             lost = True
         except RaftfsError:
-            pass  # the lease expires without it
+            pass  # the lease will expire anyway
         if lost and kind is None:
             raise LeaseLost(
                 f"the lease {self.name} was lost before it was released{self._cause}: another client may have "
@@ -191,7 +188,7 @@ class AsyncLease(HeldLease):
 
 
 async def while_held(lease: AsyncLease, work: Coroutine[None, None, None]) -> bool:
-    """Do the work, and cancel it if the lease is lost. Returns True if it has come to its end; raises its errors."""
+    """Run ``work``, cancelling it if the lease is lost. Return True if it completed; its exceptions propagate."""
     tasks = working, _ = asyncio.create_task(work), asyncio.create_task(lease.wait_lost())
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -1,4 +1,4 @@
-"""The calls of ``AsyncClient`` that show which files and directories there are."""
+"""The ``AsyncClient`` methods that look up and list files and directories."""
 
 from __future__ import annotations
 
@@ -31,8 +31,6 @@ _WILD: Final = re.compile(r"[*?[]")
 
 
 class ListingCalls(Calls):
-    """The part of ``AsyncClient`` that shows which files and directories there are."""
-
     async def revision(self, *, timeout: float | None = None) -> int:
         """Return the current revision of the store."""
         return (await self.list_page(paths.ROOT, limit=1, timeout=timeout)).revision
@@ -49,7 +47,7 @@ class ListingCalls(Calls):
         return (await self._json(Request("GET", "/v1/dirs/", query=query, timeout_s=timeout), EntryList)).revision
 
     async def _find_revision(self, revision: int | None, at: Moment | None, timeout: float | None = None) -> int | None:
-        """Return the revision at which a call reads, by its arguments."""
+        """Return the revision that a call's ``revision`` or ``at`` argument selects, or None if neither is set."""
         if at is None:
             return revision
         if revision is not None:
@@ -86,8 +84,7 @@ class ListingCalls(Calls):
         query: Mapping[str, str] | None = None,
         timeout: float | None = None,
     ) -> T:
-        """Send a HEAD request for a path. The routes of files and directories differ, so the other one is asked if the
-        first guess, ``is_directory``, was wrong."""
+        """Send a HEAD request for a path. If the guess ``is_directory`` is wrong, try the other type's route."""
         while True:
             target = encoding.directory_target(path) if is_directory else encoding.file_target(path)
             try:
@@ -124,7 +121,6 @@ class ListingCalls(Calls):
         return found is not None and found.type == kind
 
     async def _stat_or_none(self, path: StorePath, **options: Any) -> Entry | None:
-        """Return the entry of a path, or None if there is nothing."""
         try:
             return await self.stat(path, **options)
         except (NotFound, NotADirectory):
@@ -218,7 +214,7 @@ class ListingCalls(Calls):
         try:
             if _WILD.search(pattern) is None:
                 path = paths.join(folder, below[0])
-                with suppress(InvalidPath):  # no file has a name that the store does not allow
+                with suppress(InvalidPath):  # no file can have an invalid name
                     yield [await self.stat(path, consistency=consistency, revision=revision, timeout=timeout)]
                 return
             async for page in pages(
@@ -254,7 +250,7 @@ class ListingCalls(Calls):
             files: builtins.list[str] = []
             async for entry in self.list(folder, consistency=consistency, revision=revision):
                 (directories if entry.type == "directory" else files).append(entry.name)
-            yield [(folder, directories, files)]  # alone, as the caller may change the list before the next step
+            yield [(folder, directories, files)]  # a batch of one, because the caller may prune the list
             waiting += [paths.join(folder, name) for name in reversed(directories)]
 
     async def export_page(
@@ -289,7 +285,7 @@ class ListingCalls(Calls):
     ) -> AsyncGenerator[TreePage, None]:
         """Iterate over all pages of ``export_page``, prefetching the next page while your program processes the current
         one. Close the iterator (``contextlib.aclosing``) if you might stop early."""
-        from raftfs.client import export_pages  # loading it takes time, and few programs need it
+        from raftfs.client import export_pages  # slow to import, and rarely needed
 
         async def ask(cursor: str | None) -> tuple[bytes, str]:
             shown = revision if cursor is None else None
@@ -309,7 +305,6 @@ class ListingCalls(Calls):
 
 
 async def pages(calls: ListingCalls, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:
-    """Iterate over the pages that ``list_page`` returns with these options, up to the last one."""
     cursor: str | None = None
     while True:
         page = await calls.list_page(path, cursor=cursor, **options)
@@ -322,13 +317,11 @@ async def pages(calls: ListingCalls, path: StorePath, **options: Any) -> AsyncIt
 def _export_request(
     path: StorePath, timeout_s: float | None, consistency: Consistency, revision: int | None, **more: str | int | None
 ) -> Request:
-    """Return the request for a page of an export. ``more``: other query parameters; those with the value None are left
-    out."""
+    """Build the request for one page of an export. ``more``: extra query parameters, omitted if they are None."""
     query = encoding.read_query(consistency, None, revision) | {"path": paths.normalize(path)}
     query |= {name: str(value) for name, value in more.items() if value is not None}
     return Request("GET", "/v1/export", query=query, timeout_s=timeout_s)
 
 
 async def _read_undecoded(response: Answer) -> tuple[bytes, str]:
-    """Return the body of an answer without decoding it, and the URL that it came from."""
     return await responses.read_answer(response), str(response.url)

@@ -1,8 +1,7 @@
-"""Open files of ``AsyncClient``, on which those of ``Client`` (``blocking/open_files.py``) are built.
+"""The file objects of ``AsyncClient``, which ``blocking.open_files`` wraps for ``Client``.
 
-A reader shows one version, that of the moment in which it was opened. A writer sends data while the program writes, and
-all of it becomes visible in one step when the writer is closed. After an exception, ``abort`` or a lost connection,
-nothing becomes visible.
+A reader sees the version that was current when it was opened. A writer streams its data, which becomes visible
+atomically on close. After an exception, ``abort`` or a lost connection, nothing becomes visible.
 """
 
 from __future__ import annotations
@@ -25,12 +24,11 @@ BinaryMode: TypeAlias = Literal["rb", "wb", "xb", "ab"]
 TextMode: TypeAlias = Literal["r", "rt", "w", "wt", "x", "xt", "a", "at"]
 Kind: TypeAlias = Literal["r", "w", "x", "a"]
 
-_WINDOW_GROWTH = 4  # factor by which a reader enlarges its requests while the program reads on
+_WINDOW_GROWTH = 4  # factor by which the request size grows during sequential reads
 
 
 class _OpenFile:
-    """Base class of open files: ``async with`` closes the file, or aborts a written one if an exception leaves the
-    block."""
+    """Base class of open files. ``async with`` closes the file, or aborts a writer if the block raises."""
 
     async def close(self) -> None:
         raise NotImplementedError
@@ -52,10 +50,10 @@ class AsyncReader(_OpenFile):
     def __init__(self, transport: Transport, pinned: Pinned) -> None:
         self._transport = transport
         self._pinned = pinned
-        self._position = 0  # offset of the next byte for the caller
-        self._pieces: AsyncGenerator[bytes, None] | None = None  # the running download, if there is one
-        self._piece = memoryview(b"")  # the unread rest of the last piece; it starts at _position
-        self._window = limits.CLIENT_BLOCK_BYTES  # bytes that the next download asks for, if the caller wants fewer
+        self._position = 0
+        self._pieces: AsyncGenerator[bytes, None] | None = None
+        self._piece = memoryview(b"")  # the rest of the last received piece; starts at _position
+        self._window = limits.CLIENT_BLOCK_BYTES  # minimum size of the next download, in bytes
         self.size = pinned.size
         """The size of the file in bytes."""
         self.revision = pinned.revision
@@ -88,7 +86,7 @@ class AsyncReader(_OpenFile):
                 self._pieces = Download(self._transport, self._pinned, self._position, stop).chunks()
             piece = await anext(self._pieces, None)
             if piece is None:
-                self._pieces = None  # this download has ended and the program reads on, so the next one is larger
+                self._pieces = None  # the read is sequential, so make the next download larger
                 self._window *= _WINDOW_GROWTH
             else:
                 self._piece = memoryview(piece)
@@ -119,7 +117,6 @@ class AsyncReader(_OpenFile):
         return self._position
 
     async def _end_download(self) -> None:
-        """End the running download."""
         pieces, self._pieces, self._piece = self._pieces, None, memoryview(b"")
         if pieces is not None:
             await pieces.aclose()
@@ -152,9 +149,9 @@ class AsyncWriter(_OpenFile):
 
     def __init__(self, upload: Callable[[Body], Coroutine[Any, Any, Entry]], position: int = 0) -> None:
         self._upload = upload
-        self._head = bytearray()  # all written bytes, as long as there is no upload
-        self._pieces: asyncio.Queue[bytes] = asyncio.Queue(4)  # written, and not yet taken by the upload
-        self._task: asyncio.Task[Entry] | None = None  # the upload, from the first byte over 1 MiB on
+        self._head = bytearray()  # all written data, until the upload starts
+        self._pieces: asyncio.Queue[bytes] = asyncio.Queue(4)  # data that the upload has not consumed yet
+        self._task: asyncio.Task[Entry] | None = None  # starts once more than 1 MiB is written
         self._position = position
         self.closed = False
         self.entry: Entry | None = None
@@ -182,13 +179,11 @@ class AsyncWriter(_OpenFile):
         return len(view)
 
     async def _written_pieces(self) -> AsyncIterator[bytes]:
-        """Iterate over the written pieces, for the upload."""
         while piece := await self._pieces.get():
             yield piece
 
     async def _queue_piece(self, task: asyncio.Task[Entry], piece: bytes) -> None:
-        """Pass a piece to the upload, and wait while its queue is full. An empty piece marks the end. Raises the error
-        with which the upload has ended."""
+        """Queue a piece (empty at EOF), waiting for free space. If the upload has failed, raise its error."""
         if self._pieces.full():
             putting = asyncio.ensure_future(self._pieces.put(piece))
             try:
@@ -317,8 +312,7 @@ class Opening(Generic[F]):
 
 
 def check_mode(mode: str) -> Kind:
-    """Return the first letter of a mode. Raises ValueError for modes that change a part of a file, which the store does
-    not offer."""
+    """Return the first letter of an open mode. Raise ValueError for in-place modes, which the store lacks."""
     kind, rest = mode[:1], mode[1:]
     if kind not in ("r", "w", "x", "a") or rest not in ("", "b", "t"):
         raise ValueError(
@@ -329,7 +323,7 @@ def check_mode(mode: str) -> Kind:
 
 
 def encoding_for_append(encoding: str) -> str:
-    """Return the encoding for text that is appended to other text: the same one, without a byte order mark."""
+    """Return the variant of ``encoding`` that writes no byte order mark, for appending to existing text."""
     order = "le" if sys.byteorder == "little" else "be"
     unmarked = {"utf-8-sig": "utf-8", "utf-16": f"utf-16-{order}", "utf-32": f"utf-32-{order}"}
     return unmarked.get(codecs.lookup(encoding).name, encoding)

@@ -1,4 +1,4 @@
-"""The calls of ``AsyncClient`` for people without a token: links, and paths that everybody may read."""
+"""The ``AsyncClient`` methods for share links and public paths, which grant read access without a token."""
 
 from __future__ import annotations
 
@@ -23,8 +23,6 @@ _LINK = "/s/"
 
 
 class ShareCalls(Calls):
-    """The part of ``AsyncClient`` that is about shares."""
-
     async def share(
         self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
         revision: int | None = None, timeout: float | None = None,
@@ -49,7 +47,7 @@ class ShareCalls(Calls):
         self, path: StorePath, expires_s: float | None, password: str | None, public: bool,
         revision: int | None = None, timeout: float | None = None,
     ) -> tuple[str, ShareEntry]:  # fmt: skip
-        """Create a share as ``share`` does, and return its URL and its entry."""
+        """Create a share as ``share`` does, and return both its URL and its entry."""
         normal, endpoint = paths.normalize(path), self.options.endpoints[0]
         secret = make_share_secret()
         digest = None if public else share_digest(secret)
@@ -69,7 +67,7 @@ class ShareCalls(Calls):
         except InvalidRequest:
             if token is None:
                 raise
-        # Nodes of an older release reject the parameter, and know only the maker's name.
+        # Nodes of an older release reject the parameter, and record only the name of the share's creator.
         return [one for one in await self.shares(timeout=timeout) if one.maker == token]
 
     async def unshare(self, share: StorePath, *, timeout: float | None = None) -> None:
@@ -91,9 +89,9 @@ class ShareCalls(Calls):
 
 
 async def revoke_with_shares(client: AsyncClient, name: str) -> None:
-    """Revoke a token and its shares, also on a cluster that cannot do so atomically yet. There the token is revoked
-    first, so that it cannot create further shares. Raises NotFound, Forbidden."""
-    with suppress(UpgradeUnfinished, InvalidRequest):  # the latter: nodes of an older release
+    """Revoke a token and its shares. If the cluster cannot do so atomically yet, revoke the token first, so that it
+    cannot create further shares. Raises NotFound, Forbidden."""
+    with suppress(UpgradeUnfinished, InvalidRequest):  # InvalidRequest comes from nodes of an older release
         await client.token_revoke(name, shares=True)
         return
     before = await client.shares(token=name)
@@ -104,6 +102,6 @@ async def revoke_with_shares(client: AsyncClient, name: str) -> None:
         if not before:
             raise
     for one in await client.shares(token=name):
-        if one.name not in earlier:  # of an earlier token with the same name
+        if one.name not in earlier:  # keep the shares of an earlier token with the same name
             with suppress(NotFound):
                 await client.unshare(one.name)

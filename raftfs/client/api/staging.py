@@ -1,5 +1,4 @@
-"""Sends contents that do not fit into a request, before that request, as uploads that are not visible. Large contents
-are sent alone, small ones many together."""
+"""Stages file contents that do not fit into a request as invisible uploads, which the request then refers to."""
 
 from __future__ import annotations
 
@@ -24,8 +23,7 @@ _SMALL_BYTES_MAX: Final = limits.UPLOADS_TOGETHER_BYTES_MAX // 4
 
 @dataclass
 class _Batch:
-    """Small contents that share a request, each with the path that it is for. Each becomes an upload, with a name made
-    from the name of the batch."""
+    """Small contents, with their paths, sent in one request. Each becomes an upload named after the batch."""
 
     name: str = field(default_factory=make_upload_name)
     contents: list[tuple[str, bytes]] = field(default_factory=list)
@@ -36,28 +34,27 @@ class _Batch:
 
 
 class ContentStager:
-    """Call ``send`` for each of the contents, many at a time, then ``finish``, then send the request that uses them. Do
-    all of it inside ``with``, which deletes the uploads if that request is refused."""
+    """Uploads large contents individually and small ones in batches. Within ``async with``, call ``send`` for each one
+    (concurrently), then ``finish``, then send the request. If it is rejected, the uploads are deleted."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
         self._begun: list[str] = []
         self._batch = _Batch()
-        self._is_understood = True  # False: the servers are older and know no batches
+        self._is_understood = True  # False for servers of an older release
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         if isinstance(error, (Unavailable, DeadlineExceeded)):
-            return  # no server can be reached, and the uploads expire
+            return  # no server is reachable; the uploads will expire
         if isinstance(error, Exception) and getattr(error, "outcome", "not_applied") == "not_applied":
             drop = partial(drop_upload, self._transport)
             await transfer.each(self._begun, drop, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
 
     async def send(self, path: str, body: SeekableBody, name: str | None = None) -> str:
-        """Send the bytes, at the latest when ``finish`` is called. Return the name of their upload. ``name``: the one
-        for a large content, of which an earlier attempt may have left a part."""
+        """Upload ``body`` (at the latest in ``finish``) and return the upload's name. ``name``: an upload to resume."""
         if body.size > _SMALL_BYTES_MAX:
             return await self._send_alone(path, body, Upload(name))
         data, full = b"".join([chunk async for chunk in body.chunks()]), None
@@ -70,7 +67,7 @@ class ContentStager:
         return name
 
     async def finish(self) -> None:
-        """Send the small contents that are still waiting for others."""
+        """Send the last, incomplete batch."""
         if self._batch.contents:
             await self._send_batch(self._batch)
 
@@ -91,7 +88,7 @@ class ContentStager:
             request = Request("PUT", "/v1/uploads", _EMPTY, query, {}, body, mutation=True, transfer=True)
             try:
                 return await self._send(request)
-            except InvalidRequest:  # an older server knows no sizes; if something else is wrong, it says so again
+            except InvalidRequest:  # an older server rejects "sizes"; any other error will recur below
                 self._is_understood = False
 
         async def send(number: int) -> None:
@@ -111,6 +108,6 @@ class ContentStager:
 
 
 async def drop_upload(transport: Transport, name: str) -> None:
-    """Delete an upload that is not needed any more. If that fails, it expires."""
+    """Delete an upload, ignoring errors: it will expire anyway."""
     with suppress(RaftfsError):
         await transport.send(Request("DELETE", f"/v1/uploads/{name}", mutation=True), read_answer)

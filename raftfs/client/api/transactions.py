@@ -1,4 +1,4 @@
-"""Transactions: several changes that are collected first, and then made together or not at all."""
+"""Transactions: operations that are collected on the client and then committed atomically."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ from raftfs.paths import StorePath
 
 P = ParamSpec("P")
 
-_UPLOAD_JSON_BYTES: Final = 100  # length of the JSON with which a change names its upload
+_UPLOAD_JSON_BYTES: Final = 100  # length of the JSON with which an operation refers to its upload
 
 
 class Transaction:
@@ -50,17 +50,16 @@ class Transaction:
     previous ones. They are committed when the block ends, or discarded if it raises an exception."""
 
     def __init__(self, asked: TransactionRequest | None = None) -> None:
-        """``asked``: the preconditions and changes to begin with."""
-        # ``Any`` instead of ``None``, as in typeshed: type checkers accept ``tx.result.results`` after the block, and
-        # also a test for None.
+        """``asked``: the initial preconditions and operations."""
+        # ``Any`` instead of ``None``, as in typeshed, so that type checkers accept both ``tx.result.results`` after the
+        # block and a test for None.
         self.result: TransactionResult | Any = None
         """None until the transaction is committed. After that, ``result.revision`` is the resulting revision of the
         store, and ``result.results`` holds the result of each operation."""
         self.conditions: list[Precondition] = [] if asked is None else asked.conditions
         self.operations: list[Operation] = [] if asked is None else asked.operations
-        self.marker: MarkerChange | None = None if asked is None else asked.marker  # of a replicator
-        # Contents that join their operations when the transaction is sent: index of the operation → the bytes, or the
-        # local file that has them.
+        self.marker: MarkerChange | None = None if asked is None else asked.marker  # set by replicators
+        # File contents (a body or a local file) by operation index; attached to the operations on commit.
         self.bodies: dict[int, SeekableBody | Path] = {}
 
     def __repr__(self) -> str:
@@ -118,7 +117,6 @@ class Transaction:
         self.bodies[len(self.operations) - 1] = body
 
     def _add(self, kind: Callable[P, Operation], *args: P.args, **fields: P.kwargs) -> None:
-        """Add an operation, with its paths in their normal form."""
         for name in fields.keys() & {"path", "source", "target"}:
             fields[name] = paths.normalize(cast("str", fields[name]))
         self.operations.append(made(kind, *args, **fields))
@@ -200,8 +198,6 @@ class Transaction:
 
 
 class TransactionCalls(Calls):
-    """The part of ``AsyncClient`` about transactions."""
-
     @asynccontextmanager
     async def transaction(
         self, *, lease: HeldLease | None = None, timeout: float | None = None
@@ -226,7 +222,7 @@ class TransactionCalls(Calls):
     ) -> TransactionResult:
         """Commit a transaction that was built without a ``with`` block. The arguments and errors are the same as for
         ``transaction``."""
-        # Checked before any content is uploaded: a transaction with too many changes is refused.
+        # Validate first, so that a transaction with too many operations is rejected before anything is uploaded.
         request = made(
             TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker
         )
@@ -248,17 +244,16 @@ def _make_seekable(data: Any) -> SeekableBody:
 
 
 async def _add_contents(asked: Transaction, request: TransactionRequest, stager: ContentStager) -> list[Operation]:
-    """Return the operations with their contents: in the operation itself if they are small and the request has room,
-    else as uploads, which are sent ahead of the request."""
+    """Return the operations with their contents: inline if they are small and fit, otherwise staged as uploads."""
     operations = list(asked.operations)
     json_bytes = len(request.model_dump_json(by_alias=True, exclude_none=True))
-    # Bytes that remain in the JSON of the request for contents, after a reserve with which each can name an upload.
+    # The space left in the request for inline contents, after reserving an upload reference for each content.
     left = limits.TRANSACTION_BODY_BYTES_MAX - json_bytes - len(asked.bodies) * _UPLOAD_JSON_BYTES
 
     async def add(number: int) -> None:
         nonlocal left
         body = source = asked.bodies[number]
-        if isinstance(body, Path):  # opened only now, as a process may have a limited number of open files
+        if isinstance(body, Path):  # opened only now, because the number of open files is limited
             body = await spooled(await asyncio.to_thread(local_body, body))
         try:
             inline = None
@@ -282,12 +277,11 @@ async def _add_contents(asked: Transaction, request: TransactionRequest, stager:
 
 
 def _size(body: SeekableBody | Path) -> int:
-    """Return the size of a content in bytes. Raises OSError."""
     return os.stat(body).st_size if isinstance(body, Path) else body.size
 
 
 def _encode_inline(data: bytes) -> tuple[dict[str, Any], int]:
-    """Return the field with which these bytes take the fewest characters of JSON, text or base64, and their number."""
+    """Encode ``data`` as text or base64, whichever is shorter in JSON. Return the fields and the encoded length."""
     encoded = len(data) // 3 * 4 + 6
     with suppress(UnicodeDecodeError):
         text = data.decode()

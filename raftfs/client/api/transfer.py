@@ -1,8 +1,7 @@
-"""Transfers of files and trees between this machine and the store.
+"""Helpers for transferring files and directory trees between this machine and the store.
 
-A tree is downloaded at one revision. At most ``concurrency`` files are transferred at a time; the first error cancels
-the others and is raised. Small files share requests. A file that cannot share one, because it is large, not a regular
-file or not readable, is transferred alone, which also raises its own error.
+A tree is downloaded at one revision. Small files are batched. A file that is large, not regular or unreadable is
+transferred individually, which also raises any error specific to that file.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ LocalFile: TypeAlias = tuple[Path, str, int]
 """A local file, its path in the store, and its size in bytes."""
 
 
-_ENTRY_BYTES: Final = 400  # size of a file's entry in a page, without the file's bytes
+_ENTRY_BYTES: Final = 400  # size of a file's entry in an export page, excluding its contents
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,28 +109,25 @@ class BothSummary:
 
 
 Keep: TypeAlias = Callable[[os.stat_result], dict[str, str]]
-"""Returns the metadata that the store keeps of a local file, such as its mode."""
+"""Returns the metadata to store with a local file, such as its mode."""
 
 OnError: TypeAlias = Callable[[Path, Exception], object]
-"""Called with a local path that cannot be sent, and the error."""
+"""Called with a local path that cannot be uploaded, and the error."""
 
 
 @dataclass(slots=True)
 class LocalTree:
-    """The result of listing a local tree."""
-
     files: list[LocalFile]
-    empty: list[str]  # paths in the store of the empty directories
-    refused: list[tuple[Path, Exception]]  # local paths that cannot be sent, each with the reason
-    directories: int  # how many there are, including the top one
+    empty: list[str]  # as paths in the store
+    refused: list[tuple[Path, Exception]]  # local paths that cannot be uploaded, each with the reason
+    directories: int  # including the top directory
 
 
 def scan(top: Path, target: str, excluded: Excluded | None = None) -> LocalTree:
-    """List a local tree that is to become the directory ``target`` of the store, a normal path. Symbolic links are
-    followed.
+    """List a local tree for upload to ``target``, a normalized path in the store. Symbolic links are followed.
 
-    Refused are links to a directory that contains them, broken links, devices and the like, names that the store does
-    not allow, and unreadable directories. Raises OSError if the top directory is unreadable.
+    Symbolic link loops, broken links, special files, names that are invalid in the store and unreadable directories are
+    listed as ``rejected``. Raises OSError if ``top`` itself is unreadable.
     """
     tree = LocalTree([], [], [], 0)
     waiting: list[tuple[Path, str, frozenset[tuple[int, int]]]] = [(top, target, frozenset())]
@@ -170,12 +166,11 @@ def scan(top: Path, target: str, excluded: Excluded | None = None) -> LocalTree:
 
 
 UNMET: Final = (PreconditionFailed, AlreadyExists, Conflict, IsADirectory, NotADirectory)
-"""Errors of a write with a condition that mean that the store has something else at its path by now."""
+"""The errors with which a conditional write fails if its path has changed in the store."""
 
 
 def is_about_local(error: Exception) -> bool:
-    """Return True if a file could not be sent because of this machine: it is unreadable or has changed. Other errors
-    come from the store."""
+    """Return True if an upload failed because the local file is unreadable or was modified."""
     return isinstance(error, ChangedMeanwhile) or (isinstance(error, OSError) and not isinstance(error, RaftfsError))
 
 
@@ -185,8 +180,7 @@ def make_folders(folders: Iterable[Path]) -> None:
 
 
 async def save(download: Download, local: Path, moved: Callable[[int], None], changed_ns: int | None = None) -> None:
-    """Write a download to a local file, which is created or replaced. ``moved`` is called with the bytes written so
-    far. Raises OSError."""
+    """Create or replace a local file with a download. ``on_progress`` receives the bytes written so far."""
     with TargetOpener(local, is_executable=download.pinned.is_executable, changed_ns=changed_ns) as opener:
         place = await asyncio.to_thread(opener.run)
         with place.file:
@@ -195,7 +189,6 @@ async def save(download: Download, local: Path, moved: Callable[[int], None], ch
 
 
 async def write_download(download: Download, file: IO[bytes], moved: Callable[[int], None]) -> None:
-    """Write a download to an open binary file, in worker threads."""
     done = 0
     async for block in _group_chunks(download.chunks()):
         await asyncio.to_thread(_write_all, file, block)
@@ -205,8 +198,7 @@ async def write_download(download: Download, file: IO[bytes], moved: Callable[[i
 
 
 async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:
-    """Iterate over chunks in groups of about 1 MiB: to change to a worker thread for each piece of the socket would
-    cost more than to write the piece."""
+    """Group chunks into about 1 MiB, because a thread switch for each socket read would cost more than the write."""
     group: list[bytes] = []
     length = 0
     async for chunk in chunks:
@@ -220,16 +212,14 @@ async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[byte
 
 
 def _write_all(file: IO[bytes], block: Iterable[bytes]) -> None:
-    """Write all pieces to a file, which may be unbuffered."""
     for piece in block:
         view = memoryview(piece)
-        while view:  # an unbuffered file may take less than it was given
+        while view:  # an unbuffered file may write only a part
             view = view[file.write(view) or 0 :]
 
 
 async def each(items: Iterable[T], work: Callable[[T], Awaitable[object]], concurrency: int) -> None:
-    """Run ``work`` for each item, for ``concurrency`` items at a time. The first error cancels the others and is
-    raised."""
+    """Run ``work`` on each item, up to ``concurrency`` at a time. The first error cancels the rest and is raised."""
     if not 1 <= concurrency <= limits.CLIENT_TRANSFERS_AT_ONCE_MAX:
         raise InvalidRequest(f"concurrency must be from 1 to {limits.CLIENT_TRANSFERS_AT_ONCE_MAX}, not {concurrency}")
     shared: Iterator[T] = iter(items)
@@ -247,22 +237,17 @@ async def each(items: Iterable[T], work: Callable[[T], Awaitable[object]], concu
 
 
 def _first_error(failed: BaseException) -> BaseException:
-    """Return the first error of an exception group."""
     while isinstance(failed, BaseExceptionGroup):
         failed = failed.exceptions[0]
     return failed
 
 
 class Bundles:
-    """Groups the files of a transfer in their order: small files form bundles that share a request, each large file is
-    alone.
-
-    ``adapt`` changes the size of the next bundles, so that they do not reach the deadline on a slow connection, either.
-    """
+    """Groups consecutive small files into batches that share a request. Each large file is a batch of its own."""
 
     def __init__(self, files: Iterable[LocalFile]) -> None:
         self._files = files
-        self._bytes_max = limits.CLIENT_BUNDLE_BYTES_MIN  # size of a bundle; up to CLIENT_BUNDLE_BYTES_MAX
+        self._bytes_max = limits.CLIENT_BUNDLE_BYTES_MIN
 
     def __iter__(self) -> Iterator[list[LocalFile]]:
         together: list[LocalFile] = []
@@ -280,7 +265,7 @@ class Bundles:
             yield together
 
     def adapt(self, seconds: float) -> None:
-        """Adapt the size of the next bundles to the time that one needed."""
+        """Adjust the batch size to the last batch's duration, so that batches meet the deadline on slow connections."""
         if seconds < limits.CLIENT_BUNDLE_S_MIN:
             self._bytes_max = min(2 * self._bytes_max, limits.CLIENT_BUNDLE_BYTES_MAX)
         elif seconds > limits.CLIENT_BUNDLE_S_MAX:
@@ -288,13 +273,12 @@ class Bundles:
 
 
 def page_entries(sizes: list[int]) -> int:
-    """Return the number of entries in a page for which small files of these sizes fill about one bundle."""
+    """Return the export page size at which small files of these sizes fill about one batch."""
     return limits.CLIENT_BUNDLE_BYTES_MAX * len(sizes) // (sum(sizes) + len(sizes) * _ENTRY_BYTES)
 
 
 def read_contents(files: list[LocalFile], keep: Keep) -> dict[str, tuple[bytes, dict[str, str]]]:
-    """Read the local files that are small enough to share a request. Returns, by path in the store, the bytes and the
-    metadata of each. Unreadable files are left out. Blocks for a moment."""
+    """Return the contents and metadata of each readable file that can be batched, by store path. Blocks briefly."""
     found = {}
     for path, name, _ in files:
         with suppress(OSError, InvalidRequest):
@@ -308,11 +292,10 @@ def read_contents(files: list[LocalFile], keep: Keep) -> dict[str, tuple[bytes, 
 def write_contents(
     entries: list[TreeEntry], place: Callable[[str], Path], changed_ns: Mapping[str, int]
 ) -> list[tuple[str, int]]:
-    """Write small files, whose bytes came with their entries, to the local paths that ``place`` returns.
-    ``changed_ns``: their modification times, by path in the store.
+    """Write the files whose contents are inline in ``entries``, and return the path and size of each written file.
 
-    Returns path and size of each written file. Left out are those in whose place is a pipe, device or the like, which
-    may block. Raises OSError, and the errors of ``place``.
+    ``changed_ns``: the modification times, by store path. Targets that are pipes, devices or other special files are
+    skipped, because writing to them may block. Raises OSError and the errors of ``local_path``.
     """
     saved = []
     for entry in entries:

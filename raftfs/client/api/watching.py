@@ -1,4 +1,4 @@
-"""``watch``: a stream of all changes. When a connection ends, the next one continues where it ended."""
+"""``AsyncClient.watch`` and ``bookmark``: a stream of changes that resumes after a lost connection."""
 
 from __future__ import annotations
 
@@ -22,8 +22,6 @@ _BROKEN = (aiohttp.ClientError, OSError, TimeoutError)
 
 
 class WatchCalls(ListingCalls):
-    """The part of ``AsyncClient`` with ``watch`` and ``bookmark``."""
-
     async def bookmark(self, after: Bookmark | None = None, *, timeout: float | None = None) -> Bookmark:
         """Return a bookmark, which identifies the current position in the store's history.
 
@@ -46,7 +44,7 @@ class WatchCalls(ListingCalls):
         return Bookmark(revision=revision)
 
     async def _bookmark_at(self, revision: int, after: Bookmark | None = None) -> Bookmark:
-        """Return the bookmark of an earlier revision. Raises as ``bookmark``, also if the store lacks that revision."""
+        """Return the bookmark of a past revision. Raises like ``bookmark``, also if the store lacks that revision."""
         try:
             query = {"at": str(revision), **_resuming(after)}
             return await self._json(Request("GET", "/v1/bookmark", query=query), Bookmark)
@@ -80,10 +78,10 @@ class WatchCalls(ListingCalls):
     async def _watch_positions(
         self, path: StorePath, since: int | Bookmark | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
-        """Iterate over (position, events): ``events`` are all changes since the step before, up to that position.
+        """Yield (bookmark, events), where ``events`` are all changes between the previous bookmark and this one.
 
-        The server reports a position every few seconds also if nothing has changed below the path, and with
-        ``progress`` as soon as anything has changed in the store. ``events`` is empty then.
+        If nothing changes below ``path``, the server still sends a bookmark without events every few seconds and, with
+        ``progress``, whenever anything changes in the store.
         """
         while True:
             if isinstance(since, Bookmark) and since.timeline is None:
@@ -96,7 +94,7 @@ class WatchCalls(ListingCalls):
     async def _watch_revisions(
         self, path: StorePath, since: int | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[int, list[WatchEvent]], None]:
-        """Iterate as ``_watch_positions`` does, for callers that keep no position beyond the iteration."""
+        """Like ``_watch_bookmarks``, but yield revisions, for callers that do not save their position."""
         async with aclosing(self._watch_positions(path, since, progress=progress)) as steps:
             async for position, events in steps:
                 yield position.revision, events
@@ -104,7 +102,6 @@ class WatchCalls(ListingCalls):
     async def _watch_once(
         self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
-        """Iterate as ``_watch_positions`` does, until the connection ends."""
         query = {"prefix": paths.normalize(path), **encoding.flags(progress=progress), **_resuming(since)}
         response = await self._transport.send(Request("GET", "/v1/watch", query=query), _opened)
         url = str(response.url)
@@ -126,21 +123,19 @@ class WatchCalls(ListingCalls):
 
 
 def _resuming(since: int | Bookmark | None) -> dict[str, str]:
-    """Return the query parameters that name an earlier position."""
     if not isinstance(since, Bookmark):
         return {} if since is None else {"since": str(since)}
     return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})
 
 
 async def _opened(response: Answer) -> Answer:
-    """Return the response unread, for a stream that is read later."""
+    """Return the response as it is, so that the caller can stream its body."""
     return response
 
 
 async def _blocks(response: Answer) -> AsyncGenerator[list[dict[str, str]], None]:
-    """Iterate over the blocks of a stream of server-sent events, each as its fields, in groups of those that arrive
-    together. Raises TimeoutError if the server sends nothing for ``WATCH_SILENCE_S_MAX``, although it should report a
-    revision."""
+    """Parse server-sent events, and yield the fields of all blocks that arrive together. Raises TimeoutError if the
+    server, which should report its revision periodically, is silent for ``WATCH_SILENCE_S_MAX``."""
     kept = b""
     while True:
         async with asyncio.timeout(limits.WATCH_SILENCE_S_MAX):

@@ -1,5 +1,4 @@
-"""The blocking client, which runs the calls of the asynchronous one on a thread of its own. No call is implemented
-twice."""
+"""``Client`` and ``connect``: blocking wrappers that run the methods of ``AsyncClient`` on a background thread."""
 
 from __future__ import annotations
 
@@ -34,13 +33,12 @@ C = TypeVar("C", bound=Callable[..., Any])
 def blocking(
     call: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Client, P], T]:
-    """Return the method of ``Client`` that runs this method of ``AsyncClient`` and waits for its result, with the same
-    signature and docstring."""
+    """Wrap a coroutine method of ``AsyncClient`` as a blocking method with the same signature and docstring."""
 
     def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return client._run(lambda c: started(call, c, *args, **kwargs))
 
-    # Not functools.wraps: its __wrapped__ makes frameworks take this for a coroutine function and await the result.
+    # Not functools.wraps: frameworks would follow __wrapped__, take this for a coroutine function and await it.
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
     look_like(run, call)
     return run
@@ -49,8 +47,7 @@ def blocking(
 def iterating(
     call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
-    """Return the method of ``Client`` for a method of ``AsyncClient`` that returns an iterator. Items pass between the
-    threads in groups, which is faster than one by one."""
+    """Wrap an ``AsyncClient`` method that returns an iterator. For speed, items cross threads in batches."""
     groups = inspect.unwrap(call)
 
     def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
@@ -63,8 +60,7 @@ def iterating(
 def iterating_at_once(
     call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
-    """As ``iterating``, for a method that requests the first group when it is called, so that the call itself raises
-    its errors."""
+    """Like ``lazy_iterator_method``, but fetch the first batch during the call, so that errors are raised there."""
     groups = inspect.unwrap(call)
 
     def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
@@ -82,7 +78,6 @@ def iterating_at_once(
 def _named_after(
     run: Callable[Concatenate[Client, P], Iterator[T]], call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]]
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
-    """Give a method of ``Client`` the name, docstring and signature of the one of ``AsyncClient``."""
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
     (item,) = get_args(inspect.signature(call).return_annotation)
     look_like(run, call, Iterator[item])  # type: ignore[valid-type]
@@ -90,8 +85,6 @@ def _named_after(
 
 
 def with_docstring_of(original: Callable[..., Any]) -> Callable[[C], C]:
-    """Give a method of ``Client`` the docstring of ``original``, the same call of ``AsyncClient``."""
-
     def decorate(call: C) -> C:
         call.__doc__ = original.__doc__
         return call
@@ -100,7 +93,7 @@ def with_docstring_of(original: Callable[..., Any]) -> Callable[[C], C]:
 
 
 class Core:
-    """The parts of a client that belong to one process: thread, event loop and asynchronous client."""
+    """The per-process state of a ``Client``: its event loop thread and its ``AsyncClient``."""
 
     def __init__(self, options: Options) -> None:
         self.pid = os.getpid()
@@ -108,8 +101,7 @@ class Core:
         self.client = AsyncClient.from_options(options)
 
     def stop(self) -> None:
-        """Close the connections and end the thread. Does nothing in a child process, where the thread does not
-        exist."""
+        """Close the connections and stop the thread. A no-op in a forked child, where the thread does not exist."""
         if self.pid == os.getpid():
             try:
                 self.thread.run(self.client.close())
@@ -118,10 +110,9 @@ class Core:
 
 
 _lock = threading.Lock()  # held while a client starts or is closed
-_clients: weakref.WeakSet[Client] = weakref.WeakSet()  # clients that have a core, or had one
+_clients: weakref.WeakSet[Client] = weakref.WeakSet()  # clients that have been started
 _abandoned: list[Core] = []
-"""Cores of the parent process, in a child. They are never destroyed, as that would close sockets that the parent
-uses."""
+"""In a forked child, the parent's runtimes. Never finalized, because that would close the parent's sockets."""
 
 
 class Client(Configured):
@@ -148,8 +139,7 @@ class Client(Configured):
         self.close()
 
     def _get_core(self) -> Core:
-        """Return the core, which starts with the first call: a client that was only created, or pickled, has no
-        thread."""
+        """Return the runtime, starting it on first use: a client that was only created or unpickled has no thread."""
         with _lock:
             if self._closed:
                 raise RuntimeError("this raftfs client is closed; connect again")
@@ -160,12 +150,10 @@ class Client(Configured):
             return self._core
 
     def _run(self, call: Callable[[AsyncClient], Coroutine[Any, Any, T]]) -> T:
-        """Run a call of the asynchronous client, and return its result."""
         core = self._get_core()
         return core.thread.run(call(core.client))
 
     def _iterate(self, call: Callable[[AsyncClient], AsyncIterator[T]]) -> Iterator[T]:
-        """Iterate over an iterator of the asynchronous client."""
         core = self._get_core()
         source = cast("AsyncGenerator[T, None]", call(core.client))
 
@@ -338,8 +326,7 @@ class Client(Configured):
 
 
 def _after_fork() -> None:
-    """Give each client of a child process a new start: the parent's threads do not exist here, and a thread that held
-    the lock will not release it."""
+    """Reset all clients in a forked child, where the parent's threads do not exist and cannot release the lock."""
     global _lock
     _lock = threading.Lock()
     for client in list(_clients):
@@ -355,7 +342,7 @@ if sys.platform != "win32":
 
 
 def _with_arguments_of(made: Callable[P, T]) -> Callable[[Callable[..., T]], Callable[P, T]]:
-    """Give a function the signature with which ``made`` is created."""
+    """Give the decorated function the parameters of the class ``factory``, and that class as its return type."""
 
     def decorate(call: Callable[..., T]) -> Callable[P, T]:
         signature = inspect.signature(made, eval_str=True).replace(return_annotation=made)

@@ -1,4 +1,4 @@
-"""An event loop on a thread of its own, on which the blocking client runs the asynchronous one."""
+"""An event loop on a background thread, on which the blocking client runs the asynchronous client."""
 
 from __future__ import annotations
 
@@ -15,26 +15,25 @@ _WAIT_S: Final = 0.2
 
 
 class LoopThread:
-    """Runs coroutines for any number of other threads. The thread is a daemon, so it does not keep a program alive."""
+    """Runs coroutines on behalf of other threads. It is a daemon thread, so it does not keep the program alive."""
 
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()
-        # Reentrant, because the garbage collector may call ``post`` on a thread that is just submitting.
+        # Reentrant, because the garbage collector may call ``spawn`` on a thread that is inside ``_submit``.
         self._lock = threading.RLock()
         self._stopped = False
         self._thread = threading.Thread(target=self._main, name="raftfs-client", daemon=True)
         self._thread.start()
 
     def _main(self) -> None:
-        with asyncio.Runner(loop_factory=lambda: self._loop):  # at the end, it cancels the tasks that still run
+        with asyncio.Runner(loop_factory=lambda: self._loop):  # cancels the remaining tasks on exit
             self._loop.run_forever()
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine to its end and return the result. If the waiting thread is interrupted, the coroutine is
-        cancelled.
+        """Run a coroutine and return its result. If the waiting thread is interrupted, the coroutine is cancelled.
 
-        Raises RuntimeError if the thread was stopped, before or meanwhile, and if called on the loop's own thread (from
-        a callback), which would wait for itself.
+        Raises RuntimeError if the loop is stopped before or during the call, or if called from a callback on the loop's
+        own thread, which would deadlock.
         """
         if threading.current_thread() is self._thread:
             work.close()
@@ -43,7 +42,7 @@ class LoopThread:
         if future is None:
             raise RuntimeError("this raftfs client is closed; connect again")
         try:
-            while sys.platform == "win32" and not future.done():  # there, Ctrl-C interrupts no wait, but comes after it
+            while sys.platform == "win32" and not future.done():  # on Windows, Ctrl-C does not interrupt a wait
                 concurrent.futures.wait([future], _WAIT_S)
             return future.result()
         except concurrent.futures.CancelledError:
@@ -55,13 +54,12 @@ class LoopThread:
             raise
 
     def post(self, work: Coroutine[Any, Any, object]) -> None:
-        """Start a coroutine without waiting for it, from any thread. Does nothing if the thread was stopped."""
+        """Start a coroutine from any thread, without waiting for it. Does nothing if the loop has been stopped."""
         self._submit(work)
 
     def _submit(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T] | None:
-        # Under the lock, a coroutine is submitted either before ``stop``, which cancels it, or not at all. Otherwise
-        # its caller might wait for ever.
-        """Start a coroutine on the loop. Returns None if the thread was stopped."""
+        """Schedule a coroutine, or return None if the loop has been stopped. The lock ensures that a coroutine is
+        submitted either before ``stop``, which cancels it, or not at all; otherwise its caller could wait forever."""
         with self._lock:
             if not self._stopped and self._thread.is_alive():
                 return asyncio.run_coroutine_threadsafe(work, self._loop)
@@ -69,7 +67,7 @@ class LoopThread:
         return None
 
     def stop(self) -> None:
-        """Cancel all coroutines, end the thread and wait for it."""
+        """Cancel all coroutines, stop the loop and join the thread."""
         with self._lock:
             if not self._stopped:
                 self._stopped = True

@@ -1,7 +1,7 @@
-"""Open files of ``Client``: Python's own buffered and text files on top of the asynchronous ones.
+"""The file objects of ``Client``: Python's buffered and text I/O classes on top of the asynchronous files.
 
-Closing a written file makes it visible. If an exception leaves its ``with`` block, or if the file object is deleted
-without ``close``, the data is discarded: an error in a program must not leave half a file.
+Written data becomes visible on close. It is discarded if the ``with`` block raises or the file object is garbage
+collected without ``close``, so that a bug in a program cannot leave a partial file.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class RawReader(io.RawIOBase):
-    """The unbuffered file below Python's buffered reader. It can seek, and shows one version of the file."""
+    """The seekable raw stream under ``io.BufferedReader``. It reads a single version of the file."""
 
     def __init__(self, thread: LoopThread, reader: AsyncReader, name: str) -> None:
         super().__init__()
@@ -54,14 +54,13 @@ class RawReader(io.RawIOBase):
 
     def close(self) -> None:
         if not self.closed:
-            # Not waited for, as the garbage collector may call this on any thread.
+            # Do not wait, because the garbage collector may call this on any thread.
             self._thread.post(self._reader.close())
         super().close()
 
 
 class RawWriter(io.RawIOBase):
-    """The unbuffered file below ``WritableFile``. It cannot seek. ``close`` makes the data visible, ``abort`` discards
-    it."""
+    """The unseekable raw stream under ``WritableFile``. ``close`` commits the data and ``abort`` discards it."""
 
     def __init__(self, thread: LoopThread, writer: AsyncWriter, name: str) -> None:
         super().__init__()
@@ -93,7 +92,7 @@ class RawWriter(io.RawIOBase):
             super().close()
 
     def abort(self, *, wait: bool = True) -> None:
-        """Discard everything that was written. ``wait``: return only when the upload has ended."""
+        """Discard everything that was written. ``wait``: block until the upload has stopped."""
         if self.closed:
             return
         super().close()
@@ -107,7 +106,7 @@ class RawWriter(io.RawIOBase):
 
 
 def _discard_unclosed(file: io.IOBase, raw: Any) -> None:
-    """Discard the data of a written file that was deleted without ``close``, and warn about it."""
+    """Abort a writable file that is garbage collected without ``close``, and emit a ResourceWarning."""
     if isinstance(raw, RawWriter) and not raw.closed:
         raw.abort(wait=False)
         warnings.warn(
@@ -119,7 +118,7 @@ def _discard_unclosed(file: io.IOBase, raw: Any) -> None:
 
 
 class _WrittenFile(io.IOBase):
-    """Base class of written files, which adds to Python's own: an incomplete file never becomes visible."""
+    """A mixin for Python's writable file classes that prevents an incomplete file from becoming visible."""
 
     _below: RawWriter | WritableFile
 
@@ -134,7 +133,7 @@ class _WrittenFile(io.IOBase):
         try:
             self.flush()
         except BaseException:
-            self.abort()  # some of the data could not be sent, and without it the file would be truncated
+            self.abort()  # some data was not sent, so closing would commit a truncated file
             raise
         super().close()
 

@@ -1,8 +1,8 @@
-"""Bodies of uploads: the sources of their bytes, and whether they can be sent once more.
+"""Request bodies for uploads: where their bytes come from, and whether they can be sent again.
 
-An attempt calls ``chunks()`` and gets the body from its first byte. Bytes, paths and seekable files can be read any
-number of times, from any byte on (``since``). A stream (generator, pipe) can be read again while no more than
-``BUFFERED_BODY_BYTES_MAX`` of it were read; after that ``can_start`` is False, and a failed upload is not retried.
+Each attempt calls ``chunks()``, which starts at the first byte. Bytes, paths and seekable files can be reread from any
+offset. A stream (a generator or pipe) can be replayed only while at most ``BUFFERED_BODY_BYTES_MAX`` of it have been
+read; after that, a failed upload is not retried.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ if TYPE_CHECKING:
 Bytes: TypeAlias = bytes | bytearray | memoryview
 
 _BLOCKS_FOR_A_BYTE: Final = 64
-_SIZE_IN_DOUBT_MAX: Final = mmap.PAGESIZE  # files of /proc and /sys report 0 or one page, whatever they hold
-_END = object()  # returned at the end of an iterator; a faulty producer may yield None
+_SIZE_IN_DOUBT_MAX: Final = mmap.PAGESIZE  # files in /proc and /sys report 0 or one page as their size
+_END = object()  # not None, which a faulty producer may yield
 
 
 class ChangedMeanwhile(InvalidRequest):
@@ -44,9 +44,13 @@ class ChangedMeanwhile(InvalidRequest):
 
 
 class Body(ABC):
-    """The bytes of a file that is written. ``size`` in bytes; None if it is only known at the end. ``moved`` is called
-    with the number of bytes that are in the store, or were sent by the present attempt. ``upload``: an upload to
-    continue, if there is one. ``mode``: the ``st_mode`` of a regular local file."""
+    """The contents of a file to write.
+
+    - ``size``: in bytes, or None if it is not known in advance.
+    - ``mode``: the ``st_mode`` of a regular local file.
+    - ``on_progress``: called with the number of bytes that are already stored or were sent by the current attempt.
+    - ``upload``: the upload to resume, if any.
+    """
 
     size: int | None = None
     mode = 0
@@ -55,20 +59,18 @@ class Body(ABC):
 
     @property
     def can_start(self) -> bool:
-        """Return True if ``chunks()`` can give the whole body (again)."""
+        """True if ``chunks()`` can still produce the whole body."""
         return True
 
     @abstractmethod
     def chunks(self) -> AsyncIterator[bytes]:
-        """Iterate over the body from its first byte. Only one such iterator may be in use at a time."""
+        """Yield the body from its first byte. Only one such iterator may be in use at a time."""
 
-    def close(self) -> None:  # noqa: B027 - most have nothing to do
-        """Close files that it holds open."""
+    def close(self) -> None:  # noqa: B027  # most bodies hold no files
+        """Close any files that the body holds open."""
 
 
 class SeekableBody(Body):
-    """A body that can be read from any byte on."""
-
     size: int
 
     def chunks(self) -> AsyncIterator[bytes]:
@@ -76,16 +78,15 @@ class SeekableBody(Body):
 
     @abstractmethod
     def since(self, start: int) -> AsyncIterator[bytes]:
-        """Iterate over the body from this byte on."""
+        """Yield the body from the offset ``start``."""
 
 
 Source: TypeAlias = Bytes | IO[bytes] | Iterable[bytes] | AsyncIterable[bytes] | Body
-"""the data that ``write`` takes: bytes, an open binary file, an iterable of bytes, also an asynchronous one, or a
-``Body``"""
+"""The data that ``write`` accepts: bytes, a binary file, a (possibly asynchronous) iterable of bytes, or a ``Body``."""
 
 
 class FixedBody(SeekableBody):
-    """Bytes in memory that do not change until they are sent. This saves a copy of long ones."""
+    """A body that refers to a buffer instead of copying it. The buffer must not change until it has been sent."""
 
     def __init__(self, data: Bytes) -> None:
         self._view = memoryview(data)
@@ -103,10 +104,10 @@ class BytesBody(FixedBody):
 
 
 class PathBody(SeekableBody):
-    """A regular local file with its present length; it may grow meanwhile. It stays open until ``close``.
+    """A regular local file, up to its length when it was opened; it may grow later. It stays open until ``close``.
 
-    The bytes that are sent are those of one instant. If the file was touched, all blocks are read once more before the
-    last one is sent. Each was first read before that, so if none has changed, they all existed at the same time.
+    The uploaded bytes are a consistent image. If the file was touched, all blocks are reread before the last one is
+    sent. Every block was first read before that pass, so if none has changed, they all existed at the same time.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
@@ -115,12 +116,12 @@ class PathBody(SeekableBody):
         self._closing = weakref.finalize(self, os.close, self._fd)
         self.first_identity = self.identity()
         self.size = self.first_identity[2]
-        self._sums: dict[int, tuple[int, int]] = {}  # where a block begins → its length and checksum, when first read
-        if self.size:  # until all is read, the first and the last tell a log that grows from another file in its place
+        self._sums: dict[int, tuple[int, int]] = {}  # block offset → (length, CRC) when first read
+        if self.size:  # until all is read, the first and last block distinguish a growing log from a rewritten file
             for start in {0, (self.size - 1) // CLIENT_BLOCK_BYTES * CLIENT_BLOCK_BYTES}:
                 self._read(start)
-        self._read_bytes = 0  # this process has read the file up to here
-        self._is_continued = False  # another process sent its beginning
+        self._read_bytes = 0  # the highest offset that this process has read
+        self._is_continued = False  # another process sent the start of the file
 
     def __repr__(self) -> str:
         return f"<PathBody of {self._path!r}, {self.size} bytes>"
@@ -129,8 +130,7 @@ class PathBody(SeekableBody):
         self._closing()
 
     def identity(self) -> tuple[int, ...]:
-        """Return values that change when the file does: device, inode, size, and the times of the last change of its
-        bytes and of anything (both in ns)."""
+        """Return the device, inode, size, mtime and ctime (in ns), which change whenever the file does."""
         stat = os.fstat(self._fd)
         return stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns
 
@@ -148,13 +148,12 @@ class PathBody(SeekableBody):
                 yield block
 
     def short(self) -> bytes:
-        """Return all bytes of a file that is no longer than a block. Blocks for a moment. Raises InvalidRequest if the
-        file changed."""
+        """Read a file of at most one block. Blocks briefly. Raises LocalFileModified."""
         block = self._read(0)
         return block if self.identity() == self.first_identity else self._read(0)
 
     def _read(self, start: int) -> bytes:
-        """Return the block at the offset ``start``. Raises InvalidRequest if it had other bytes before."""
+        """Return the block at the offset ``start``. Raises LocalFileModified if it differs from an earlier read."""
         known = self._sums.get(start)
         length = known[0] if known else min(self.size - start, CLIENT_BLOCK_BYTES)
         block = portability.read_at(self._fd, length, start)
@@ -164,8 +163,7 @@ class PathBody(SeekableBody):
         return block
 
     async def _compared(self, last: bytes) -> AsyncIterator[bytes]:
-        """Yield the last block, after a check that no other one has changed. Some of its bytes are sent meanwhile, to
-        keep the connection alive."""
+        """Verify that no block has changed, then yield ``last``. Single bytes go ahead to keep the connection alive."""
         if self._is_continued:
             raise self._changed()
         for number, start in enumerate(list(self._sums), 1):
@@ -180,7 +178,7 @@ class PathBody(SeekableBody):
 
 
 class FileBody(SeekableBody):
-    """An open, seekable binary file, from its present position to its end. The caller closes it."""
+    """An open, seekable binary file, from its current position to its end. The caller closes the file."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
@@ -202,15 +200,14 @@ class _SpooledBody(FileBody):
 
 
 class StreamBody(Body):
-    """Bytes that can be read once. The first ``BUFFERED_BODY_BYTES_MAX`` are kept, so that an early failure can be
-    retried."""
+    """A source that can be read only once. Its first ``BUFFERED_BODY_BYTES_MAX`` are buffered for retries."""
 
     def __init__(self, source: AsyncIterator[bytes], size: int | None = None) -> None:
         self._source = source
-        self._head: list[bytes] = []  # all bytes so far; empty once these are too many
-        self._pulled = 0  # bytes that the source has given
-        self._ended = False  # the source has no more
-        self._broken = False  # reading from it failed or was cancelled, so bytes may be lost
+        self._head: list[bytes] = []  # all bytes so far; cleared when they exceed the limit
+        self._pulled = 0
+        self._ended = False
+        self._broken = False  # a read failed or was cancelled, so bytes may be lost
         self.size = size
 
     def __repr__(self) -> str:
@@ -226,7 +223,7 @@ class StreamBody(Body):
         for chunk in list(self._head):
             yield chunk
         while not self._ended:
-            # Cancelled or failed in the middle of a step, a generator is finished and would look as if it had ended.
+            # A generator that fails or is cancelled during a step would afterwards look as if it had ended normally.
             self._broken = True
             pulled = await anext(self._source, _END)
             self._broken = False
@@ -244,7 +241,7 @@ class StreamBody(Body):
 
 
 def make_body(data: Source) -> Body:
-    """Return the body for the data that a caller passed. Raises TypeError for text, and for what has no bytes."""
+    """Wrap a caller's data in a ``Body``. Raises TypeError for text and other objects that provide no bytes."""
     source: object = data
     if isinstance(source, Body):
         return source
@@ -258,9 +255,9 @@ def make_body(data: Source) -> Body:
         return StreamBody(_in_thread(iter(cast("Iterable[bytes]", source))))
     file = cast("IO[bytes]", source)
     if not (hasattr(file, "seekable") and file.seekable()):
-        # Waiting for the file descriptor would miss bytes that a Python buffer already holds.
+        # Polling the descriptor of a buffered file would miss bytes that are already in Python's buffer.
         return StreamBody(_as_it_comes(file) if type(file) is io.FileIO else _in_thread(_blocks(file)))
-    with contextlib.suppress(OSError):  # some files of the kernel have no end to seek to
+    with contextlib.suppress(OSError):  # some kernel files cannot seek to their end
         body = FileBody(file)
         if body.size > _SIZE_IN_DOUBT_MAX:
             return body
@@ -276,7 +273,7 @@ def _way_to_bytes(source: object) -> str:
 
 
 def local_body(path: str | os.PathLike[str]) -> Body:
-    """Return the body for a local path; ``close`` it. Blocks for a moment. Raises OSError."""
+    """Return a body for a local path, which the caller must ``close``. Blocks briefly. Raises OSError."""
     path = os.fspath(path)
     stat = os.stat(path)
     if stat_flags.S_ISDIR(stat.st_mode):
@@ -289,8 +286,7 @@ def local_body(path: str | os.PathLike[str]) -> Body:
 
 
 def small_content(path: str | os.PathLike[str]) -> bytes | None:
-    """Return the bytes that ``local_body`` would send, if they are few enough for the store to keep them inline;
-    otherwise None. Blocks for a moment. Raises OSError, InvalidRequest."""
+    """Return a local file's contents, or None if they are too large to be stored inline. Blocks briefly."""
     body = local_body(path)
     try:
         if body.size is None or body.size > INLINE_BYTES_MAX:
@@ -301,7 +297,7 @@ def small_content(path: str | os.PathLike[str]) -> bytes | None:
 
 
 async def spooled(body: Body) -> SeekableBody:
-    """Return the same bytes as a body that can be read from any byte on. A stream is read to its end first."""
+    """Return ``body`` if it is seekable; otherwise copy the whole stream to a temporary file."""
     if isinstance(body, SeekableBody):
         return body
     file = SpooledTemporaryFile(BUFFERED_BODY_BYTES_MAX)  # noqa: SIM115 - the body reads it later
@@ -312,8 +308,7 @@ async def spooled(body: Body) -> SeekableBody:
 
 
 def _read_ahead(blocks: Iterator[bytes]) -> Body:
-    """Return the body of a file that reports a small size, or none, by reading it: such a file may hold more. It is in
-    memory if it is short."""
+    """Read a file that may hold more than its reported size. Return it in memory if small, otherwise as a stream."""
     head: list[bytes] = []
     for block in blocks:
         head.append(block)
@@ -328,21 +323,20 @@ def _opened_blocks(path: str) -> Iterator[bytes]:
 
 
 def _blocks(file: IO[bytes]) -> Iterator[bytes]:
-    # read1 hands over what a pipe holds now; read would wait until the block is full.
+    # read1 returns what a pipe currently holds; read would wait for a full block.
     read = getattr(file, "read1", file.read)
     while block := read(CLIENT_BLOCK_BYTES) or (_wait(file) and read(CLIENT_BLOCK_BYTES)):
         yield block
 
 
 def _wait(file: IO[bytes]) -> bool:
-    """Wait until a file that another program has made non-blocking has more bytes, or ends. Return False if reading it
-    blocks anyway, so that no bytes mean its end."""
+    """Wait until a non-blocking file has data or EOF. Return False for a blocking file: its empty read was EOF."""
     if sys.platform == "win32":
         return False
     try:
         if os.get_blocking(file.fileno()):
             return False
-    except (AttributeError, OSError):  # not a file of the system
+    except (AttributeError, OSError):  # no file descriptor
         return False
     waiting = select.poll()
     waiting.register(file.fileno(), select.POLLIN)
@@ -357,15 +351,14 @@ async def _opened_as_it_comes(path: str) -> AsyncIterator[bytes]:
 
 
 async def _as_it_comes(file: io.FileIO) -> AsyncIterator[bytes]:
-    """Iterate over the bytes of a pipe. A thread reads only bytes that have arrived, as a thread that waits in ``read``
-    cannot be interrupted."""
+    """Yield a pipe's data as it arrives. A thread blocked in ``read`` cannot be interrupted, so poll first."""
     blocks = _blocks(file)
     while await _readable(file) and (block := await asyncio.to_thread(next, blocks, _END)) is not _END:
         yield cast("bytes", block)
 
 
 async def _readable(file: io.FileIO) -> bool:
-    """Wait until a file has bytes to read, or has ended. Windows cannot tell, so there the thread waits."""
+    """Wait until a file has data or reaches EOF. Windows cannot poll pipes, so there the reading thread blocks."""
     if sys.platform == "win32":
         return True
     now = select.poll()
@@ -383,7 +376,6 @@ async def _readable(file: io.FileIO) -> bool:
 
 
 async def _in_thread(source: Iterator[bytes]) -> AsyncIterator[bytes]:
-    """Iterate over a blocking iterator, in a worker thread."""
     while (chunk := await asyncio.to_thread(next, source, _END)) is not _END:
         yield cast("bytes", chunk)
 

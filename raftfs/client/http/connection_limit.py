@@ -1,7 +1,6 @@
-"""Limits the connections of a client, and gives free ones to calls in the order in which they asked.
+"""Limits a client's concurrent connections, and serves waiting calls in FIFO order.
 
-Calls do not wait in aiohttp's pool: newcomers would overtake others there, and the wait would count as the silence of a
-server.
+Calls do not wait in aiohttp's pool, where new calls can overtake them and the wait would count as server inactivity.
 """
 
 from __future__ import annotations
@@ -15,12 +14,11 @@ from raftfs.errors import DeadlineExceeded
 
 
 class NoFreeConnection(DeadlineExceeded):
-    """The call got no connection in its time, so this attempt sent nothing."""
+    """The deadline passed while the call was waiting for a connection, so this attempt sent nothing."""
 
 
 class ConnectionSlots:
-    """Places for connections. Belongs to one event loop. ``moved_s``: when bytes last moved on one of these
-    connections."""
+    """A FIFO semaphore for connections, bound to one event loop."""
 
     def __init__(self, places: int) -> None:
         self._places = self._free = places
@@ -32,7 +30,7 @@ class ConnectionSlots:
         return not self._free
 
     async def acquire(self, budget: Budget) -> None:
-        """Wait for a place, and keep it until ``release``. Raises NoFreeConnection."""
+        """Wait for a permit and hold it until ``release``. Raises NoFreeConnection."""
         if self._free:
             self._free -= 1
             return
@@ -57,7 +55,7 @@ class ConnectionSlots:
         budget.waited(loop.time() - began_s)
 
     def release(self) -> None:
-        """Give the place to the call that has waited longest."""
+        """Return a permit, handing it to the call that has waited longest."""
         if self._waiting:
             self._waiting.popleft().set_result(None)
         else:

@@ -1,8 +1,7 @@
-"""Downloads: reading one version of a file, also when connections break.
+"""Downloads that read a single version of a file and resume after connection failures.
 
-The first answer has the ETag of the file and the revision of the store. Every further request, for the rest of a broken
-body or the next range of an open file, names this revision, and its answer is refused if the ETag differs. So bytes of
-two versions never mix.
+The first response carries the file's ETag and the store's revision. Later requests (to resume, or for another range of
+an open file) specify that revision, and a response with a different ETag is rejected, so versions are never mixed.
 """
 
 from __future__ import annotations
@@ -43,22 +42,21 @@ _MODE = istr(f"Raftfs-Meta-{MODE}")
 
 @dataclass(frozen=True, slots=True)
 class Pinned:
-    """One version of a file, and how to request it."""
+    """One version of a file, with the target and query that request it."""
 
     target: str
     query: Mapping[str, str]
     size: int  # in bytes
     etag: str
-    revision: int  # of the store, at which the version is read
-    is_executable: bool = False  # as its metadata says
+    revision: int  # the store revision at which the version is read
+    is_executable: bool = False  # according to its metadata
 
 
 class Download:
-    """The bytes ``start`` to ``stop`` of a pinned version. Iterate over them once; call ``aclose`` if you stop before
-    the end.
+    """The byte range from ``start`` to ``stop`` of a pinned version. Iterate once; call ``aclose`` to stop early.
 
-    ``in_turn``: if it is long, it takes one of the client's places for long downloads, and waits for a free one. A file
-    that a program reads at its own pace must not do that, as it would keep others waiting.
+    ``use_permit``: a large download waits for one of the client's download permits. Do not set it for a file that a
+    program reads at its own pace, which would keep other downloads waiting.
     """
 
     def __init__(
@@ -74,7 +72,7 @@ class Download:
         self._transport = transport
         self._response = response
         self._in_turn = in_turn and stop - start > limits.CLIENT_BLOCK_BYTES
-        self._slots: ConnectionSlots | None = None  # set while this download has a place
+        self._slots: ConnectionSlots | None = None  # set while this download holds a permit
         self.pinned = pinned
         self.start = start
         self.stop = stop
@@ -84,8 +82,7 @@ class Download:
         return f"<Download of {self.pinned.target}, at byte {self._position}, from {self.start} to {self.stop}>"
 
     async def chunks(self) -> AsyncGenerator[bytes, None]:
-        """Iterate over the bytes in pieces. Raises Unavailable after too many attempts that brought no new byte, and
-        the errors of requests."""
+        """Yield the data. Raises request errors, and Unavailable after too many attempts without progress."""
         fruitless = 0
         try:
             if self._in_turn:
@@ -105,8 +102,8 @@ class Download:
             await self.aclose()
 
     async def parts(self) -> AsyncGenerator[bytes | SocketPart, None]:
-        """As ``chunks``, for a server that sends the bytes on. For a long download, some parts are a connection from
-        which the kernel can copy the bytes, without passing them through this process."""
+        """Like ``chunks``, for a server that relays the data. A large download also yields ``SocketPart`` objects,
+        which the kernel can copy from socket to socket without passing the data through this process."""
         async with aclosing(self.chunks()) as pieces:
             async for piece in pieces:
                 yield piece
@@ -127,8 +124,8 @@ class Download:
                 self._disconnect()
 
     def body(self, *, takes_sockets: bool) -> bytes | AsyncGenerator[bytes | SocketPart, None]:
-        """Return the bytes as the body of a server's response: all of them if they came with the answer, otherwise in
-        pieces. ``takes_sockets``: some may be a connection, as from ``parts``."""
+        """Return the data as the body of a server's response: as bytes if all of it has arrived, otherwise as an
+        iterator. ``takes_sockets``: allow ``SocketPart`` items, as in ``zero_copy_parts``."""
         answer, size = self._response, self.stop - self.start
         if answer is not None and not isinstance(answer, aiohttp.ClientResponse) and len(answer.body) == size:
             self._response, self._position = None, self.stop
@@ -136,21 +133,20 @@ class Download:
         return self.parts() if takes_sockets else self.chunks()
 
     def _note_moved(self) -> None:
-        """Tell downloads that wait for a place that bytes are moving."""
+        """Extend the deadlines of the downloads that are waiting for a permit."""
         if self._slots is not None:
             self._slots.moved_s = asyncio.get_running_loop().time()
 
     async def _take_turn(self) -> None:
-        """Wait for one of the client's places for long downloads."""
         slots = self._transport.downloads
         if slots.all_taken:
-            self._disconnect()  # the server would close a connection from which nothing is read
+            self._disconnect()  # the server would close a connection that is not being read
         now_s = asyncio.get_running_loop().time()
         await slots.acquire(Budget(total_s=None, idle_s=self._transport.options.deadline_s, now_s=now_s))
         self._slots = slots
 
     async def _read_piece(self) -> tuple[bytes, str]:
-        """Return the next bytes, or none and the reason; the next call then continues with a new request."""
+        """Return the next piece, or ``b""`` and the reason for the failure; the next call then sends a new request."""
         if self._response is None:
             self._response = await self._resume(self._position)
         try:
@@ -169,7 +165,7 @@ class Download:
 
     @staticmethod
     async def _wait_to_resume(fruitless: int, why: str) -> None:
-        """Wait before the next attempt, longer after each one without a new byte. Raises Unavailable after too many."""
+        """Sleep with exponential backoff. Raises Unavailable after too many consecutive attempts without progress."""
         if fruitless > limits.CLIENT_RESUMES_WITHOUT_PROGRESS_MAX:
             raise Unavailable(f"the download was interrupted {fruitless} times without making progress: {why}")
         if fruitless > 1:
@@ -177,7 +173,6 @@ class Download:
             await asyncio.sleep(min(delay_s, limits.CLIENT_RETRY_DELAY_S_MAX))
 
     async def _resume(self, position: int) -> Answer:
-        """Request the rest of the version."""
         pinned = self.pinned
 
         async def check(response: Answer) -> Answer:
@@ -199,21 +194,21 @@ class Download:
         return await self._transport.send(request, check)
 
     async def aclose(self) -> None:
-        """Close the connection, and give back the place."""
+        """Close the connection and release the permit."""
         self._disconnect()
         slots, self._slots = self._slots, None
         if slots is not None:
             slots.release()
 
     def _disconnect(self) -> None:
-        """Close the connection, unless its answer was read to the end."""
+        """Close the connection, unless its response was read completely."""
         response, self._response = self._response, None
         if response is not None:
             response.close()
 
 
 async def pin(transport: Transport, path: StorePath, query: Mapping[str, str], timeout_s: float | None) -> Pinned:
-    """Return the present version of a file, or the one that ``query`` names. Raises IsADirectory."""
+    """Return the current version of a file, or the version that ``query`` selects. Raises IsADirectory."""
     target = file_target(path)
 
     async def consume(response: Answer) -> Pinned:
@@ -230,8 +225,7 @@ async def open_download(
     transport: Transport, path: StorePath, query: Mapping[str, str], timeout_s: float | None, start: int = 0,
     stop: int | None = None,
 ) -> Download:  # fmt: skip
-    """Request a file and pin its version. ``start`` and ``stop`` are as in a slice: ``stop`` may be behind the end of
-    the file."""
+    """Request a file and pin its version. As in a slice, ``stop`` may be beyond the end of the file."""
     request = Request("GET", file_target(path), query=query, timeout_s=timeout_s)
     if start > 0 or stop is not None:
         headers = {"Range": f"bytes={start}-{'' if stop is None else stop - 1}"}
@@ -250,8 +244,8 @@ async def open_download(
 async def open_entry(
     transport: Transport, path: str, query: Mapping[str, str], part: str | None, begun: BegunRead | None = None
 ) -> tuple[Entry, Download]:
-    """Request a file, and return its entry, which must not be changed, and a download. ``part``: the value of a Range
-    header with a single range. ``begun``: as in a ``Request``."""
+    """Request a file, and return its entry and a download. The entry may be cached, so do not modify it.
+    ``byte_range``: a Range header with a single range. ``pending``: see ``Request.pending_read``."""
     headers = {} if part is None else {"Range": part}
     request = Request("GET", file_target(path), _WHOLE_OR_PART, query=query, headers=headers, begun=begun)
 
@@ -267,7 +261,6 @@ async def open_entry(
 
 
 def _make_download(transport: Transport, request: Request, response: Answer, url: str) -> Download:
-    """Return a download for the answer of ``url``, which has the whole file or a part of it."""
     if response.status in _PART:
         start, stop, size = _content_range(response.headers, url)
     else:
@@ -278,15 +271,14 @@ def _make_download(transport: Transport, request: Request, response: Answer, url
 
 
 def _pinned(target: str, query: Mapping[str, str], size: int, headers: Mapping[str, str], url: str) -> Pinned:
-    """Return the version that an answer shows. Its revision is that of the request, if it named one; otherwise the
-    server's present one, from the header."""
+    """Return the version that a response describes, pinned at the requested revision or else at the server's."""
     revision = int(query["revision"]) if "revision" in query else responses.number_of(headers, "Raftfs-Revision", url)
     can_run = is_executable({MODE: headers.get(_MODE, "")})
     return Pinned(target, query, size, responses.etag_of(headers, url), revision, can_run)
 
 
 def _content_range(headers: Mapping[str, str], url: str) -> tuple[int, int, int]:
-    """Return (start, stop, size of the file) from the header Content-Range."""
+    """Return (start, stop, file size) from the Content-Range header."""
     value = headers.get("Content-Range", "")
     match = _CONTENT_RANGE.fullmatch(value)
     if match is None:
@@ -297,7 +289,7 @@ def _content_range(headers: Mapping[str, str], url: str) -> tuple[int, int, int]
 
 @asynccontextmanager
 async def deadline(timeout_s: float | None) -> AsyncIterator[None]:
-    """Limit the time of a whole call, including its body. Raises DeadlineExceeded."""
+    """Limit the duration of a whole call, including reading the body. Raises DeadlineExceeded."""
     if timeout_s is not None:
         check_time("timeout", timeout_s)
     reasons: list[str] = []
@@ -317,7 +309,6 @@ async def deadline(timeout_s: float | None) -> AsyncIterator[None]:
 
 
 def check_slice(start: int, stop: int | None) -> None:
-    """Raise RangeNotSatisfiable for negative positions, and for a stop before the start."""
     try:
         is_wrong = start < 0 or (stop is not None and stop < start)
     except TypeError:

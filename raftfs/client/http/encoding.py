@@ -1,5 +1,4 @@
-"""Makes the parts of an HTTP request from the arguments of calls: targets, query parameters and headers. Refuses wrong
-values."""
+"""Validates call arguments and encodes them as request targets, query parameters and headers."""
 
 from __future__ import annotations
 
@@ -39,14 +38,13 @@ def directory_target(path: StorePath) -> str:
 
 
 def quoted(path: StorePath) -> str:
-    """Return a path as it follows the route in a target."""
     if isinstance(path, str) and paths.is_usual(path):
         return path
     return quote(paths.normalize(path), safe="/")
 
 
 def read_query(consistency: Consistency, max_staleness: float | None, revision: int | None) -> dict[str, str]:
-    """Return the query parameters that say how current a read must be; none for the default."""
+    """Return the query parameters for a read's consistency level and revision, omitting defaults."""
     if consistency not in _CONSISTENCIES:
         raise InvalidRequest(f"consistency must be one of {', '.join(_CONSISTENCIES)}, not {consistency!r}")
     query: dict[str, str] = {}
@@ -62,19 +60,17 @@ def read_query(consistency: Consistency, max_staleness: float | None, revision: 
 
 
 def flags(**values: bool) -> dict[str, str]:
-    """Return query parameters for the flags that are set."""
     return {name: "true" for name, value in values.items() if value}
 
 
 def ack_query(ack: Ack) -> dict[str, str]:
-    """Return the query parameter that says when a write is acknowledged; none for the default."""
     if ack not in ("quorum", "all"):
         raise InvalidRequest(f"ack must be 'quorum' or 'all', not {ack!r}")
     return {} if ack == "quorum" else {"ack": ack}
 
 
 def precondition(if_match: int | None, if_absent: bool = False, lease: HeldLease | None = None) -> dict[str, str]:
-    """Return the headers of a write's preconditions. Raises LeaseLost if the lease is known to be over."""
+    """Return the headers for a write's preconditions. Raises LeaseLost if the lease is known to be lost."""
     if lease is not None:
         if not hasattr(lease, "claim"):
             raise TypeError(f"lease must be the object from `with fs.lease(name) as lease`, not {lease!r}")
@@ -91,7 +87,7 @@ def precondition(if_match: int | None, if_absent: bool = False, lease: HeldLease
 
 
 def content(content_type: str | None, metadata: Mapping[str, str] | None) -> dict[str, str]:
-    """Return the headers that describe a file. Metadata that a header cannot hold is encoded as ``%XX``."""
+    """Return the headers for a file's content type and metadata. Unsafe characters are percent-encoded."""
     headers: dict[str, str] = {}
     if content_type is not None:
         if not (isinstance(content_type, str) and content_type.isascii() and content_type.isprintable()) or (
@@ -110,8 +106,7 @@ def content(content_type: str | None, metadata: Mapping[str, str] | None) -> dic
 
 
 def strings(metadata: Mapping[str, V] | None, *, or_none: bool = False) -> dict[str, V]:
-    """Return metadata as a new dict. Raises TypeError if a key or value is no string; ``or_none`` allows None as a
-    value."""
+    """Return a copy of ``metadata``. Raises TypeError unless its keys and values are strings (or permitted None)."""
     if metadata is not None and not isinstance(metadata, Mapping):
         raise TypeError(f"metadata must be a dict such as {{'author': 'ann'}}, not {metadata!r}")
     for key, value in (metadata or {}).items():
@@ -122,8 +117,8 @@ def strings(metadata: Mapping[str, V] | None, *, or_none: bool = False) -> dict[
 
 
 def guess_type(path: str) -> str | None:
-    """Return the content type that the extension of a normal path tells, as browsers need it to show pages and
-    pictures; None if it is not known. Text gets ``charset=utf-8``, as browsers assume an older encoding otherwise."""
+    """Guess the content type from a normalized path's extension, or return None. Browsers need the type to display
+    pages and images. Text types get ``charset=utf-8``, because browsers otherwise assume a legacy encoding."""
     found, compression = _known_types().guess_type(path, strict=False)
     if found is None or compression is not None:
         return None
@@ -132,7 +127,7 @@ def guess_type(path: str) -> str | None:
 
 @functools.cache
 def _known_types() -> MimeTypes:
-    """Return Python's own table. The type of a file must not depend on the machine that sends it."""
+    """Return Python's built-in table, so that a file's type does not depend on the machine that uploads it."""
     import mimetypes
 
     return mimetypes.MimeTypes()
@@ -143,7 +138,7 @@ def _escape(match: re.Match[str]) -> str:
 
 
 async def digest(chunks: AsyncIterator[bytes]) -> dict[str, str]:
-    """Read a body once, and return its ``Repr-Digest`` (RFC 9530)."""
+    """Read a body and return its ``Repr-Digest`` header (RFC 9530)."""
     sha = hashlib.sha256()
     async for chunk in chunks:
         sha.update(chunk)

@@ -1,9 +1,9 @@
-"""Chooses the URL for a request: an endpoint that the user named, or directly the leader or another member.
+"""Chooses the URL for a request: a configured endpoint or, with direct routing, the leader or another member.
 
-An endpoint may have a path, as a proxy can show the store as one of its folders. But if a user copies the address of a
-file, with ``/v1/files`` in it, writes would go below a directory of that name. So the client asks the server once which
-of the two the URL is. A member is used only after it has confirmed at its own address that it belongs to the cluster,
-as the address could lead to another cluster from here.
+An endpoint may include a path, because a proxy can serve the store under a prefix. But if a user pastes the URL of a
+file (with ``/v1/files``), writes would land in the wrong directory, so the client checks such an endpoint once. A
+member is used only after it has confirmed its cluster identity, because from here its address may lead to another
+cluster.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from raftfs.outgoing.backoff import Rest
 from raftfs.outgoing.sessions import Answer
 
 Ask = Callable[[str], Awaitable[LeaderStatus | None]]
-"""asks the server at a URL for the leader; None if it gives no answer"""
+"""Queries the server at a URL for the leader. Returns None if the server does not respond."""
 
 Found: TypeAlias = Literal["root", "below", "other"]
-"""what is at a URL: raftfs, something below it, or something else, such as a proxy that forwards only some paths"""
+"""A raftfs server's root, a path below that root, or anything else, such as a proxy that forwards only some paths."""
 
 QUESTION: Final = Request("GET", "/v1/cluster/leader", frozenset({200, *range(400, 500)}) - {429})
-"""the request for it; it needs no token, so none is sent to a URL that may belong to another server"""
+"""The leader query. It needs no token, so no token is sent to a URL that may belong to another server."""
 
 
 async def judge(response: Answer) -> Found:
-    """Return what the answer to ``QUESTION`` shows."""
+    """Classify a URL by its response to ``LEADER_REQUEST``."""
     body = await responses.read_answer(response)
     if response.status == 200:
         try:
@@ -50,10 +50,8 @@ async def judge(response: Answer) -> Found:
 
 
 async def check_folder(endpoint: str, look: Callable[[str], Awaitable[Found]]) -> None:
-    """Raises ConfigError, which names the right endpoint, if this one leads below the root of raftfs.
-
-    ``look`` sends ``QUESTION`` to a URL. It raises the error of a failed attempt if there is no answer.
-    """
+    """Raise ConfigError, naming the correct endpoint, if ``endpoint`` is a path below the root of a raftfs server.
+    ``probe`` sends ``LEADER_REQUEST`` to a URL; its errors propagate."""
     url = URL(endpoint)
     if url.path == "/" or await look(endpoint) != "below":
         return
@@ -64,29 +62,29 @@ async def check_folder(endpoint: str, look: Callable[[str], Awaitable[Found]]) -
             raise ConfigError(f"use {meant} as the endpoint, not {endpoint}, which is a path within that server")
 
 
-_READS: Final = "/v1/files/"  # not lists, which may take longer than a direct request may
+_READS: Final = "/v1/files/"  # not listings, which may exceed the timeout of a direct request
 _WRITES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/compose")
 
 
 class Shortcuts:
-    """The members that one client sends requests to directly. Belongs to one event loop. ``reads_lead``: reads go to
-    the leader, too, which another member would have to ask."""
+    """Discovers and caches the members to which a client sends requests directly. Bound to one event loop.
+    ``leader_reads``: send reads to the leader too, because any other member would have to query it."""
 
     def __init__(self, options: Options, ask: Ask, rng: random.Random, *, reads_lead: bool = False) -> None:
         self._options, self._ask, self._rng, self._reads_lead = options, ask, rng, reads_lead
-        self._writes: str | None = None  # URL of the leader
-        self._reads: str | None = None  # URL of a member; None: reads go to the endpoints
-        self._known = False  # ``_writes`` and ``_reads`` are set
-        self._looking = False  # a request asks for the members
-        self._waited = 0  # requests since the members were forgotten
-        self._since_s = 0.0  # when they became known (time of the event loop)
+        self._writes: str | None = None  # the leader
+        self._reads: str | None = None  # None: reads go to the endpoints
+        self._known = False
+        self._looking = False
+        self._waited = 0  # since the routes were last cleared
+        self._since_s = 0.0  # event loop time
         self._rest = Rest(limits.CLIENT_SHORTCUT_REST_S_MIN, limits.CLIENT_SHORTCUT_REST_S_MAX)
 
     def __repr__(self) -> str:
         return f"<Shortcuts, writes to {self._writes}, reads from {self._reads}>"
 
     async def find(self, request: Request, endpoint: str) -> str | None:
-        """Return the URL of the member to try first; None if the request goes to ``endpoint``."""
+        """Return the URL of the member to try first, or None to use ``endpoint``."""
         if not (self._options.direct and _fits(request)):
             return None
         if not self._known:
@@ -94,31 +92,29 @@ class Shortcuts:
             if self._is_due(request):
                 await self._look(endpoint)
         elif self._reads_lead and not self._looking and self._is_old():
-            await self._look(endpoint)  # a former leader still answers reads, but has to ask the new one
+            await self._look(endpoint)  # a former leader still serves reads, but has to query the new leader
         return self._writes if request.mutation else self._reads
 
     @property
     def reader(self) -> str | None:
-        """The URL of the member that gets reads, None if ``find`` might have to look for it first."""
+        """The URL of the member that serves reads, or None if ``choose_member`` may have to discover it first."""
         return None if self._reads is None or (self._is_old() and not self._looking) else self._reads
 
     def failed(self) -> None:
-        """A member did not answer as expected: use the endpoints alone for a while, which is longer after each failure
-        in a row."""
+        """Clear the routes and use only the endpoints for a backoff period that grows with consecutive failures."""
         if self._known and self._is_old():
             self._rest.end()
-        if not self._rest.lasts:  # of many requests that fail at a time, only the first counts
+        if not self._rest.lasts:  # of several concurrent failures, only the first counts
             self._rest.begin()
         self._writes = self._reads = None
         self._known, self._waited = False, 0
 
     def _is_old(self) -> bool:
-        """Return True if the members have been known for longer than the longest rest."""
+        """Return True if the routes are older than the maximum backoff."""
         return asyncio.get_running_loop().time() - self._since_s > limits.CLIENT_SHORTCUT_REST_S_MAX
 
     def _is_due(self, request: Request) -> bool:
-        """Return True if it is time to look for members: after some requests, as a single one would only be delayed, or
-        for a large body."""
+        """Return True for a large upload, or after several requests: discovery would only delay a single small one."""
         if self._looking or self._rest.lasts:
             return False
         return request.upload is not None or self._waited >= limits.CLIENT_SHORTCUT_REQUESTS
@@ -130,7 +126,7 @@ class Shortcuts:
             if told is None or told.leader is None or not told.members:
                 return self.failed()
             leader = MemberAddress(id=told.leader.id, url=told.leader.url)
-            # A node that the user named answers reads itself. Behind a frontend, each client chooses a member.
+            # A node that is a configured endpoint serves reads itself. Behind a frontend, each client picks a member.
             named = any(member.url.rstrip("/") == endpoint for member in told.members)
             reader = leader if self._reads_lead else None if named else self._rng.choice(told.members)
             confirmed = [self._confirm(told, leader, leads=True)]
@@ -144,8 +140,7 @@ class Shortcuts:
             self._looking = False
 
     async def _confirm(self, told: LeaderStatus, member: MemberAddress, *, leads: bool) -> bool:
-        """Return True if this member answers at its URL, and the way there is no less safe than that to the
-        endpoints."""
+        """Return True if ``member`` responds at its URL, and that URL is at least as secure as the endpoints."""
         secure = any(endpoint.startswith("https://") for endpoint in self._options.endpoints)
         if secure and not member.url.startswith("https://"):
             return False
@@ -154,14 +149,14 @@ class Shortcuts:
         own = await self._ask(member.url.rstrip("/"))
         if own is None or (own.cluster_id, own.node) != (told.cluster_id, member.id):
             return False
-        if told.identity not in (None, own.identity):  # from here, the URL leads to another cluster of the same name
+        if told.identity not in (None, own.identity):  # from here, the URL leads to another cluster with the same ID
             return False
         return not leads or (own.leader is not None and own.leader.id == member.id)
 
 
 def _fits(request: Request) -> bool:
-    """Return True if a member may get a request directly. Requests for a certain server, or those that take long, go to
-    the endpoints, and so do bodies that can be read once, as frontends keep more of them than a client does."""
+    """Return True if a request may bypass the endpoints. Server-specific and slow requests may not, nor may streamed
+    bodies, because a frontend buffers more of a stream for retries than the client does."""
     if request.mutation:
         return request.target.startswith(_WRITES) and (request.body is None or isinstance(request.body, SeekableBody))
     is_entry = request.method == "HEAD" and request.target.startswith("/v1/dirs/")

@@ -1,8 +1,8 @@
-"""Sends small requests on links, which carry many at once (``raftfs.outgoing.multiplexing``).
+"""A transport that sends small requests over multiplexed connections (``raftfs.outgoing.multiplexing``).
 
-The servers of S3 and WebDAV send so many small requests that a complete HTTP client would be the slowest part of them.
-Attempts, deadlines and errors are those of ``transport``. Without a link, and if a request or its answer does not fit
-into a frame, it goes by HTTP.
+The S3 and WebDAV gateways send so many small requests that a full HTTP client would be their bottleneck. Retries,
+deadlines and errors are inherited from ``transport``. A request falls back to HTTP if no multiplexed connection is
+established, or if the request or its response does not fit into a frame.
 """
 
 from __future__ import annotations
@@ -40,18 +40,18 @@ class LinkedTransport(Transport):
     def _reset(self) -> None:
         super()._reset()
         self._links = Links(partial(end_when_unacked, after_s=limits.CLIENT_UNACKED_S))
-        self._usual: msgspec.Raw | None = None  # the headers of a read that has all of its time left
+        self._usual: msgspec.Raw | None = None  # for a read with the full default deadline
 
     def begin(self, target: str, tell: Tell) -> BegunRead | None:
-        """Send the GET of a file to the leader at once, for a ``Request`` that is ``begun``. None if that would have to
-        wait for anything, or if no link to the leader stands. Only for the event loop of the calls."""
+        """Send a GET for a file to the leader immediately, for use as ``Request.pending_read``. Return None if that
+        would require waiting or no multiplexed connection is established. Call it only on the client's event loop."""
         leader = self._shortcuts.reader
         link = None if leader is None else self._links.get(leader, self._context(leader))
         return None if link is None or not link.takes_whole else BegunRead(link, target, self._usual_headers(), tell)
 
     def _usual_headers(self) -> msgspec.Raw:
         token = self.options.token
-        if self._usual is None or (token is not None and token.startswith("@")):  # the file may have another one now
+        if self._usual is None or (token is not None and token.startswith("@")):  # the token file may have changed
             deadline_s, now_s = self.options.deadline_s, asyncio.get_running_loop().time()
             left = Budget(total_s=deadline_s, idle_s=deadline_s, now_s=now_s)
             headers = {**self._headers(Request("GET", "")), "Raftfs-Timeout": self._server_time(left, mutation=False)}
@@ -65,7 +65,7 @@ class LinkedTransport(Transport):
         begun = None if request.begun is None or request.begun.is_used else request.begun
         link, data = None, _short_body(request)
         if data is not None:
-            self.session()  # raises RuntimeError for a closed client, and drops the links of another event loop
+            self.session()  # raises RuntimeError if the client is closed; drops another event loop's connections
             link = self._links.get(endpoint, self._context(endpoint))
         if data is None or (link is None and begun is None):
             return await super()._attempt(request, headers, endpoint, budget, consume, direct=direct)
@@ -107,7 +107,7 @@ class LinkedTransport(Transport):
         self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | Sending | None
     ) -> Answer:
         answer = await super()._exchange(endpoint, method, url, headers, data)
-        # An endpoint with a path is a proxy, at whose root there may be another server.
+        # An endpoint with a path is a proxy, whose root may belong to another server.
         if not isinstance(data, Sending) and url.raw_path.startswith(_LINKED):
             self._links.want(endpoint, self._context(endpoint))
         return answer
@@ -119,7 +119,7 @@ class LinkedTransport(Transport):
 
 
 def _short_body(request: Request) -> bytes | None:
-    """Return the body of a request that may go on a link; None for others."""
+    """Return the request's body, or None if the request cannot use a multiplexed connection."""
     body = request.body
     if request.upload is not None or not request.target.startswith(_LINKED):
         return None

@@ -1,8 +1,8 @@
-"""Reads one small file or directory over a plain socket, for a process that does nothing else.
+"""Reads one small file or directory listing over a raw socket, for a process that does nothing else.
 
-To import ``AsyncClient`` takes ten times as long as such a request. This module tries one server once, and understands
-only its simplest answer. In all other cases it returns None, and ``AsyncClient`` has to be used, which handles retries,
-TLS and errors. What may never happen here: it returns other bytes than ``AsyncClient`` would.
+Importing ``AsyncClient`` takes ten times as long as such a request. This module makes one attempt and accepts only the
+simplest response. Otherwise it returns None, and the caller falls back to ``AsyncClient``, which handles retries, TLS
+and errors. It must never return different data than ``AsyncClient`` would.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from raftfs.client.http.encoding import directory_target, file_target
 from raftfs.net.tokens import read_token
 
 _ENDPOINT: Final = re.compile(r"http://(([a-z0-9][a-z0-9.-]*):([0-9]{1,5}))/?")
-_THIS_MACHINE: Final = ("127.0.0.1", "localhost")  # to other machines, no token is sent without TLS
+_THIS_MACHINE: Final = ("127.0.0.1", "localhost")  # tokens are never sent to other hosts without TLS
 _OF_TLS: Final = (environment.CA_VARIABLE, environment.CERT_VARIABLE, environment.KEY_VARIABLE)
 _HEADER: Final = re.compile(rb"([A-Za-z0-9-]+): ([ -~]*)")
 _OF_ALL: Final = {b"content-length": rb"[0-9]{1,9}", b"raftfs-revision": rb"[0-9]+"}
@@ -31,7 +31,7 @@ _ENCODED: Final = {b"content-encoding", b"transfer-encoding"}
 
 
 class Listed(NamedTuple):
-    """The fields of an ``Entry`` that a list of names shows."""
+    """The subset of ``Entry`` that a short listing displays."""
 
     path: str
     name: str
@@ -39,12 +39,12 @@ class Listed(NamedTuple):
 
 
 def read(path: str, endpoints: str | None = None) -> bytes | None:
-    """Return the same as ``AsyncClient(endpoints).read(path)``; None if that takes more than one simple answer."""
+    """Return the result of ``AsyncClient(endpoints).read(path)``, or None if one simple request is not enough."""
     return _get(file_target, path, "", _OF_A_FILE, endpoints)
 
 
 def entries(path: str, endpoints: str | None = None) -> list[Listed] | None:
-    """Return the same as ``AsyncClient(endpoints).list(path)``, or None as ``read`` does."""
+    """Return the result of ``AsyncClient(endpoints).list(path)``, or None if one simple request is not enough."""
     body = _get(directory_target, path, f"?limit={limits.PAGE_ENTRIES_DEFAULT}", _OF_A_LIST, endpoints)
     if body is None:
         return None
@@ -60,7 +60,7 @@ def entries(path: str, endpoints: str | None = None) -> list[Listed] | None:
 def _get(
     to_target: Callable[[str], str], path: str, query: str, needed: Mapping[bytes, bytes], endpoints: str | None
 ) -> bytes | None:
-    """Return the body of the answer, or None. ``needed``: headers that it must have."""
+    """Return the response body, or None. ``required``: the headers that must be present, with their patterns."""
     endpoints = endpoints or os.environ.get(environment.ENDPOINTS_VARIABLE) or environment.ENDPOINT_DEFAULT
     parts = endpoints.split(",")
     servers = [match for part in parts if (match := _ENDPOINT.fullmatch(part.strip()))]
@@ -72,15 +72,15 @@ def _get(
     try:
         head = _request(to_target(path) + query, address, read_token(token) if token else None)
         with socket.create_connection((host, int(port)), limits.CLIENT_PLAIN_S_MAX) as connection:
-            ends_s = time.monotonic() + limits.CLIENT_PLAIN_S_MAX  # not before: the name server may have been slow
+            ends_s = time.monotonic() + limits.CLIENT_PLAIN_S_MAX  # only now, because DNS may have been slow
             connection.sendall(head)
             return _body(connection, needed, ends_s)
-    except (OSError, OverflowError, ValueError):  # ValueError: a wrong path, port or token
+    except (OSError, OverflowError, ValueError):  # ValueError: an invalid path, port or token
         return None
 
 
 def _request(target: str, address: str, token: str | None) -> bytes:
-    """Return the request as ``Transport`` would send it."""
+    """Encode the request as ``Transport`` would send it."""
     lines = [
         f"GET {target} HTTP/1.1",
         f"Host: {address}",
@@ -95,7 +95,7 @@ def _request(target: str, address: str, token: str | None) -> bytes:
 
 
 def _body(connection: socket.socket, needed: Mapping[bytes, bytes], ends_s: float) -> bytes | None:
-    """Return the body of the answer, or None. Raises OSError if it does not arrive completely and in time."""
+    """Return the response body, or None. Raises OSError if it is truncated or late."""
     received = bytearray()
     size: int | None = None
     start = 0
@@ -115,7 +115,7 @@ def _body(connection: socket.socket, needed: Mapping[bytes, bytes], ends_s: floa
 
 
 def _size(head: bytes, needed: Mapping[bytes, bytes]) -> int | None:
-    """Return the length of the body; None if this is not the head of a small and simple answer."""
+    """Return the Content-Length, or None unless ``head`` starts a small, simple response."""
     status, *lines = head.split(b"\r\n")
     fields = [match.groups() for line in lines if (match := _HEADER.fullmatch(line))]
     headers = {name.lower(): value for name, value in fields}

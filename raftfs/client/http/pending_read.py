@@ -1,4 +1,4 @@
-"""A read whose first attempt is made before its call begins: for a server that answers most requests without a call."""
+"""A read that is sent without starting a coroutine, for gateways that serve most requests from callbacks."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ Tell: TypeAlias = Callable[[FramedAnswer | Exception], None]
 
 
 class BegunRead:
-    """A GET that is sent on a link at once. ``tell`` gets its answer, or aiohttp.ClientConnectionError, unless a call
-    goes on with it before. ``sent_s``: when it was sent, by the clock of the event loop."""
+    """A GET in flight on a multiplexed connection, sent at ``sent_s`` (event loop time). ``on_response`` receives the
+    response or aiohttp.ClientConnectionError, unless ``wait`` takes over first."""
 
     __slots__ = ("_found", "_link", "_number", "_target", "_tell", "is_used", "sent_s")
 
@@ -24,7 +24,7 @@ class BegunRead:
         self._link, self._target, self._tell = link, target, tell
         self._found: FramedAnswer | Exception | None = None
         self.sent_s = asyncio.get_running_loop().time()
-        self.is_used = False  # True once a call has gone on with it
+        self.is_used = False  # True once ``wait`` has been called
         number = link.begin("GET", target, headers, b"", self._note)
         assert number is not None, "a GET fits into a frame"
         self._number = number
@@ -37,7 +37,7 @@ class BegunRead:
         self._tell(found)
 
     async def answer(self, deadline: Deadline) -> WholeAnswer | None:
-        """Go on with it as with ``Link.ask``, and return or raise the same."""
+        """Take over the read, and return or raise as an ordinary request on the multiplexed connection would."""
         self.is_used = True
         found = self._found
         if found is None:

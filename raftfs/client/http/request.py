@@ -1,4 +1,4 @@
-"""The parts of a request, as data. ``transport`` sends it."""
+"""The description of a request, which ``transport`` sends."""
 
 from __future__ import annotations
 
@@ -24,10 +24,14 @@ _WRITTEN: Final = frozenset({200, 201})
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A request of the client. ``target``: the encoded path below the endpoint. ``expect``: the expected status of the
-    answer; empty: the usual ones for the method. ``transfer``: without a timeout, it may take as long as bytes move.
-    ``upload``: the store keeps the bytes that arrive, and the next attempt sends the rest. ``begun``: the first
-    attempt, if it was made already. ``on_retry``: called with the reason before the request is sent again."""
+    """A client request. ``target`` is the encoded path, relative to the endpoint.
+
+    - ``ok_statuses``: the expected statuses; empty means the defaults for the method.
+    - ``is_transfer``: unless ``timeout_s`` is set, the request may run for as long as it makes progress.
+    - ``upload``: the store retains the bytes that arrive, so that a retry sends only the rest.
+    - ``pending_read``: the first attempt, if it has already been sent.
+    - ``on_retry``: called with the reason before each retry.
+    """
 
     method: str
     target: str
@@ -47,18 +51,18 @@ class Request:
 
     @property
     def is_small(self) -> bool:
-        """Return True if it concerns one small file or entry, which a server handles at once."""
+        """True if the request concerns one small file or entry, which a server handles immediately."""
         return not self.transfer and not self.target.startswith("/v1/transactions")
 
     @property
     def may_write_chunks(self) -> bool:
-        """Return True if it is a write whose bytes may have to be sent to the members as chunks."""
+        """True for a write whose data may have to be replicated to the members as chunks."""
         size = 0 if self.body is None else self.body.size
         is_long = size is None or size > INLINE_BYTES_MAX
         return self.mutation and (is_long or self.target.startswith("/v1/compose"))
 
     def full_target(self, *, direct: bool = False) -> str:
-        """Return the target with its query. ``direct``: a member that does not lead must not forward the request."""
+        """Return the target with its query string. ``direct``: forbid a follower to forward a write to the leader."""
         query = dict(self.query)
         if self.upload is not None:
             query |= self.upload.query
@@ -74,7 +78,7 @@ def change(
     method: str, target: str, asked: BaseModel | Mapping[str, Any], timeout: float | None, *,
     query: Mapping[str, str] | None = None, headers: Mapping[str, str] | None = None,
 ) -> Request:  # fmt: skip
-    """Return the request for a change that is sent as JSON. A mapping has only the fields that change (RFC 7396)."""
+    """Build a write request with a JSON body. A mapping is sent as a merge patch (RFC 7396)."""
     if isinstance(asked, BaseModel):
         kind, text = "json", asked.model_dump_json(by_alias=True, exclude_none=True)
     else:

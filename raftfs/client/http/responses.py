@@ -1,4 +1,4 @@
-"""Turns HTTP answers into models and errors. A server may send anything, so everything is checked."""
+"""Converts HTTP responses into models and errors. A server may send anything, so everything is validated."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Model = TypeVar("Model", bound=BaseModel)
 
 _ETAG = re.compile(r'"r([0-9]+)"')
 _META: Final = "raftfs-meta-"
-_FIELDS: Final = tuple((field, istr(name)) for field, name in ENTRY_HEADERS.items())  # found faster
+_FIELDS: Final = tuple((field, istr(name)) for field, name in ENTRY_HEADERS.items())  # istr is faster
 _SIZE: Final = re.compile(r"bytes \*/([0-9]{1,18})")
 
 _BY_STATUS: Final[Mapping[int, type[RaftfsError]]] = {
@@ -41,17 +41,16 @@ _BY_STATUS: Final[Mapping[int, type[RaftfsError]]] = {
 
 
 async def read_answer(response: Answer) -> bytes:
-    """Return the body of an answer. Raises BadAnswer if it is too long."""
+    """Return the response body. Raises BadAnswer if it exceeds the size limit."""
     return await read_body(response, CLIENT_ANSWER_BYTES_MAX, BadAnswer)
 
 
 async def read_model(model: type[Model], response: Answer) -> Model:
-    """Return the body of an answer as ``parse`` does."""
     return parse(model, await read_answer(response), str(response.url))
 
 
 def parse(model: type[Model], body: bytes, url: str) -> Model:
-    """Return the body of an answer as a model. Raises BadAnswer, which says what came instead."""
+    """Parse a response body as ``model``. Raises BadAnswer, which describes the first mismatch."""
     try:
         return model.model_validate_json(body)
     except ValidationError as error:
@@ -61,8 +60,7 @@ def parse(model: type[Model], body: bytes, url: str) -> Model:
 
 
 def error_of(status: int, headers: Mapping[str, str], body: bytes, url: str) -> RaftfsError:
-    """Return the error of an answer: by the ``code`` of its problem, or by its status if the code is missing or
-    unknown."""
+    """Return the exception for an error response, chosen by its problem ``code`` or, failing that, by its status."""
     finer_ms = _retry_after_s(headers.get("Raftfs-Retry-After-Ms"))
     retry_after_s = _retry_after_s(headers.get("Retry-After")) if finer_ms is None else finer_ms / 1000
     try:
@@ -71,7 +69,7 @@ def error_of(status: int, headers: Mapping[str, str], body: bytes, url: str) -> 
         if status < 400:
             return BadAnswer(f"{url} returned the unexpected status {status}: is this the URL of a raftfs server?")
         if (ours := errors.BY_CODE.get(headers.get("Raftfs-Error", ""))) is not None:
-            # The answer to a HEAD has no body; its code is in a header.
+            # A HEAD response has no body, so its error code is in a header.
             path = unquote(urlsplit(url).path.partition("/v1/files")[2])
             what = f"{ours.title}: {path}" if path and status < 500 else f"{ours.title} ({url} returned HTTP {status})"
             return ours(unquote(headers.get("Raftfs-Detail", "")) or what, retry_after_s=retry_after_s)
@@ -86,8 +84,7 @@ def error_of(status: int, headers: Mapping[str, str], body: bytes, url: str) -> 
 
 @contextmanager
 def absence_required(is_required: bool) -> Iterator[None]:
-    """Raise AlreadyExists, which is Python's FileExistsError, for a PreconditionFailed in the body, if the precondition
-    was that nothing exists."""
+    """With ``if_absent``, convert a PreconditionFailed in the block into AlreadyExists (a FileExistsError)."""
     try:
         yield
     except PreconditionFailed as error:
@@ -98,10 +95,8 @@ def absence_required(is_required: bool) -> Iterator[None]:
 
 @contextmanager
 def helping(**ways_out: str) -> Iterator[None]:
-    """Add to an error of the body how a Python program avoids it. Servers write their texts for all clients.
-
-    ``ways_out`` are by the errors' codes; ``no_directory`` is for a missing directory above a path.
-    """
+    """Attach a Python-specific hint to an error raised in the block, because server messages address all clients.
+    ``hints`` is keyed by error code; the key ``no_directory`` applies to a missing parent directory."""
     try:
         yield
     except RaftfsError as error:
@@ -111,7 +106,7 @@ def helping(**ways_out: str) -> Iterator[None]:
 
 
 def _hint(headers: Mapping[str, str], body: bytes) -> str:
-    """Return the beginning of another server's text answer, which helps to recognise that server."""
+    """Return the start of a plain-text body, which helps to identify a server other than raftfs."""
     if not body or not headers.get("Content-Type", "text/plain").startswith("text/plain"):
         return ""
     text = " ".join(body[:200].decode("utf-8", "replace").split())
@@ -119,7 +114,7 @@ def _hint(headers: Mapping[str, str], body: bytes) -> str:
 
 
 def _retry_after_s(value: str | None) -> float | None:
-    """Return the seconds of a Retry-After header. A date is ignored, as the two clocks may differ."""
+    """Return the number in a Retry-After header. A date is ignored, because the clocks may differ."""
     if value is None:
         return None
     try:
@@ -130,7 +125,7 @@ def _retry_after_s(value: str | None) -> float | None:
 
 
 def number_of(headers: Mapping[str, str], name: str, url: str) -> int:
-    """Return a header that must be a number. Raises BadAnswer if it is missing or something else."""
+    """Return a header as a non-negative integer. Raises BadAnswer if it is missing or malformed."""
     value = headers.get(name, "")
     if not value.isascii() or not value.isdecimal():
         raise BadAnswer(f"the response from {url} has no valid {name} ({value!r})")
@@ -138,7 +133,7 @@ def number_of(headers: Mapping[str, str], name: str, url: str) -> int:
 
 
 def etag_of(headers: Mapping[str, str], url: str) -> str:
-    """Return the strong ``ETag`` of an answer. Raises BadAnswer if there is none."""
+    """Return the strong ``ETag`` of a response. Raises BadAnswer if there is none."""
     value = headers.get("ETag", "")
     if len(value) < 3 or not (value.startswith('"') and value.endswith('"')):
         raise BadAnswer(f"the response from {url} has no strong ETag header ({value!r})")
@@ -146,8 +141,7 @@ def etag_of(headers: Mapping[str, str], url: str) -> str:
 
 
 def entry_of(path: str, headers: Mapping[str, str], url: str, size: int | None = None) -> Entry:
-    """Return the entry that the headers of an answer describe. ``size``: that of the file, if the answer has only a
-    part of it. Raises BadAnswer if a header is missing."""
+    """Build an ``Entry`` from response headers, or raise BadAnswer. ``size``: the file size, for a range response."""
     kind = headers.get("Raftfs-Type")
     try:
         revision = _ETAG.fullmatch(etag_of(headers, url))
@@ -169,7 +163,7 @@ def entry_of(path: str, headers: Mapping[str, str], url: str, size: int | None =
 
 
 kept_entry_of: Final = lru_cache(1024)(entry_of)
-"""The same for headers that come again (``WholeAnswer.lasting``). Callers must not change the entry."""
+"""A cached ``parse_entry`` for the interned headers of multiplexed responses. Callers must not modify the entry."""
 
 
 def _metadata_of(headers: Mapping[str, str]) -> dict[str, str]:
@@ -178,6 +172,6 @@ def _metadata_of(headers: Mapping[str, str]) -> dict[str, str]:
 
 @lru_cache(1024)
 def _key_of(header: str) -> str | None:
-    """Return the key of the metadata that a header has; None for other headers."""
+    """Return the metadata key encoded in a header name, or None for other headers."""
     begin = len(_META)
     return unquote(header[begin:].lower()) if header[:begin].lower() == _META else None

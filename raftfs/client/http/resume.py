@@ -1,8 +1,8 @@
-"""Uploads that can be continued: the store keeps what has arrived under the name of the upload.
+"""Resumable uploads: the store retains the bytes received so far under the upload's name.
 
-The name of a local file's upload is recorded in a small file until the upload has ended, so that the next process can
-continue if this one is killed. A record belongs to one local file in its present state (inode, size, times) and to one
-path of the store. It is locked while a process uses it; a second process sends the file under another name.
+While a local file is uploaded, that name is saved in a record file, so that another process can resume if this one is
+killed. A record is specific to the local file's state (inode, size, timestamps) and to the path in the store. It is
+locked while in use; a concurrent process uploads the file under a new name.
 """
 
 from __future__ import annotations
@@ -24,13 +24,15 @@ from raftfs.disk import portability
 from raftfs.outgoing.uploads import NamedUpload
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]{32}")
-_TICK_S: Final = 0.02  # two changes of a file within this time may leave the same times
+_TICK_S: Final = 0.02  # two modifications within this time may leave the same timestamps
 
 
 class Upload(NamedUpload):
-    """An upload of a client. ``begun``: the store may have some of its bytes, and has to be asked. ``on_found`` is
-    called once, with the number of bytes that were there before this process sent any. ``record``: the file that keeps
-    the name for the next process. Use it in ``with``, which deletes the record unless there was an exception."""
+    """The client's state of an upload. As a context manager, it deletes the ``record`` file if the block succeeds.
+
+    ``is_started``: the store may hold some of the data, so its offset must be queried. ``on_resume``: called at most
+    once, with the number of bytes that were stored before this process sent any.
+    """
 
     def __init__(self, name: str | None = None, record: Path | None = None, lock: int | None = None) -> None:
         super().__init__(name)
@@ -39,7 +41,6 @@ class Upload(NamedUpload):
         self.record, self._lock = record, lock
 
     def note(self, held_bytes: int) -> None:
-        """Take the number of bytes that the store has."""
         self.offset = held_bytes
         if self.on_found is not None and held_bytes:
             self.on_found(held_bytes)
@@ -56,8 +57,7 @@ class Upload(NamedUpload):
 
 
 def find(body: Body, path: str) -> Upload:
-    """Return the upload of a local file to this path of the store: the unfinished one of an earlier process, or a new
-    one. Blocks for a moment."""
+    """Return an earlier process's unfinished upload of this local file to ``path``, or a new one. Blocks briefly."""
     if not isinstance(body, PathBody) or body.size is None or body.size <= limits.BUFFERED_BODY_BYTES_MAX:
         return Upload()
     identity = body.first_identity
@@ -68,13 +68,12 @@ def find(body: Body, path: str) -> Upload:
     key = hashlib.sha256(repr((path, identity)).encode()).hexdigest()
     try:
         return _take(_folder() / key)
-    except (OSError, RuntimeError):  # no home, no room, or another process is at work with it
+    except (OSError, RuntimeError):  # no home directory, a full disk, or the record is locked by another process
         return Upload()
 
 
 def _folder() -> Path:
-    """Return the folder of the records, without those that are too old. Raises OSError, and RuntimeError if there is no
-    home directory."""
+    """Create, prune and return the record directory. Raises OSError, or RuntimeError without a home directory."""
     folder = portability.state_folder() / "raftfs" / "uploads"
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     oldest_s = time.time() - limits.CLIENT_UPLOAD_RECORD_S_MAX
@@ -86,7 +85,7 @@ def _folder() -> Path:
 
 
 def _take(record: Path) -> Upload:
-    """Lock a record and return its upload, or write a new one. Raises OSError."""
+    """Lock a record and return its upload, writing a new name if the record has none. Raises OSError."""
     if sys.platform == "win32":
         raise OSError(errno.ENOTSUP, "file locks are not available, so two processes could resume the same upload")
     import fcntl

@@ -1,4 +1,4 @@
-"""When a request is tried again, and until when. Clock, randomness and network are passed in."""
+"""Retry policy and deadlines. The caller supplies the clock and the randomness, and does all I/O."""
 
 from __future__ import annotations
 
@@ -11,15 +11,11 @@ from raftfs.errors import BadAnswer, ChunkUnavailable, NotLeader, NotTrusted, Ra
 from raftfs.outgoing.retry_rule import Attempt, Next, decide
 
 EXPLANATIONS: Final = ContextVar[list[str] | None]("explanations", default=None)
-"""Set by a caller with a time limit of its own: the list then has a server's last reason for being unavailable."""
+"""Set by a caller with its own timeout: a list that receives the latest reason a server gave for being unavailable."""
 
 
 class Budget:
-    """The time that a call has left.
-
-    With ``total_s`` the end is fixed. Without it the call is a transfer, which may take as long as bytes move: it ends
-    ``idle_s`` after the last byte.
-    """
+    """The deadline of a call: fixed at ``total_s`` or, for a transfer (None), ``idle_s`` after its last progress."""
 
     def __init__(self, *, total_s: float | None, idle_s: float, now_s: float) -> None:
         self.fixed = total_s is not None
@@ -27,21 +23,21 @@ class Budget:
         self.end_s = now_s + (idle_s if total_s is None else total_s)
 
     def moved(self, now_s: float) -> None:
-        """Bytes have moved: a transfer has its whole time again."""
+        """Restart a transfer's inactivity timeout. A fixed deadline does not change."""
         if not self.fixed:
             self.end_s = max(self.end_s, now_s + self._idle_s)
 
     def server_transfers(self, now_s: float) -> None:
-        """The server is moving chunks between the members: the call has its whole time again, even if it is short."""
+        """Extend the deadline, even a fixed one, because the server is transferring chunks between members."""
         self.end_s = max(self.end_s, now_s + self._idle_s)
 
     def waits_until_s(self, moved_s: float) -> float:
-        """Return how long to wait for a connection while others use them all, whose bytes last moved at ``moved_s``. A
-        transfer waits as long as they move."""
+        """Return the time until which to wait for a free connection. A transfer keeps waiting while the busy
+        connections make progress; ``activity_s`` is when they last did."""
         return self.end_s if self.fixed else max(self.end_s, moved_s + self._idle_s)
 
     def waited(self, time_s: float) -> None:
-        """The call has waited so long for a connection. For a transfer that time does not count."""
+        """Extend a transfer's deadline by the time that it waited for a connection."""
         if not self.fixed:
             self.end_s += time_s
 
@@ -50,8 +46,7 @@ class Budget:
 
 
 class Failure(Exception):
-    """A failed attempt. ``error``: as the caller would see it. ``sent_bytes``: how much of a large body was sent.
-    ``from_server``: a server has sent the error."""
+    """A failed attempt, with the ``error`` that the caller would see and the ``sent_bytes`` of a large body."""
 
     def __init__(self, error: RaftfsError, attempt: Attempt, sent_bytes: int = 0, *, from_server: bool = False) -> None:
         super().__init__(error.detail)
@@ -60,27 +55,26 @@ class Failure(Exception):
 
 
 class Retries:
-    """The failed attempts of one call, which decide how long to wait before the next one, and which error ends the
-    call."""
+    """Tracks the failed attempts of one call, and determines the backoff and the final error."""
 
     def __init__(self, *, mutation: bool, endpoints: int, rng: random.Random) -> None:
         self._mutation = mutation
         self._endpoints = endpoints
         self._rng = rng
-        self._in_row = 0  # failures since an attempt sent more bytes than all before it
-        self._furthest_bytes = 0  # the most that an attempt sent of the body
-        self._fruitless = 0  # failures in a row that sent bytes, but not more than an earlier one
-        self._retry_after_s = 0.0  # the longest Retry-After since the last pause
-        self._untrusted = 0  # failures in a row for want of a trusted connection
+        self._in_row = 0  # failures since an attempt last sent more bytes than all earlier ones
+        self._furthest_bytes = 0
+        self._fruitless = 0  # consecutive failures that sent bytes, but no more than an earlier attempt
+        self._retry_after_s = 0.0  # the longest Retry-After since the last backoff
+        self._untrusted = 0  # consecutive NotTrusted errors
         self.maybe_applied = False  # an attempt may have been applied
-        self._explanation = ""  # a server's last reason for being unavailable
-        self._unreadable: ChunkUnavailable | None = None  # that reason, if it concerns only one file
+        self._explanation = ""  # the latest reason a server gave for being unavailable
+        self._unreadable: ChunkUnavailable | None = None  # the same error, if it concerns only one file
 
     def __repr__(self) -> str:
         return f"<Retries, {self._in_row} failures in a row>"
 
     def failed(self, failure: Failure, *, beside: bool = False) -> None:
-        """Count a failed attempt. ``beside``: it was not sent to one of the endpoints."""
+        """Count a failed attempt. ``direct``: it was routed directly to a member, so it does not add to the backoff."""
         self.maybe_applied = self.maybe_applied or failure.attempt.doubtful
         if failure.explains:
             self._explanation = failure.error.detail
@@ -98,7 +92,7 @@ class Retries:
         self._retry_after_s = max(self._retry_after_s, failure.error.retry_after_s or 0.0)
 
     def delay_s(self) -> float:
-        """Return the time to wait before the next attempt: 0 until every endpoint had its turn, then growing, with
+        """Return the backoff before the next attempt: 0 until every endpoint was tried, then exponential with
         jitter."""
         rounds, step = divmod(self._in_row, self._endpoints)
         if step:
@@ -110,17 +104,17 @@ class Retries:
 
     @property
     def exhausted(self) -> bool:
-        """Return True if the call must end although it has time left. A transfer has time while bytes move, so one that
-        sends the same bytes again and again ends after a number of attempts."""
+        """True if the call must fail before its deadline. Progress extends a transfer's deadline, so a transfer that
+        keeps resending the same bytes is limited by the number of attempts instead."""
         fruitless = self._fruitless >= limits.CLIENT_RESUMES_WITHOUT_PROGRESS_MAX
-        # Wrong certificates stay wrong, except for files that were just renewed: try each endpoint twice.
+        # A certificate error is permanent unless the files were just renewed, so try each endpoint twice.
         untrusted = self._untrusted >= 2 * self._endpoints
         return fruitless or untrusted
 
     def verdict(self, failure: Failure) -> RaftfsError:
-        """Return the error that ends the call. For a write it has the outcome."""
+        """Return the error with which the call fails. For a write, it includes the outcome."""
         error = failure.error
-        # The last attempt often has little time, or goes to a server that is down, and then explains nothing.
+        # The last attempt is often uninformative: it has little time left, or goes to a server that is down.
         if failure.attempt.passes and self._unreadable is not None and not self._mutation:
             return self._unreadable
         if failure.attempt.passes and not failure.explains and self._explanation not in error.detail:

@@ -1,4 +1,4 @@
-"""The body of one attempt while it is sent, and a watchdog that ends an attempt on which no bytes move."""
+"""Streams the request body of one attempt, and cancels an attempt that makes no progress."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from raftfs.errors import InvalidRequest
 
 
 class Watchdog:
-    """Cancels an attempt when no bytes have moved for ``idle_s``, or the time of the call is over. May exist longer
-    than the attempt. It tells waiting calls, through ``slots``, that bytes move."""
+    """Cancels an attempt after ``idle_s`` without progress, or at the call's deadline. It may outlive the attempt.
+    Progress is also reported to ``limiter``, for the calls that are waiting for a connection."""
 
     def __init__(self, idle_s: float, budget: Budget, slots: ConnectionSlots) -> None:
         self._loop = asyncio.get_running_loop()
@@ -28,7 +28,7 @@ class Watchdog:
     async def __aenter__(self) -> Watchdog:
         await self._timeout.__aenter__()
         self._active = True
-        # The start does not count as movement, or a transfer to servers that are down would never end.
+        # Starting an attempt is not progress; otherwise a transfer to servers that are down would never end.
         self._set(min(self._loop.time() + self._idle_s, self._budget.end_s))
         return self
 
@@ -43,13 +43,12 @@ class Watchdog:
         self._set(min(now_s + self._idle_s, self._budget.end_s))
 
     def extend(self, until_s: float) -> None:
-        """The server is alive: wait for its response until then, but not beyond the end of the call."""
+        """Wait for a live server's response until ``until_s``, but not beyond the call's deadline."""
         if not self._is_producing:
             self._set(min(max(until_s, self.moved_s + self._idle_s), self._budget.end_s))
 
     def producer_works(self) -> None:
-        """The next bytes have to come from the caller: a slow producer does not mean that the server is dead. A fixed
-        deadline still holds."""
+        """Suspend the idle timeout while the caller produces data. A fixed deadline still applies."""
         self._is_producing = True
         self._set(self._budget.end_s if self._budget.fixed else None)
 
@@ -59,9 +58,8 @@ class Watchdog:
 
 
 class Sending:
-    """The body of one attempt, from ``start`` on, for aiohttp to read. Afterwards ``complete`` tells if all of it was
-    sent, and ``error`` what the producer raised. A body that is longer or shorter than announced is an error, so that
-    no truncated file is stored."""
+    """Feeds a body to aiohttp for one attempt, from the offset ``start``. ``error`` holds the producer's exception, if
+    any. A body whose length differs from its declared size is an error, so that no truncated file is stored."""
 
     def __init__(self, body: Body, watchdog: Watchdog, start: int) -> None:
         self._body = body

@@ -1,9 +1,8 @@
-"""Sends one request until it is answered: chooses endpoints in turn, limits the time, and decides what a failure means.
+"""Sends a request with retries: rotates through the endpoints, enforces deadlines and classifies failures.
 
-``send`` takes a ``Request``, and returns what ``consume`` makes of the answer, or raises one of raftfs's errors with
-its outcome. All attempts at a write have the same idempotency key, so that a second one finds the outcome of the first
-instead of repeating the write. What may never happen here: a write is sent twice without a key, or a body is sent again
-from its middle although the store has not confirmed the bytes before.
+All attempts of a write carry the same idempotency key, so a retry returns the outcome of an earlier attempt instead of
+repeating the write. Must never happen: a write is resent without a key, or a body is resumed from an offset that the
+store has not confirmed.
 """
 
 from __future__ import annotations
@@ -54,16 +53,15 @@ from raftfs.outgoing.sessions import CONNECT_ERRORS, Answer, Connector, new_sess
 from raftfs.outgoing.uploads import durable_bytes
 
 T = TypeVar("T")
-_NOT_LEADING: Final = 307  # the answer of a member that does not lead, if it must not forward the request
+_NOT_LEADING: Final = 307  # a follower's response to a write that it may not forward
 _NOT_SENT: Final = lost(connected=False, sent=False)
-_NOT_UNDER_A_LEASE = ("/v1/cluster/members", "/v1/cluster/leader")  # servers refuse a lease with these
+_NOT_UNDER_A_LEASE = ("/v1/cluster/members", "/v1/cluster/leader")  # servers reject a lease on these
 _abandoned: list[aiohttp.ClientSession] = []
-"""sessions of a parent process. They are kept, as closing them would act on the parent's sockets"""
+"""Sessions of a parent process or a closed event loop. Never closed, because that would affect the parent's sockets."""
 
 
 def _watched_socket(address: aiohttp.AddrInfoType) -> socket.socket:
-    """Return a socket that notices if the other machine is gone. A process that ends closes its connections, but a
-    machine that loses its power does not."""
+    """Create a socket that detects a dead peer: a machine that loses power does not close its connections."""
     family, kind, protocol, _, _ = address
     sock = socket.socket(family, kind, protocol)
     end_when_unacked(sock, limits.CLIENT_UNACKED_S)
@@ -71,32 +69,31 @@ def _watched_socket(address: aiohttp.AddrInfoType) -> socket.socket:
 
 
 class Transport:
-    """Sends the requests of one client. Belongs to one event loop at a time. In a new process or a new loop, it makes
-    new sessions."""
+    """Sends one client's requests. Bound to one event loop at a time; a new process or loop gets new sessions."""
 
     _reads_lead: ClassVar[bool] = False
 
     def __init__(self, options: Options) -> None:
         self.options = options
         self._rng = random.Random()
-        self._preferred = 0  # index of the endpoint that the next request tries first
-        self._sessions: dict[bool, aiohttp.ClientSession] = {}  # the key is True for long bodies
+        self._preferred = 0  # the endpoint that the next request tries first
+        self._sessions: dict[bool, aiohttp.ClientSession] = {}  # keyed by whether the request body is long
         self._reset()
-        # process and event loop of the sessions; None before the first request
+        # The process ID and event loop that own the sessions; None before the first request.
         self._owner: tuple[int, asyncio.AbstractEventLoop] | None = None
         self._closed = False
-        self._tls: ssl.SSLContext | None = None  # None: the files have to be read (again)
+        self._tls: ssl.SSLContext | None = None  # None: the PEM files must be (re)loaded
         self._shortcuts = Shortcuts(options, self._ask_leader, self._rng, reads_lead=self._reads_lead)
-        self._checked: set[str] = set()  # endpoints whose path is the root of raftfs
+        self._checked: set[str] = set()  # their paths passed check_endpoint_path
 
     def __repr__(self) -> str:
         return f"<Transport to {', '.join(self.options.endpoints)}>"
 
     async def send(self, request: Request, consume: Callable[[Answer], Awaitable[T]]) -> T:
-        """Send a request until the expected answer comes, and return what ``consume`` makes of it.
+        """Send a request, retrying until an expected response arrives, and return the result of ``consume`` for it.
 
-        Raises the error that the server answered; Unavailable, DeadlineExceeded or UnknownOutcome at the end of the
-        time; BadAnswer; or the exception of the body's producer.
+        Raises the server's error; Unavailable, DeadlineExceeded or UnknownOutcome at the deadline; BadAnswer; or the
+        exception of the body's producer.
         """
         loop = asyncio.get_running_loop()
         options = self.options
@@ -118,7 +115,7 @@ class Transport:
                     await self._check_folder(request, endpoint, budget)
                 return await self._attempt(request, headers, endpoint, budget, consume, direct=shortcut is not None)
             except Failure as failure:
-                last = failure.with_traceback(None)  # which would refer to this frame, and so to the body
+                last = failure.with_traceback(None)  # the traceback would keep this frame, and thus the body, alive
             except NoFreeConnection as error:
                 raise retries.verdict(Failure(error, _NOT_SENT)) from None
             except Exception as error:  # the body's producer failed; an earlier attempt may have been applied
@@ -127,7 +124,7 @@ class Transport:
                         f"the write may or may not have been applied, and the retry failed: {error}"
                     ) from error
                 raise
-            # The endpoints may be able to do what a member cannot.
+            # The endpoints may succeed where the directly addressed member failed.
             elsewhere = last.attempt._replace(passes=last.attempt.passes or last.error.status >= 500)
             if shortcut is not None and decide(elsewhere) is Next.RETRY:
                 retries.failed(last, beside=True)
@@ -140,7 +137,7 @@ class Transport:
             repeatable = can_start and not retries.exhausted and delay_s < budget.left_s(loop.time())
             if decide(last.attempt, repeatable=repeatable) is not Next.RETRY:
                 raise retries.verdict(last) from last.__cause__
-            if self._preferred == index:  # unless another call moved on already
+            if self._preferred == index:  # unless another call has already advanced it
                 self._preferred = (index + 1) % len(options.endpoints)
             if request.on_retry is not None:
                 request.on_retry(last.error.detail)
@@ -149,7 +146,7 @@ class Transport:
         raise retries.verdict(last or Failure(late, _NOT_SENT))
 
     async def _check_folder(self, request: Request, endpoint: str, budget: Budget) -> None:
-        """Raises Failure if the path of the endpoint is not the root of raftfs."""
+        """Raise AttemptFailure if the endpoint's path is below the root of a raftfs server."""
         try:
             await check_folder(endpoint, lambda url: self._attempt(QUESTION, {}, url, budget, judge))
         except ConfigError as error:
@@ -158,7 +155,7 @@ class Transport:
         self._checked.add(endpoint)
 
     def _headers(self, request: Request) -> dict[str, str]:
-        # Bytes are stored as they are sent: a compressed answer would break ranges and lengths.
+        # Request the bytes as they are stored: a compressed response would break ranges and lengths.
         headers = {"Accept-Encoding": "identity", **request.headers}
         if (token := self.options.read_token()) is not None:
             headers["Authorization"] = f"Bearer {token}"
@@ -182,8 +179,7 @@ class Transport:
         *,
         direct: bool = False,
     ) -> T:
-        """Send a request once. ``direct``: to a member that the user did not name. It has less time, and must not
-        forward a write."""
+        """Send a request once. ``direct``: to a discovered member, with a shorter timeout and no write forwarding."""
         if request.upload is not None:
             await self._find_offset(request, request.upload, endpoint, budget, direct=direct)
         start = 0 if request.upload is None else request.upload.offset
@@ -224,7 +220,7 @@ class Transport:
                     raise
         except (RaftfsError, aiohttp.ClientError, OSError, asyncio.IncompleteReadError) as error:
             if sending is not None and sending.error is not None:
-                raise sending.error  # noqa: B904 - the caller gets the exception of its own producer unchanged
+                raise sending.error  # noqa: B904  # the caller gets its producer's exception unchanged
             if isinstance(error, RaftfsError):
                 raise judge_answer(error, request, sending) from None
             failure = judge_loss(error, sending, endpoint, request.mutation)
@@ -236,7 +232,7 @@ class Transport:
         return result
 
     def _idle_s(self, request: Request, *, direct: bool) -> float:
-        """Return how long an attempt may send and receive nothing. ``direct``: as for ``_attempt``."""
+        """Return how long an attempt may go without sending or receiving anything."""
         if not direct:
             return self.options.attempt_s
         most_s = limits.CLIENT_SHORTCUT_S_MAX if request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
@@ -246,9 +242,8 @@ class Transport:
         self, request: Request, endpoint: str, idle_s: float, budget: Budget, extend: Callable[[float], None],
         watchdog: Watchdog | None = None,
     ) -> contextlib.AbstractContextManager[None]:  # fmt: skip
-        """Return a context in which a read waits for longer than ``idle_s``, as long as its server is alive. A
-        HEAD is never long, so its silence means a stalled connection. A write waits as long as the server is
-        sending chunks to other members."""
+        """Return a context that extends an attempt beyond ``idle_s``: a read while its server is alive, and a write
+        while its server is replicating chunks. A HEAD is never slow, so its silence means a stalled connection."""
         if request.may_write_chunks:
             return Heartbeat(
                 self._liveness, endpoint, idle_s, Health.TRANSFERRING, budget.end_s, extend,
@@ -262,20 +257,20 @@ class Transport:
         return Heartbeat(self._liveness, endpoint, idle_s, needed, budget.end_s, extend, on_transfer=on_transfer)
 
     def _note_transfer(self, request: Request, budget: Budget) -> None:
-        """Count a transfer between the members as progress of a call, and of those that wait for its connection."""
+        """Count chunk transfers between members as progress, for this call and for calls waiting for a connection."""
         now_s = self._turns[True].moved_s = asyncio.get_running_loop().time()
         if request.timeout_s is None:
             budget.server_transfers(now_s)
 
     async def _probe(self, endpoint: str) -> Answer:
-        """Send a liveness probe. It takes no connection slot, as waiting reads may hold all of them."""
+        """Send a liveness probe. It bypasses the connection limit, because waiting reads may hold all permits."""
         return await self._exchange(endpoint, "GET", URL(endpoint + PROBE_TARGET, encoded=True), {}, None)
 
     @staticmethod
     async def _accept(
         request: Request, response: Answer, endpoint: str, consume: Callable[[Answer], Awaitable[T]], *, direct: bool
     ) -> T:
-        """Return what ``consume`` makes of an answer. Raises RaftfsError if it is not one that was expected."""
+        """Return the result of ``consume`` for a response. Raises RaftfsError if its status is unexpected."""
         if direct and response.status == _NOT_LEADING:
             raise Unavailable(f"{endpoint} is no longer the leader", outcome="not_applied")
         if not request.is_answered_by(response.status):
@@ -285,7 +280,7 @@ class Transport:
     async def _exchange(
         self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | Sending | None
     ) -> Answer:
-        """Return the answer when its headers have arrived. Raises aiohttp.ClientError, OSError."""
+        """Send a request, and return once the response headers have arrived. Raises aiohttp.ClientError, OSError."""
         return await self.session(long_body=isinstance(data, Sending)).request(
             method, url, headers=headers, data=data, allow_redirects=False, ssl=self._context(endpoint)
         )
@@ -293,7 +288,7 @@ class Transport:
     async def _find_offset(
         self, request: Request, upload: Upload, endpoint: str, budget: Budget, *, direct: bool
     ) -> None:
-        """Ask how many bytes of the body are durable. Raises Failure."""
+        """Set the upload's offset to the number of bytes that the store holds durably. Raises AttemptFailure."""
         if not upload.begun:
             upload.begun, upload.on_found = True, None
             return
@@ -307,13 +302,13 @@ class Transport:
         except Failure as failure:
             if failure.attempt.passes:
                 raise
-            held = 0  # if anything is wrong but that there is no such upload, the PUT gets the error, with its outcome
+            held = 0  # no such upload, or an error that the PUT will report with its outcome
         upload.note(held)
         if request.body is not None:
             request.body.moved(held)
 
     async def _ask_leader(self, url: str) -> LeaderStatus | None:
-        """Ask a server for the leader. No token is sent, as the URL may belong to another server."""
+        """Query a server for the leader. No token is sent, because the URL may belong to another server."""
         budget = Budget(total_s=limits.CLIENT_LOOK_S_MAX, idle_s=0.0, now_s=asyncio.get_running_loop().time())
         try:
             return await self._attempt(QUESTION, {}, url, budget, partial(responses.read_model, LeaderStatus))
@@ -321,8 +316,7 @@ class Transport:
             return None
 
     def _context(self, endpoint: str) -> ssl.SSLContext | bool:
-        """Return the TLS context for an endpoint; its files are read when it is first needed. Raises ConfigError if
-        they cannot be used."""
+        """Return the TLS context for an endpoint, loading the PEM files on first use. Raises ConfigError."""
         if not endpoint.startswith("https://"):
             return True
         if self._tls is None:
@@ -330,20 +324,19 @@ class Transport:
             ca, cert, key = (None if name is None else Path(name) for name in names)
             try:
                 self._tls = client_context(ca, cert, key)
-            except OSError as error:  # ssl.SSLError is one, too
+            except OSError as error:  # includes ssl.SSLError
                 raise ConfigError(name_fault(error, cert, key, ca)) from error
         return self._tls
 
     def _server_time(self, budget: Budget, *, mutation: bool) -> str:
-        """Return the time limit for the server, a little less than this client's, so that its answer is still in
-        time. One attempt at a read may take all the time of the call."""
+        """Return the Raftfs-Timeout value: slightly less than the client's limit, so that the response arrives in time.
+        A single attempt of a read may use all of the call's remaining time."""
         most_s = self.options.attempt_s if mutation else limits.REQUEST_DEADLINE_S_MAX
         left_s = min(budget.left_s(asyncio.get_running_loop().time()), most_s)
         return f"{max(0.05, left_s - min(0.5, left_s / 10)):.3f}"
 
     def session(self, *, long_body: bool = False) -> aiohttp.ClientSession:
-        """Return the session of this process and loop. Raises RuntimeError after ``aclose``, or in a second live
-        loop."""
+        """Return this process's and loop's session. Raises RuntimeError after ``aclose`` or on a second open loop."""
         if self._closed:
             raise RuntimeError("this raftfs client is closed; connect again")
         owner = (os.getpid(), asyncio.get_running_loop())
@@ -359,25 +352,24 @@ class Transport:
         return self._sessions[long_body]
 
     def _reset(self) -> None:
-        """Make all places free. Long bodies and long downloads have places of their own, so that small requests never
-        wait for them."""
+        """Create new limiters. Long bodies and downloads have their own, so that small requests never wait for them."""
         self._turns = {long_body: ConnectionSlots(limits.CLIENT_CONNECTIONS_MAX) for long_body in (False, True)}
         self.downloads = ConnectionSlots(limits.CLIENT_CONNECTIONS_MAX)
         self._liveness = Liveness(self._probe)
 
     def _new_session(self, long_body: bool) -> aiohttp.ClientSession:
-        # Linux also ends a watched connection if the receiver is alive but its buffer stays full, as that of a busy
-        # server may. To send the whole body again would make it busier, so long bodies have only the watchdog.
+        # Linux also applies the ACK timeout when a live but busy server's buffer stays full. Resending the whole body
+        # would add to its load, so long bodies rely on the watchdog alone.
         socket_factory = None if long_body else _watched_socket
         return new_session(
-            Connector(limit=0, socket_factory=socket_factory),  # ConnectionSlots limit them
+            Connector(limit=0, socket_factory=socket_factory),  # ConnectionLimiter enforces the limit
             self.options.connect_s,
             read_bufsize=limits.CLIENT_BLOCK_BYTES,
             headers={"User-Agent": "raftfs-python"},
         )
 
     async def aclose(self) -> None:
-        """Close the connections. Safe to call twice, and in a child process, where it leaves the parent's open."""
+        """Close the connections. Idempotent, and safe in a forked child, where the parent's connections stay open."""
         self._closed = True
         sessions, self._sessions = list(self._sessions.values()), {}
         if not self._is_at_home():
@@ -391,7 +383,7 @@ class Transport:
         return self._owner == (os.getpid(), asyncio.get_running_loop())
 
     def abandon(self) -> None:
-        """Call ``aclose`` from a finalizer, on any thread. Waits only where that cannot block for ever."""
+        """Run ``aclose`` from any thread. Waits, for a limited time, only if that cannot deadlock."""
         pid, loop = self._owner or (None, None)
         if loop is None or pid != os.getpid() or not loop.is_running():
             return
@@ -402,18 +394,17 @@ class Transport:
 
 
 def _is_long(response: Answer) -> bool:
-    """Return True if the body may take long: that of a watch, or a large file."""
+    """Return True if the body may take long to read, as for a watch or a large file."""
     return response.content_length is None or response.content_length > limits.CLIENT_BLOCK_BYTES
 
 
 async def _answered(response: Answer, endpoint: str) -> RaftfsError:
-    if response.method == "HEAD":  # there is no body that names the path, so the whole URL does
+    if response.method == "HEAD":  # no body names the path, so report the whole URL
         return responses.error_of(response.status, response.headers, b"", response.url.human_repr())
     return responses.error_of(response.status, response.headers, await read_answer(response), endpoint)
 
 
 def judge_answer(error: RaftfsError, request: Request, sending: Sending | None) -> Failure:
-    """Return the failure for a problem that the server sent, or for an answer that makes no sense."""
     if isinstance(error, BadAnswer) and request.mutation:
         error.outcome = error.outcome or "unknown"
     repeated = REPEATED_BY_CLIENTS if request.upload is None else REPEATED_FOR_UPLOADS
@@ -422,7 +413,6 @@ def judge_answer(error: RaftfsError, request: Request, sending: Sending | None) 
 
 
 def judge_loss(error: Exception, sending: Sending | None, endpoint: str, mutation: bool) -> Failure:
-    """Return the failure for an attempt without a complete answer."""
     not_connected = isinstance(error, CONNECT_ERRORS)
     attempt = lost(connected=not not_connected, sent=sending is None or sending.complete, write=mutation)
     sent_bytes = sending.sent_bytes if sending else 0
@@ -438,7 +428,7 @@ def judge_loss(error: Exception, sending: Sending | None, endpoint: str, mutatio
         found = DeadlineExceeded(f"{endpoint} did not respond in time")
     elif not_connected:
         number = error.errno if isinstance(error, aiohttp.ClientConnectorError) else None
-        # The text of the system is clearer than that of aiohttp. An unknown host name has a number below 0.
+        # The system's message is clearer than aiohttp's. A DNS failure has a negative errno.
         found = Unavailable(f"cannot reach {endpoint}: {os.strerror(number) if number and number > 0 else error}")
     else:
         found = Unavailable(f"lost the connection to {endpoint}: {error}")

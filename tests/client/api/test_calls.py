@@ -1,4 +1,4 @@
-"""Every call against a real server."""
+"""The client's file methods, against a real server."""
 
 from __future__ import annotations
 

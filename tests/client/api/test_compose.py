@@ -1,4 +1,4 @@
-"""Files that are made of parts of others, through the library."""
+"""Composing files from parts of other files, and delta uploads."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def test_an_s3_key_is_a_token_that_its_secret_leads_to(fs: AsyncClient) ->
 
 @pytest.fixture
 def large(tmp_path: Path) -> Path:
-    """A local file that is worth comparing."""
+    """A local file that is large enough for a delta upload."""
     path = tmp_path / "large"
     path.write_bytes(random.Random(1).randbytes(limits.CLIENT_COMPARED_BYTES_MIN + 1_000_000))
     return path

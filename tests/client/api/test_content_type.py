@@ -1,4 +1,4 @@
-"""What a file is by its name."""
+"""Guessing the content type from a file name."""
 
 from __future__ import annotations
 

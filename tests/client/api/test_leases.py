@@ -1,4 +1,4 @@
-"""Leases as programs use them: held for as long as they are needed, and lost aloud."""
+"""The client's lease context manager: renewal, release, and reporting a lost lease."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ async def test_a_lease_is_renewed_until_it_is_given_back(fs: AsyncClient, folder
         async with asyncio.timeout(60):
             while True:
                 (now,) = [one for one in await fs.lease_list() if one.name == f"{folder}/job"]
-                if now.expires_ms >= taken.expires_ms + 1500:  # longer than it would have lasted
+                if now.expires_ms >= taken.expires_ms + 1500:  # past the original expiry
                     break
                 await asyncio.sleep(0.1)
         assert not lease.lost
@@ -49,9 +49,9 @@ async def test_a_lost_lease_is_told(fs: AsyncClient, folder: str) -> None:
     async def lose(error: Exception | None) -> None:
         async with fs.lease(f"{folder}/job", ttl_s=3) as lease:
             await fs.lease_release(f"{folder}/job")
-            with pytest.raises(LeaseLost, match="nobody holds it now"):  # the server's word: we did not know yet
+            with pytest.raises(LeaseLost, match="nobody holds it now"):  # from the server; the client does not know yet
                 await fs.mkdir(folder, lease=lease)
-            with pytest.raises(LeaseLost, match="nobody holds it now"):  # and not that something is there
+            with pytest.raises(LeaseLost, match="nobody holds it now"):  # rather than AlreadyExists
                 await fs.write(f"{folder}/f", b"", if_absent=True, parents=True, lease=lease)
             async with asyncio.timeout(60):
                 await lease.wait_lost()

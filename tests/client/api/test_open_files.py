@@ -1,4 +1,4 @@
-"""Open files: real file objects, one version, and nothing half-written."""
+"""Open files behave like Python's file objects, read a single version and never leave partial data."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SAMPLE = os.urandom(300_000)
 
 @pytest.fixture(scope="module")
 def sample(server_url: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Client, str, Path]]:
-    """A file in the store, and the same on the disk."""
+    """A file in the store and an identical local file."""
     local = tmp_path_factory.mktemp("sample") / "f"
     local.write_bytes(SAMPLE)
     with Client(server_url) as fs:
@@ -44,7 +44,7 @@ STEP = st.one_of(
 
 
 def do(file: io.BufferedIOBase | io.RawIOBase, step: tuple[str, int]) -> object:
-    """One step on a file; errors count as results."""
+    """Apply one operation to a file. An error counts as a result."""
     action, number = step
     try:
         match action:

@@ -1,4 +1,4 @@
-"""Waiting until a member may be stopped."""
+"""``cluster_wait``, which waits until it is safe to stop a member."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.support.scripted_server import ScriptedServer, raw
 
 
 def _status(changed: dict[str, Any] | None = None, **whole: Any) -> ClusterStatus:
-    """Three members that have everything up to entry 90; n2 differs as ``changed`` says."""
+    """Return the status of three members that are caught up to entry 90. ``changed`` overrides fields of n2."""
     members = [
         {"id": name, "url": f"http://{name}:7401", "peer": f"{name}:7411", "role": role, "reachable": True,
          "applied_index": 90, "lag": 0, "missing_chunks": 0, "complete_index": 90}

@@ -1,4 +1,4 @@
-"""Transactions from Python."""
+"""The client's transactions, and the staging of their contents."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ async def test_a_change_that_is_refused_is_no_part_of_it(fs: AsyncClient, folder
 
 
 def test_many_small_files_at_once(blocking: Client, folder: str) -> None:
-    """More than fits into one request, so that some go ahead. Some are text, which is sent as it is."""
+    """Some contents have to be staged as uploads. Some are text, which is sent without base64."""
     some = [os.urandom(20_000), '\0\r\n"\\\ufeff\u2028\U0001f600'.encode() * 900, b"", os.urandom(300_000), b"\xff"]
     files = {f"{folder}/{number}": some[number % len(some)] + b"%d" % number for number in range(150)}
     with blocking.transaction() as tx:
@@ -117,7 +117,7 @@ async def _write_many(client: AsyncClient, count: int = 300) -> None:
 
 
 def _store(*, knows_sizes: bool, refuses: bool = False) -> Step:
-    """A store that says yes to uploads, and to transactions unless it ``refuses``."""
+    """Return a server step that accepts uploads, and transactions unless ``rejects`` is set."""
 
     async def step(request: web.BaseRequest) -> web.StreamResponse:
         seen = await body_of(request)
@@ -157,7 +157,6 @@ async def test_an_older_server_gets_them_one_by_one(scripted: ScriptedServer) ->
 
 
 async def test_what_the_store_holds_is_not_sent_again(scripted: ScriptedServer) -> None:
-    """The answer was lost, and the bytes were not."""
     data = os.urandom(limits.BUFFERED_BODY_BYTES_MAX)
     scripted.play(drop, held(len(data)), _store(knows_sizes=True))
     async with AsyncClient(scripted.url, direct=False) as client, client.transaction() as tx:

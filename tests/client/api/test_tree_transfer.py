@@ -1,4 +1,4 @@
-"""Trees of many small files: few requests, and what does not fit among others goes alone."""
+"""Tree transfers batch small files into few requests, and send other files individually."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ FILES = 250
 
 
 async def requests(fs: AsyncClient) -> int:
-    """How many about files the server has answered."""
     (member,) = (await fs.cluster_status()).members
     assert member.traffic is not None
     return member.traffic.reads + member.traffic.writes

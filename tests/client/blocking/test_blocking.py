@@ -1,4 +1,4 @@
-"""The blocking client: a facade, shared by threads, that survives forks and pickles."""
+"""The blocking client: its parity with ``AsyncClient``, thread safety, forking and pickling."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def public(cls: type) -> dict[str, typing.Any]:
 
 
 def test_both_clients_have_the_same_calls() -> None:
-    # What the facade's open and transaction, raftfs.backup, which is asynchronous, raftfs.fsspec and sync stand on.
+    # Only on AsyncClient: the building blocks of Client.open, Client.transaction, backups, fsspec and sync.
     inner = {
         "open_reader",
         "open_writer",
@@ -185,7 +185,7 @@ def test_clients_are_pickled_as_their_configuration(blocking: Client, server_url
 
 
 def run(script: str, *arguments: str) -> str:
-    # Newer Pythons warn about every fork of a process with threads; that it works is what is tested here.
+    # Newer Python releases warn about forking a process with threads, which is exactly what is tested here.
     command = [sys.executable, "-W", "error", "-W", "ignore::DeprecationWarning", "-c", script, *arguments]
     done = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, check=False)
     assert (done.returncode, done.stderr) == (0, "")

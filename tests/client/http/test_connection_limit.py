@@ -1,4 +1,4 @@
-"""More calls at a time than a client has connections."""
+"""More concurrent calls than the client has connections."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def patient(scripted: ScriptedServer) -> AsyncIterator[AsyncClient]:
 
 
 class Gates:
-    """Steps of a server that answers when it is told to."""
+    """A server step that holds each response until the test releases it."""
 
     def __init__(self, server: ScriptedServer) -> None:
         self._server = server
@@ -42,7 +42,7 @@ class Gates:
         return await (drop if request.path.endswith("/doubtful") else entry(201))(request)
 
     async def seen(self, count: int) -> list[str]:
-        """The paths of all requests, when there are so many."""
+        """Wait until ``count`` requests have arrived, and return the paths of all requests."""
         async with self._changed:
             await self._changed.wait_for(lambda: len(self._open) >= count)
         return [seen.target.removeprefix("/v1/files") for seen in self._server.seen]
@@ -174,7 +174,7 @@ async def test_who_is_cancelled_takes_no_turn_along() -> None:
     first.cancel()
     await asyncio.gather(first, return_exceptions=True)
     slots.release()
-    second.cancel()  # it has its turn, and does not know yet
+    second.cancel()  # it has been granted the permit, but has not woken up yet
     await third
     assert second.cancelled()
 

@@ -1,4 +1,4 @@
-"""Past a frontend to the members: only to servers that prove to be members, and never at the cost of a request."""
+"""Direct routing bypasses the frontend, but only to verified members, and never causes a request to fail."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OFTEN = limits.CLIENT_SHORTCUT_REQUESTS + 1
 
 
 class Site:
-    """A frontend before a leader and a follower, each with a script of its own."""
+    """A frontend, a leader and a follower, each a separate scripted server."""
 
     def __init__(self, frontend: ScriptedServer, leader: ScriptedServer, follower: ScriptedServer) -> None:
         self.frontend, self.leader, self.follower = frontend, leader, follower

@@ -1,4 +1,4 @@
-"""How paths become a part of a URL."""
+"""Encoding paths for request targets."""
 
 from __future__ import annotations
 

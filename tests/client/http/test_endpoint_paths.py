@@ -1,4 +1,4 @@
-"""Endpoints with a path: a folder that a proxy gives the store, or an address that was copied with too much in it."""
+"""Endpoints with a path: either a proxy's prefix for the store, or a file URL that was pasted by accident."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def leads(request: web.BaseRequest) -> web.StreamResponse:
 
 
 async def unknown(request: web.BaseRequest) -> web.StreamResponse:
-    """As a proxy answers that lets through files alone."""
+    """Respond like a proxy that forwards only the file routes."""
     await body_of(request)
     return web.Response(status=404)
 

@@ -1,4 +1,4 @@
-"""What a network and a cluster in trouble can do to a call: exactly once, never mixed, and the outcome told truly."""
+"""Writes under network and cluster faults: each is applied at most once, and its outcome is reported correctly."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ BIG = bytes(range(256)) * 8192  # 2 MiB
 
 @pytest.fixture
 async def hasty(scripted: ScriptedServer) -> AsyncIterator[AsyncClient]:
-    """A client that soon gives up."""
+    """A client with very short timeouts."""
     async with AsyncClient(scripted.url, deadline_s=0.5, attempt_s=0.2) as client:
         yield client
 
@@ -117,14 +117,14 @@ async def test_of_a_large_file_only_what_is_not_durable_is_sent_again(
 async def test_what_a_killed_process_left_is_gone_on_with(
     scripted: ScriptedServer, quick: AsyncClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Here it only gave up; tests/system has one that is killed."""
+    """Here the earlier upload merely fails; tests/system kills a real process."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     path = tmp_path / "big"
     path.write_bytes(BIG)
     reports: list[Progress] = []
 
     async def put(remote: str, *steps: Step) -> str:
-        """The name under which the body was sent."""
+        """Upload the file and return the upload name that was used."""
         scripted.play(*steps)
         await quick.put(path, remote, progress=reports.append)
         return scripted.seen[-1].target.partition("upload=")[2].partition("&")[0]
@@ -132,7 +132,7 @@ async def test_what_a_killed_process_left_is_gone_on_with(
     with pytest.raises(errors.StorageFull):
         await put("/f", problem(507, "storage_full", "not_applied"))
     broken = scripted.seen[-1].target
-    with path.open("rb") as file:  # somebody else is at work with it
+    with path.open("rb") as file:  # simulate another process that holds the record's lock
         (record,) = (tmp_path / "state" / "raftfs" / "uploads").iterdir()
         with record.open() as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -223,7 +223,7 @@ async def test_when_time_is_over_the_outcome_of_a_sent_write_is_unknown(
         with pytest.raises(errors.UnknownOutcome) as caught:
             await hasty.write(f"/f{number}", b"x")
         assert caught.value.outcome == "unknown"
-        # An attempt of the call before may arrive only now.
+        # An attempt of the previous call may arrive late.
         mine = [seen for seen in scripted.seen if seen.target.startswith(f"/v1/files/f{number}")]
         assert len({seen.key for seen in mine}) == 1
 
@@ -237,7 +237,7 @@ async def test_a_doubtful_attempt_is_remembered_behind_a_refused_one(
 
 
 async def test_a_refused_write_was_not_applied(scripted: ScriptedServer) -> None:
-    # It is to come again when its time is over: a last try that the deadline cuts off would be one in doubt.
+    # Retry-After exceeds the deadline, because a last attempt cut off by the deadline would have an unknown outcome.
     scripted.play(problem(503, "unavailable", "not_applied", retry_after="60"))
     async with AsyncClient(scripted.url, deadline_s=30) as client:
         with pytest.raises(errors.Unavailable) as caught:
@@ -260,14 +260,14 @@ async def test_a_write_that_reached_nobody_was_not_applied() -> None:
 
 @pytest.mark.parametrize("body", ["small", "large", "streamed"])
 async def test_a_transfer_to_nobody_ends(body: str) -> None:
-    """A test that hangs here is the failure: it may take as long as bytes move, and none does."""
+    """A transfer may run while it makes progress, and this one makes none. A regression makes this test hang."""
 
     async def stream() -> AsyncIterator[bytes]:
         yield b"x"
 
     data = {"small": b"x", "large": b"x" * 3_000_000, "streamed": stream()}[body]
     async with AsyncClient(unused_url(), deadline_s=0.5) as fs:
-        # The first if the deadline came between two attempts, the second if it came during one.
+        # Unavailable if the deadline passes between attempts, DeadlineExceeded if it passes during one.
         with pytest.raises((errors.Unavailable, errors.DeadlineExceeded)) as caught:
             await fs.write("/a", data)
         assert caught.value.outcome == "not_applied"
@@ -297,7 +297,7 @@ async def test_definite_answers_are_not_repeated(
 async def test_an_early_refusal_of_a_large_body_is_understood(scripted: ScriptedServer, quick: AsyncClient) -> None:
     async def refuse(request: web.BaseRequest) -> web.StreamResponse:
         response = await problem_now(request)
-        await request.content.read()  # linger, as servers do, so that the answer is not lost
+        await request.content.read()  # linger, as servers do, so that the response is not lost
         return response
 
     async def problem_now(request: web.BaseRequest) -> web.StreamResponse:
@@ -416,7 +416,7 @@ async def test_cancelling_an_upload_breaks_it_off(scripted: ScriptedServer, quic
     assert not scripted.seen[0].whole
 
 
-# What is sent
+# Request encoding
 
 
 async def test_paths_cannot_leave_their_place(scripted: ScriptedServer, quick: AsyncClient) -> None:

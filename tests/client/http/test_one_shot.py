@@ -1,4 +1,4 @@
-"""A small file over one plain connection: the same bytes as the whole client returns, or nothing."""
+"""One-shot reads return either the same data as the full client, or None to fall back to it."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ def test_what_is_no_token_is_not_sent(scripted_aside: ScriptedServer, monkeypatc
 @pytest.mark.parametrize(
     ("name", "value", "endpoint"),
     [
-        ("RAFTFS_TOKEN", TOKEN, "http://127.0.0.2:{port}"),  # whether others can read it there is not judged here
+        ("RAFTFS_TOKEN", TOKEN, "http://127.0.0.2:{port}"),  # one_shot does not decide whether this host is safe
         ("RAFTFS_CA", "ca.pem", "http://127.0.0.2:{port}"),
         ("RAFTFS_TOKEN", "", "https://127.0.0.2:{port}"),
         ("RAFTFS_TOKEN", "", "http://user@127.0.0.2:{port}"),

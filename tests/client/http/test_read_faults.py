@@ -1,4 +1,4 @@
-"""What a network can do to a read, and answers that are not those of raftfs."""
+"""Reads under network faults, and responses from servers other than raftfs."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ async def test_an_old_version_is_gone_on_with_where_it_was(scripted: ScriptedSer
     assert [seen.target for seen in scripted.seen] == ["/v1/files/f?revision=3"] * 2
 
 
-# Answers that are not raftfs
+# Responses from servers other than raftfs
 
 
 @pytest.mark.parametrize(

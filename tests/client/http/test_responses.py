@@ -1,4 +1,4 @@
-"""What answers become: models, and one class for each code."""
+"""Converting responses into models and exceptions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The rules of retrying, without a network."""
+"""The retry policy and deadlines, without a network."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def retries(*, mutation: bool = True, endpoints: int = 1) -> Retries:
 
 
 def failure(error: errors.RaftfsError | None = None) -> Failure:
-    """Of an attempt that had no connection, or was answered with this error."""
+    """Return the failure of an attempt that received ``error``, or by default could not connect."""
     if error is None:
         return Failure(errors.Unavailable("down"), lost(connected=False, sent=False))
     return Failure(error, answered(error.status, error.code, error.outcome, repeated=REPEATED_BY_CLIENTS))

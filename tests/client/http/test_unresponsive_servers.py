@@ -1,4 +1,4 @@
-"""A machine that lost its power says nothing, not even that the connection is gone."""
+"""Servers that go silent without closing their connections, as after a power failure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _DROP_ALL = struct.pack("HBBI", 0x06, 0, 0, 0)  # the classic BPF program "retur
 
 
 def _pull_the_cable(request: web.BaseRequest) -> None:
-    """From now on the kernel drops whatever comes in over the connection of this request."""
+    """Make the kernel drop all further packets that arrive on this request's connection."""
     program = ctypes.create_string_buffer(_DROP_ALL)
     sock = request.get_extra_info("socket")
     sock.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", 1, ctypes.addressof(program)))
@@ -48,7 +48,7 @@ async def test_a_machine_that_is_gone_is_not_waited_for(after_the_request: bool)
 
 async def test_a_machine_that_has_no_room_for_more_is_waited_for() -> None:
     async def busy(request: web.BaseRequest) -> web.StreamResponse:
-        await asyncio.sleep(CLIENT_UNACKED_S + 2)  # far more than fits into the buffers is on its way meanwhile
+        await asyncio.sleep(CLIENT_UNACKED_S + 2)  # meanwhile the client sends far more than the buffers hold
         return await entry(201)(request)
 
     data = b"x" * 8 * 1024 * 1024
