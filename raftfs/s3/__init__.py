@@ -1,11 +1,9 @@
-"""The S3 endpoint: a stateless server that translates S3 requests into calls of the client library.
+"""The S3 gateway: a stateless server that translates S3 requests into client library calls.
 
-A bucket is a top-level directory, and a key is a path below it. So all other clients of the store see at once what S3
-clients write, and the other way round. A request is signed with an access key. It becomes calls of the library with the
-token that belongs to this key, so that the nodes decide what the client may do, and their answers become the XML and
-the headers of S3.
+A bucket is a top-level directory and a key is a path below it, so all interfaces see each other's writes immediately. A
+request runs with the token of the access key that signed it, which leaves authorization to the nodes. Any function may
+raise ``S3Error``, which becomes an S3 error response. Start reading at ``gateway``.
 
-The code of this package must never make an object visible before its signature, its checksums and its length are
-verified, keep state that only this process has, or ignore a part of a request that it does not support: that has to be
-answered with NotImplemented.
+This package must never make an object visible before its signature, checksums and length are verified, keep state that
+only this process has, or ignore an unsupported guarantee or operation instead of responding with NotImplemented.
 """

@@ -1,7 +1,6 @@
-"""The body of a request: decodes it, and verifies it against the size, checksums and signatures that the client sent.
+"""Decoding of a request body, and its verification against the declared size, checksums and signatures.
 
-Pieces are returned before the last one can be verified. So callers must not make them visible before ``pieces`` has
-ended without an error.
+Data is yielded before it can be verified, so callers must not make it visible until ``pieces`` ends without an error.
 """
 
 from __future__ import annotations
@@ -25,19 +24,18 @@ _STREAMS: Final = {
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD": (True, False),
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER": (True, True),
 }
-"""Values of ``x-amz-content-sha256`` for a body that is encoded as ``aws-chunked`` → (whether its chunks are signed,
-whether it has a trailer)."""
+"""``x-amz-content-sha256`` of an ``aws-chunked`` body → (whether chunks are signed, whether there is a trailer)."""
 _LINE_BYTES_MAX: Final = 16 * 1024
 _TRAILER_LINES_MAX: Final = 64
 _SIGNATURE: Final = "x-amz-trailer-signature"
 
 
 class Content:
-    """The decoded body. ``payload``: the value of ``x-amz-content-sha256``; ``algorithm``: that of a checksum to
-    compute even if the client has sent none; ``source``: yields the bytes if they are only a part of the body.
+    """A request body that is decoded and verified as it is read.
 
-    ``size`` is the announced size in bytes, None if there is none. After all pieces were read, ``length``, ``md5`` and
-    ``checksum`` are those of the content; ``checksum`` is (algorithm, digest), or None without an algorithm.
+    ``payload`` is the value of ``x-amz-content-sha256``. ``algorithm`` names a checksum to compute even if the client
+    sent none. ``source`` yields the data if it is only a part of the HTTP body. ``size`` is the declared size, if any.
+    ``length``, ``md5`` and ``checksum`` (algorithm and digest, or None) are valid once all data has been read.
     """
 
     def __init__(
@@ -59,7 +57,6 @@ class Content:
         self.checksum: tuple[str, bytes] | None = None
 
     def _announced(self, request: Request) -> int | None:
-        """Return the size of the decoded body by the headers, None if it is not known."""
         if self._stream is None:
             return self._body.size
         text = request.header("x-amz-decoded-content-length")
@@ -68,11 +65,10 @@ class Content:
         return int(text)
 
     async def read(self) -> bytes:
-        """Read the whole content. Raises S3Error, as ``pieces``."""
         return b"".join([piece async for piece in self.pieces()])
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        """Yield the content. Raises S3Error if it differs from anything that the client has sent about it."""
+        """Yield the decoded data. Raise S3Error if it does not match the declared size, checksums or signatures."""
         try:
             async for piece in self._source or (self._decoded() if self._stream else self._body):
                 self.length += len(piece)
@@ -93,7 +89,6 @@ class Content:
         self._check()
 
     def _check(self) -> None:
-        """Compare all digests, after the last piece."""
         self.md5 = self._md5.digest()
         if self._sha256 is not None and (found := self._sha256.hexdigest()) != self._payload:
             raise S3Error(
@@ -109,8 +104,7 @@ class Content:
                 )
 
     async def _decoded(self) -> AsyncIterator[bytes]:
-        """Yield the bytes in a body that is encoded as ``aws-chunked``: each chunk is a line
-        ``SIZE[;chunk-signature=...]``, and then so many bytes."""
+        """Yield the data of an ``aws-chunked`` body. Each chunk is a line ``SIZE[;chunk-signature=...]`` and data."""
         assert self._stream is not None
         signed, has_trailer = self._stream
         source, before = _Source(self._body), self._signer.seed
@@ -133,15 +127,14 @@ class Content:
         await self._read_trailer(source, before if signed and has_trailer else None)
 
     def _verify(self, signature: str, kind: str, *lines: str) -> str:
-        """Return the signature if it is right. Raises S3Error."""
+        """Return ``signature`` if it is correct; otherwise raise S3Error."""
         if not hmac.compare_digest(signature.encode(), self._signer.sign(kind, *lines).encode()):
             raise S3Error("SignatureDoesNotMatch", AWSAccessKeyId=self._signer.access_key)
         return signature
 
     async def _read_trailer(self, source: _Source, before: str | None) -> None:
-        """Read the rest of the body, and note the checksum in it. ``before``: the signature of the last chunk, on which
-        that of the trailer depends; None if the trailer is not signed. Some clients send an empty line before the
-        signature."""
+        """Read the trailer and record its checksum. ``previous`` is the last chunk's signature, or None if the trailer
+        is unsigned. Some clients send an empty line before the trailer's signature."""
         signed, signature = "", None
         for _ in range(_TRAILER_LINES_MAX):
             if (line := await source.read_line_or_end()) is None:
@@ -164,25 +157,25 @@ class Content:
 
 
 class _Source:
-    """Reads a body by lines and by sizes."""
+    """A reader that returns a body line by line or in pieces of limited size."""
 
     def __init__(self, body: Body) -> None:
         self._pieces, self._held = aiter(body), b""
 
     async def _read_more(self) -> bool:
-        """Wait for more bytes. Returns False at the end of the body."""
+        """Append the next piece to the buffer. Return False at the end of the body."""
         piece = await anext(self._pieces, b"")
         self._held += piece
         return bool(piece)
 
     async def read_line(self) -> bytes:
-        """Return the next line without its line break. Raises S3Error at the end of the body."""
+        """Return the next line without its line break. Raise S3Error at the end of the body."""
         if (line := await self.read_line_or_end()) is None:
             raise S3Error("IncompleteBody")
         return line
 
     async def read_line_or_end(self) -> bytes | None:
-        """Return the next line without its line break, None at the end of the body."""
+        """Return the next line without its line break, or None at the end of the body."""
         while (end := self._held.find(b"\n")) < 0:
             if len(self._held) > _LINE_BYTES_MAX:
                 raise S3Error("InvalidRequest", "the body is not encoded as aws-chunked")
@@ -194,7 +187,7 @@ class _Source:
         return line.removesuffix(b"\r")
 
     async def read_some(self, most: int) -> bytes:
-        """Return at least one byte and at most ``most``."""
+        """Return between 1 and ``limit`` bytes."""
         if not self._held and not await self._read_more():
             raise S3Error("IncompleteBody")
         piece, self._held = self._held[:most], self._held[most:]
@@ -202,7 +195,7 @@ class _Source:
 
 
 def _chunk_head(line: bytes) -> tuple[int, str]:
-    """Return the size of a chunk and its signature (empty if it has none). Raises S3Error."""
+    """Return the size and the signature (empty if unsigned) of a chunk."""
     size, _, extension = line.decode("ascii", "replace").partition(";")
     try:
         if not 0 < len(size) <= 16 or not size.isalnum():
@@ -229,8 +222,7 @@ def _content_md5(text: str | None) -> bytes | None:
 
 
 def _announced_checksum(request: Request, has_trailer: bool) -> tuple[str | None, bytes | None]:
-    """Return the algorithm of the checksum that the client sends, and its digest, if that is in the headers and not in
-    a trailer. Raises S3Error."""
+    """Return the algorithm and digest of the client's checksum. The digest is None if it follows in the trailer."""
     found = {
         algorithm: checksums.decode(algorithm, value)
         for name, value in request.headers.items()

@@ -1,5 +1,4 @@
-"""The settings of buckets. They are stored in the metadata of the bucket's directory; this process caches them for a
-few seconds."""
+"""Bucket settings, which are stored in the metadata of the bucket's directory and cached for a few seconds."""
 
 from __future__ import annotations
 
@@ -18,17 +17,16 @@ NOTIFICATION: Final = "s3:notification"
 TAGS: Final = "s3:tags"
 OWNERSHIP: Final = "s3:ownership"
 NULL: Final = "null"
-"""The version id of objects that were written while the bucket did not keep versions. A key has at most one version
-with this id, the newest of them."""
+"""The version id of objects written while versioning was not enabled. Only a key's newest such version is visible."""
 _KNOWN_S: Final = 2.0
-_RENEWAL_S: Final = 0.5  # for which old settings are used while one request reads them anew
+_RENEWAL_S: Final = 0.5  # how long stale settings are used while one request refreshes them
 _BUCKETS_MAX: Final = 10_000
 
 
 class BucketSettings(NamedTuple):
-    """The settings of a bucket. ``versioning``: "Enabled", "Suspended", or empty if it was never enabled or suspended.
-    ``switches``: the revisions after which versioning was enabled and suspended, in turn. ``cors``: the CORS rules as
-    JSON. ``ownership``: who owns objects, empty if it was never set."""
+    """The settings of a bucket. ``versioning`` is "Enabled", "Suspended", or empty if never configured.
+    ``versioning_toggles`` lists the revisions after which versioning was alternately enabled and suspended. ``cors``
+    holds the CORS rules as JSON. ``ownership`` is the object ownership setting, or empty if never set."""
 
     versioning: str = ""
     switches: tuple[int, ...] = ()
@@ -40,38 +38,36 @@ class BucketSettings(NamedTuple):
         return self.versioning == "Enabled"
 
     def id_of(self, revision: int) -> str:
-        """Return the id of the version or delete marker that was made at this revision."""
+        """Return the id of the version or delete marker that was created at this revision."""
         return str(revision) if bisect_left(self.switches, revision) % 2 else NULL
 
     def is_before(self, revision: int) -> bool:
-        """Return True if versioning had never been enabled or suspended at this revision."""
+        """Return True if versioning had not yet been configured at this revision."""
         return bisect_left(self.switches, revision) == 0
 
     def id_of_object(self, entry: Entry) -> str:
-        """Return the id of the version that a file or directory is."""
         return NULL if entry.type == "directory" else self.id_of(entry.contents_revision)
 
     def version_header(self, entry: Entry) -> dict[str, str]:
-        """Return the header with the version id of an object; empty if the bucket never had versioning."""
+        """Return the object's ``x-amz-version-id`` header, or no header if versioning was never configured."""
         if not self.versioning:
             return {}
         return {"x-amz-version-id": self.id_of_object(entry)}
 
 
 def settings_of(metadata: dict[str, str]) -> BucketSettings:
-    """Return the settings that are stored in the metadata of a bucket's directory."""
     versioning = metadata.get(VERSIONING, "")
     switches = tuple(map(int, metadata.get(SWITCHES, "0" if versioning else "").split()))
     return BucketSettings(versioning, switches, metadata.get(CORS, ""), metadata.get(OWNERSHIP, ""))
 
 
 class Buckets:
-    """A cache of the buckets' settings. ``store``: a client with the gateway's own token."""
+    """A short-lived cache of bucket settings. ``store`` is a client with the gateway's own token."""
 
     def __init__(self, store: DoorClient) -> None:
         self._store = store
-        self._known: dict[str, tuple[float, BucketSettings]] = {}  # path → when it was read, its settings
-        self._due: set[str] = set()  # paths that the next ``read`` reads anew
+        self._known: dict[str, tuple[float, BucketSettings]] = {}  # path → (time of the read, settings)
+        self._due: set[str] = set()  # for which the next ``read`` bypasses the cache
 
     async def read(self, path: str) -> BucketSettings:
         """Return the settings of the bucket at ``path``, which may be a few seconds old."""
@@ -91,8 +87,8 @@ class Buckets:
         return found
 
     def known(self, path: str) -> BucketSettings | None:
-        """Return the settings of the bucket at ``path`` if they were read lately. When it is time to read them anew,
-        one caller gets None and has to ``read`` them; until then, the others use the old ones."""
+        """Return the cached settings of the bucket at ``path``, if any. When they expire, one caller gets None and must
+        call ``read``; meanwhile, other callers get the stale settings."""
         if (known := self._known.get(path)) is None:
             return None
         now_s, (read_s, found) = time.monotonic(), known
@@ -103,5 +99,4 @@ class Buckets:
         return None
 
     def forget(self, path: str) -> None:
-        """Read the settings of a bucket anew next time, as they were changed."""
         self._known.pop(path, None)

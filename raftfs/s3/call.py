@@ -1,5 +1,4 @@
-"""A signed request with all that its operation needs: a client of the store with the caller's token, and the paths of
-bucket and object."""
+"""The context of an authenticated S3 request, and the mapping of buckets and keys to paths."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ from raftfs.s3.protocol.errors import S3Error, from_store
 from raftfs.s3.protocol.request import Request
 
 OWNER: Final = "raftfs"
-"""The id of the owner of all buckets and objects, as S3 answers need one."""
+"""The nominal owner of all buckets and objects; S3 responses require one."""
 OWNER_ELEMENT: Final[xml.Value] = {"ID": OWNER, "DisplayName": OWNER}
 PARTS_MAX: Final = limits.S3_PARTS_MAX
 KEY_BYTES_MAX: Final = 1024
@@ -35,25 +34,27 @@ XML_BYTES_MAX: Final = limits.S3_XML_BYTES_MAX
 _PATHS: Final = "raftfs stores keys as paths, and a path cannot be both a file and a directory"
 _BUCKET: Final = re.compile(r"[A-Za-z0-9._-]{1,255}")
 PUBLIC: Final = "public-read"
-"""The ACL by which everybody may read."""
+"""The canned ACL that allows anonymous reads."""
 _ACLS: Final = ("", "private", "bucket-owner-full-control", "bucket-owner-read", PUBLIC)
 _OWN: Final = ("", f"id={OWNER}", f'id="{OWNER}"')
 _CLASSES: Final = ("", "STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING")
-"""The storage classes that a request may name: none of them promises more than the store does."""
+"""The accepted storage classes. None of them guarantees more than the store does."""
 
 
 class Settings(NamedTuple):
-    """The settings of an S3 endpoint. ``domains``: host names. A request to ``BUCKET.DOMAIN`` is one to the bucket."""
+    """The settings of an S3 gateway. ``domains`` are the host names for virtual-hosted requests (``BUCKET.DOMAIN``)."""
 
     region: str = "us-east-1"
     domains: tuple[str, ...] = ("localhost",)
 
 
 class Call:
-    """A request whose signature is verified. ``store``: a client with the token of the request's access key;
-    ``everybody``: one that reads only what everybody may, which is also the ``store`` of a request without a signature;
-    ``payload``: the signed value of ``x-amz-content-sha256``, against which the body is checked; ``later``: runs a
-    coroutine after the answer; ``receivers``: the names to which notifications can go, with their positions."""
+    """An authenticated request with everything that its handler needs.
+
+    ``store`` uses the token of the request's access key, or is ``anonymous_store`` for an unsigned request. ``payload``
+    is the signed ``x-amz-content-sha256``. ``defer`` runs a coroutine in the background. ``receivers`` maps the name of
+    each notification receiver to the file that stores its delivery position.
+    """
 
     def __init__(
         self, request: Request, store: DoorClient, everybody: DoorClient, signer: Signer, payload: str,
@@ -69,8 +70,7 @@ class Call:
         return f"<Call {self.request.method} {self.bucket}/{self.key}>"
 
     def check(self) -> None:
-        """Check the headers that all or most operations have. Raises S3Error if one of them asks for something that the
-        store does not have."""
+        """Raise S3Error if the ACL, storage class or expected owner in the headers is not supported."""
         if self.request.header("x-amz-acl") not in _ACLS or self.request.header("x-amz-grant-full-control") not in _OWN:
             raise S3Error("AccessControlListNotSupported")
         if self.request.header("x-amz-storage-class") not in _CLASSES:
@@ -79,16 +79,13 @@ class Call:
             if self.request.header(name) not in ("", OWNER):
                 raise S3Error("AccessDenied")
 
-    # Paths
-
     @property
     def bucket_path(self) -> str:
-        """Path of the bucket's directory. Raises S3Error."""
         return bucket_path(self.bucket)
 
     @property
     def path(self) -> str:
-        """Path of the object's file, or of its directory if the key ends with a slash. Raises S3Error."""
+        """The path of the object's file, or of its directory if the key ends with a slash."""
         return object_path(self.bucket, self.key)
 
     @property
@@ -97,23 +94,18 @@ class Call:
 
     @property
     def location(self) -> str:
-        """The URL of the object."""
         above = f"/{self.bucket}" if self.request.in_path else ""
         return f"http://{self.request.host}{quote(f'{above}/{self.key}')}"
 
     @property
     def part_number(self) -> int:
-        """The number of a part in the query. Raises S3Error."""
         number = self.request.query.number("partNumber", 0, PARTS_MAX + 1)
         if not 1 <= number <= PARTS_MAX:
             raise S3Error("InvalidArgument", f"Part number must be an integer between 1 and {PARTS_MAX}, inclusive")
         return number
 
-    # The body
-
     def content(self, algorithm: str | None = None, source: AsyncIterator[bytes] | None = None) -> Content:
-        """Return the content of the body, to be read and verified. ``algorithm``: that of a checksum to compute even if
-        the client has sent none. ``source``: yields the bytes if they are only a part of the body. Raises S3Error."""
+        """Return the body for reading and verification. See ``VerifiedBody`` for the parameters."""
         said = self.request.header("x-amz-checksum-algorithm")
         asked = checksums.known(said) if said else None
         content = Content(self.request, self._signer, self._payload, algorithm or asked, source)
@@ -125,8 +117,7 @@ class Call:
         return content
 
     async def document(self, root: str, *, is_summed: bool = True) -> xml.Element:
-        """Read the body as an XML document with this root. ``is_summed``: checksums in the headers are those of the
-        body; otherwise they belong to the object. Raises S3Error."""
+        """Parse the body as XML with this root. Disable ``verify_checksum`` if checksum headers describe the object."""
         request = self.request if is_summed else self.request.without(checksums.HEADER)
         content = Content(request, self._signer, self._payload)
         if content.size is None:
@@ -135,20 +126,17 @@ class Call:
             raise S3Error("MalformedXML", f"The request body exceeds the limit of {XML_BYTES_MAX} bytes")
         if not content.size:
             raise S3Error("MissingRequestBodyError")
-        # Parsed in a thread, as a long document would hold up all other requests.
+        # Parse in a thread, because a large document would block all other requests.
         return await asyncio.to_thread(xml.parse, await content.read(), root, DOCUMENTS[root])
 
-    # Errors, and the state of the bucket
-
     async def missing(self, code: str = "NoSuchKey", bucket: str | None = None) -> S3Error:
-        """Return the error for an object that was not found: NoSuchBucket if there is no bucket, otherwise ``code``.
-        ``bucket``: the bucket, if it is not that of the request."""
+        """Return NoSuchBucket if ``bucket`` (default: the request's) does not exist, otherwise the error ``code``."""
         bucket = self.bucket if bucket is None else bucket
         try:
             is_there = (await self.store.stat(bucket_path(bucket))).type == "directory"
         except errors.NotFound:
             is_there = False
-        except RaftfsError as error:  # a client that may read only a part of a bucket cannot check the bucket itself
+        except RaftfsError as error:  # a client with access to only a part of a bucket cannot stat the bucket itself
             if isinstance(error, errors.Unauthorized) and self.store is not self.everybody:
                 raise from_store(error) from None
             is_there = True
@@ -157,12 +145,12 @@ class Call:
         return S3Error(code, Key=self.key)
 
     async def require_bucket(self) -> None:
-        """Raises S3Error if the bucket does not exist."""
+        """Raise NoSuchBucket if the bucket does not exist."""
         if (found := await self.missing()).code == "NoSuchBucket":
             raise found
 
     async def stat(self) -> Entry:
-        """Return the object of the request. Raises S3Error."""
+        """Return the entry of the requested object, or raise NoSuchKey or NoSuchBucket."""
         try:
             entry = await self.store.stat(self.path)
         except (errors.NotFound, errors.NotADirectory):
@@ -176,39 +164,34 @@ class Call:
         return await self.buckets.read(f"/{path.split('/')[1]}")
 
     async def version_header(self, entry: Entry, bucket: str | None = None) -> dict[str, str]:
-        """Return the header with the version id of an object; empty if its bucket never had versioning. ``bucket``: the
-        bucket, if it is not that of the request."""
+        """Return the object's version id header, or no header if ``bucket`` (default: the request's) is unversioned."""
         settings = await self.settings_of(self.bucket_path if bucket is None else bucket_path(bucket))
         return settings.version_header(entry)
 
     async def written_header(self, revision: int) -> dict[str, str]:
-        """Return the header with the version id of an object that was just written; empty if its bucket does not keep
-        versions."""
+        """Return the version id header for an object just written, or no header unless versioning is enabled."""
         settings = await self.settings_of(self.bucket_path)
         return {"x-amz-version-id": str(revision)} if settings.keeps_versions else {}
 
 
 def answer(root: str, content: xml.Value, *, status: int = 200, headers: dict[str, str] | None = None) -> Response:
-    """Return an answer with an XML document."""
     return Response(xml.render(root, content), status=status, headers=headers, content_type="application/xml")
 
 
 def is_bucket(name: str) -> bool:
-    """Return True if a top-level directory with this name is a bucket."""
+    """Return True if a top-level directory with this name counts as a bucket."""
     return _BUCKET.fullmatch(name) is not None and name not in (".", "..")
 
 
 @lru_cache(1024)
 def bucket_path(bucket: str) -> str:
-    """Return the path of a bucket's directory. Raises S3Error."""
     if not is_bucket(bucket):
         raise S3Error("InvalidBucketName", BucketName=bucket)
     return f"/{bucket}"
 
 
 def object_path(bucket: str, key: str) -> str:
-    """Return the path of an object. One leading slash of the key is dropped, as MinIO drops it. Raises S3Error for a
-    key that cannot be a path."""
+    """Return an object's path, or raise S3Error if the key cannot be one. Like MinIO, drop one leading slash."""
     above, relative = bucket_path(bucket), key.removeprefix("/")
     if paths.is_usual(path := f"{above}/{relative}"):
         return path
@@ -233,8 +216,8 @@ def object_path(bucket: str, key: str) -> str:
 
 
 def directory_of(bucket: str, prefix: str) -> str | None:
-    """Return the deepest directory that contains all keys with this prefix; None if no key can have it. A prefix is
-    compared byte for byte, so nothing is dropped from it: no key starts with ``users//`` or ``/``. Raises S3Error."""
+    """Return the deepest directory that contains all keys with this prefix, or None if no key can have the prefix.
+    Prefixes are compared byte for byte, without normalization: no key starts with ``users//`` or ``/``."""
     above = bucket_path(bucket)
     folder, slash, _ = prefix.rpartition("/")
     path = above + slash + folder
@@ -246,7 +229,7 @@ def directory_of(bucket: str, prefix: str) -> str | None:
 
 @contextmanager
 def translated(key: str) -> Iterator[None]:
-    """Translate errors of the store, in a write to this key, into S3Error."""
+    """Translate the store errors raised by a write to ``key`` into S3Error."""
     try:
         yield
     except errors.IsADirectory:

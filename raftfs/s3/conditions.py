@@ -1,7 +1,7 @@
-"""Conditional requests, with S3's ETags and with dates.
+"""Conditional requests, based on ETags and dates.
 
-Conditions of reads are decided here. For a write, the object is read and compared first. Then the store gets its
-revision as a precondition, and checks it at the moment of the change.
+Read conditions are evaluated here. For a write, the object is read and checked first; its revision then becomes a
+precondition that the store checks atomically with the change.
 """
 
 from __future__ import annotations
@@ -25,16 +25,14 @@ _OF_READS: Final = ("If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodi
 
 
 class WriteCondition(NamedTuple):
-    """A precondition of a write: ``if_absent``: there must be no object; ``if_match``: the revision that it must
-    have."""
+    """A write precondition: the object must not exist (``if_absent``) or must have the revision ``if_match``."""
 
     if_absent: bool = False
     if_match: int | None = None
 
 
 class DeleteCondition(NamedTuple):
-    """The preconditions for deleting an object: its ETag, its size in bytes, and the time of its last change in whole
-    seconds. None: any."""
+    """The ETag, size and modification time (in whole seconds) that an object must have to be deleted. None: any."""
 
     etag: str | None = None
     size: int | None = None
@@ -42,7 +40,7 @@ class DeleteCondition(NamedTuple):
 
     @classmethod
     def read(cls, etag: str | None, size: str | None, modified: str | None) -> DeleteCondition:
-        """Parse the texts of headers or elements. Raises S3Error."""
+        """Build a condition from the values of headers or XML elements."""
         if size is not None and not (size.isascii() and size.isdigit()):
             raise S3Error("InvalidArgument", f"The size {size!r} is not a number of bytes")
         when = None if modified is None else read_date(modified)
@@ -51,7 +49,7 @@ class DeleteCondition(NamedTuple):
         return cls(etag, None if size is None else int(size), when)
 
     def check(self, entry: Entry) -> None:
-        """Raises S3Error if the object does not meet the preconditions."""
+        """Raise PreconditionFailed unless the object meets the preconditions."""
         if self.etag is not None and not matches(self.etag, attributes.sums(entry).etag):
             raise S3Error("PreconditionFailed", Condition="If-Match")
         if self.size not in (None, entry.size):
@@ -61,13 +59,13 @@ class DeleteCondition(NamedTuple):
 
 
 def matches(text: str, etag: str) -> bool:
-    """Return True if a list of ETags, with or without quotes, contains this one or is ``*``."""
+    """Return True if ``text``, a list of quoted or unquoted ETags, contains ``etag`` or is ``*``."""
     named = (tag.strip().removeprefix("W/").strip('"') for tag in text.split(","))
     return text.strip() == "*" or etag in named
 
 
 def read_date(text: str | None) -> datetime | None:
-    """Parse a date in the format of HTTP or ISO 8601, in whole seconds; None for anything else."""
+    """Parse an HTTP or ISO 8601 date, truncated to whole seconds. Return None if it is neither."""
     if text is None:
         return None
     for read in (parsedate_to_datetime, datetime.fromisoformat):
@@ -78,14 +76,13 @@ def read_date(text: str | None) -> datetime | None:
 
 
 def modified_at(entry: Entry) -> datetime:
-    """Return the time of an object's last change in whole seconds, as in headers."""
+    """Return an object's modification time, truncated to whole seconds as in HTTP headers."""
     return datetime.fromtimestamp(entry.modified_ms // 1000, UTC)
 
 
 def check_read(headers: Headers, entry: Entry, *, prefix: str = "") -> str:
-    """Check the conditions of a read. Return the name of the header by which the client already has the object; empty
-    if the object has to be sent. ``prefix``: put before the names of the headers. Raises S3Error if a condition does
-    not hold."""
+    """Evaluate a read's conditional headers, whose names start with ``prefix``. Return the header by which the object
+    is "not modified", or "" if it must be sent. Raise PreconditionFailed if If-Match or If-Unmodified-Since fails."""
     if not any(prefix + name in headers for name in _OF_READS):
         return ""
     etag, modified = attributes.sums(entry).etag, modified_at(entry)
@@ -105,7 +102,7 @@ def check_read(headers: Headers, entry: Entry, *, prefix: str = "") -> str:
 
 
 async def condition_of_write(call: Call) -> WriteCondition:
-    """Return the precondition that the headers of a write ask for. Raises S3Error if it does not hold now."""
+    """Return the store precondition for a write's conditional headers. Raise S3Error if it already fails."""
     wanted, unwanted = call.request.headers.get("If-Match"), call.request.headers.get("If-None-Match")
     if unwanted is not None:
         if wanted is not None or unwanted.strip() != "*":
@@ -123,9 +120,10 @@ async def condition_of_write(call: Call) -> WriteCondition:
 
 
 async def write_conditionally(seen: _S, look: Callable[[], Awaitable[_S]], write: Callable[[_S], Awaitable[_T]]) -> _T:
-    """Call ``write`` with the precondition ``seen``, which ``look`` has returned. If it does not hold any more,
-    ``look`` again: a change of metadata gives an object a new revision, but leaves its ETag, so the write may be
-    repeated with the new revision. Raises S3Error."""
+    """Call ``write(condition)``. If the precondition fails, retry for as long as ``refresh`` returns a different one.
+
+    A metadata change gives an object a new revision but keeps its ETag, so the client's condition may still hold.
+    """
     while True:
         try:
             return await write(seen)

@@ -1,4 +1,4 @@
-"""The CORS rules of a bucket: pages of which other sites may use it in a browser."""
+"""The CORS rules of a bucket, which control cross-origin access from browsers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _VARY: Final = "Origin, Access-Control-Request-Headers, Access-Control-Request-M
 
 
 class Rule(TypedDict):
-    """A rule, as in the element ``CORSRule``, and as it is stored in JSON."""
+    """A ``CORSRule`` element in its stored JSON form."""
 
     id: str | None
     origins: list[str]
@@ -30,7 +30,6 @@ class Rule(TypedDict):
 
 
 def parse(document: Element) -> list[Rule]:
-    """Return the rules in a document. Raises S3Error."""
     rules = [_rule(found) for found in document.all("CORSRule")]
     if not 1 <= len(rules) <= _RULES_MAX:
         raise S3Error("MalformedXML")
@@ -82,8 +81,7 @@ def _fits(patterns: Iterable[str], text: str) -> bool:
 
 
 def headers(rules: list[Rule], request: Request) -> Mapping[str, str]:
-    """Return the headers that allow a page to read the answer to its request, by the first rule that fits; empty if
-    none does."""
+    """Return the CORS response headers of the first rule that matches the request, or no headers if none does."""
     origin, is_question = request.header("Origin"), request.method == "OPTIONS"
     method = request.header("Access-Control-Request-Method") if is_question else request.method
     wanted = [name.strip() for name in request.header("Access-Control-Request-Headers").split(",") if name.strip()]

@@ -1,9 +1,7 @@
-"""The lane of the S3 endpoint: the GET of a small object goes on to the leader in one frame, and the object back with
-S3's headers.
+"""The S3 gateway's fast path: forwards the GET of a small object to the leader in one frame, and adds S3 headers.
 
-``raftfs.http.fast_path`` explains lanes. This one takes only requests whose signature is right. It has no rules of its
-own: it verifies signatures and describes objects with the functions of the general way. That goes on with the answer of
-the leader if it is anything but a whole small file.
+See ``raftfs.http.fast_path``. Only correctly signed requests are accepted. Signatures and headers are handled by the
+slow path's own functions, and the slow path takes over any leader response other than a complete small file.
 """
 
 from __future__ import annotations
@@ -41,7 +39,7 @@ from raftfs.s3.protocol.request import Request, new_id
 
 Answer: TypeAlias = Callable[[http.Request, BegunRead], Awaitable[Response]]
 _HEADERS: Final = frozenset({
-    "host", "user-agent", "accept", "accept-encoding", "connection", "content-length",  # change no answer here
+    "host", "user-agent", "accept", "accept-encoding", "connection", "content-length",  # do not affect the response
     "amz-sdk-invocation-id", "amz-sdk-request",
     "authorization", "date", "x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode",
 })  # fmt: skip
@@ -51,7 +49,7 @@ _URLS_MAX: Final = 1024
 
 
 class _Wanted(NamedTuple):
-    """The demand of a request with a right signature. ``begins`` and ``ends``: when the signature is valid."""
+    """A GetObject request whose signature has been verified, with the signature's validity period."""
 
     access_key: str
     secret: str
@@ -64,13 +62,13 @@ class _Wanted(NamedTuple):
 
 
 class ObjectLane:
-    """Takes requests with a key and a bucket that were used lately. ``answer``: the general way."""
+    """The fast path for GetObject requests whose access key and bucket settings are cached."""
 
     def __init__(self, keys: Keys, buckets: Buckets, domains: Sequence[str], answer: Answer) -> None:
         self._keys, self.buckets, self._domains, self._answer = keys, buckets, domains, answer
         self.lateness = Lateness(time.monotonic)
         self.waiting = WaitingCalls(self.lateness)
-        self._urls: dict[tuple[str, Headers], _Wanted] = {}  # signed URLs, each with the headers that came with it
+        self._urls: dict[tuple[str, Headers], _Wanted] = {}  # by URL and headers
 
     def __repr__(self) -> str:
         return f"<ObjectLane, {self.waiting!r}>"
@@ -95,7 +93,7 @@ class ObjectLane:
         return partial(self._answer, asked, begun)
 
     def _find(self, asked: http.Request, now: datetime) -> _Wanted | None:
-        """Return what a request asks for; None if it is not plain, or its signature is wrong."""
+        """Return the verified request, or None if it is not eligible for the fast path or its signature is wrong."""
         if not _are_plain(tuple(asked.headers)):
             return None
         try:
@@ -108,7 +106,7 @@ class ObjectLane:
                 return None
             claim.verify(request, secret)
             parameters.check(request, "GetObject")  # logs the ignored names
-        except S3Error:  # the general way finds it, too
+        except S3Error:  # the slow path reports it
             return None
         found = _Wanted(
             claim.credential.access_key, secret, claim.begins, claim.ends, path, file_target(path),
@@ -122,17 +120,17 @@ class ObjectLane:
 
 
 class _Get:
-    """The GET of an object that the leader was asked for."""
+    """A fast-path GET that is waiting for the leader's response."""
 
     __slots__ = ("_call", "_lane", "_wanted", "secret", "sent_s")
 
     def __init__(self, lane: ObjectLane, call: Call, wanted: _Wanted) -> None:
         self._lane, self._call, self._wanted = lane, call, wanted
-        self.sent_s = 0.0  # by the clock of the event loop
-        self.secret: asyncio.Task[str | None] | None = None  # shows that the key is still valid, if the nodes do not
+        self.sent_s = 0.0  # event loop time
+        self.secret: asyncio.Task[str | None] | None = None  # detects a revoked key if the nodes do not
 
     def tell(self, found: FramedAnswer | Exception) -> None:
-        """Answer the client, or leave it to the general way."""
+        """Relay the leader's response to the client, or hand the request to the slow path."""
         if self.secret is not None and not self.secret.done():
             self.secret.add_done_callback(lambda _: self.tell(found))
             return
@@ -152,7 +150,7 @@ class _Get:
         return not read.cancelled() and read.exception() is None and read.result() == self._wanted.secret
 
     def _response(self, found: bytes) -> bytes | None:
-        """Return the response as HTTP has it, from that of the leader; None if the general way has to make it."""
+        """Convert the leader's response into a serialized S3 response, or return None if the slow path must do it."""
         wanted = self._wanted
         settings = self._lane.buckets.known(wanted.bucket)
         if settings is None:
@@ -160,21 +158,21 @@ class _Get:
         lasting, _, body = split_whole(found)
         try:
             head = _head(wanted.path, lasting, len(body), settings, wanted.with_sums)
-        except (RaftfsError, ValueError):  # the general way finds it, too
+        except (RaftfsError, ValueError):  # the slow path reports it
             return None
         return b"".join((head, new_id().encode(), _end(int(time.time())), body))
 
 
 @lru_cache(1024)
 def _are_plain(headers: tuple[str, ...]) -> bool:
-    """Return True if all headers are known here or ignored, and each is there once."""
+    """Return True if every header is known or ignored, and none is repeated."""
     found = set(map(str.lower, headers))
     are_ignored = all(parameters.judge_header("GetObject", name, True) == "ignore" for name in found - _HEADERS)
     return are_ignored and len(found) == len(headers)
 
 
 def _is_plain(request: Request) -> bool:
-    """Return True for a request for a whole object that is signed in the usual way."""
+    """Return True if the request reads a whole object and its query has at most a signature or the operation name."""
     if not request.key or request.key.endswith("/") or request.header("x-amz-checksum-mode") not in ("", "ENABLED"):
         return False
     if "Authorization" in request.headers:
@@ -184,8 +182,8 @@ def _is_plain(request: Request) -> bool:
 
 @lru_cache(1024)
 def _head(path: str, lasting: SentHeaders, size: int, settings: BucketSettings, with_sums: bool) -> bytes:
-    """Return the head of the response with an object, up to the id of the request. ``lasting``: from ``split_whole``.
-    Raises BadAnswer, and ValueError as ``write_head``."""
+    """Return the serialized response head up to the value of the request id. ``stable`` comes from the leader's
+    response. Raise BadAnswer for a wrong length, and ValueError like ``write_head``."""
     if lasting.get("Content-Length") != str(size):
         raise BadAnswer("the length of the response does not match its Content-Length")
     entry = entry_of(path, lasting, path, size)
@@ -198,5 +196,5 @@ def _head(path: str, lasting: SentHeaders, size: int, settings: BucketSettings, 
 
 @lru_cache(1)
 def _end(now_s: int) -> bytes:
-    """Return the end of a head, after the id of the request, as ``write_head`` has it."""
+    """Return the part of the response head that follows the request id, formatted as ``write_head`` does."""
     return f"\r\nDate: {http_date(now_s)}\r\nServer: {SERVER}\r\n\r\n".encode()

@@ -1,4 +1,4 @@
-"""The gateway: verifies the signature of each request, finds its operation, and turns errors into S3's answers."""
+"""The S3 gateway: authenticates each request, dispatches it to its operation, and turns errors into S3 responses."""
 
 from __future__ import annotations
 
@@ -36,12 +36,11 @@ _LIVENESS: Final = ("/livez", "/minio/health/live")
 _HEALTH: Final = (*_LIVENESS, "/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
 _READY_S_MAX: Final = 1.0
 _FOR_EVERYBODY: Final = ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2", "HeadBucket", "GetBucketLocation")
-"""The operations that need no signature where everybody may read."""
+"""The operations that need no signature on publicly readable paths."""
 
 
 class Gateway:
-    """Answers S3 requests with the data of a cluster. ``deadline_s``: the time that a request may take.
-    ``receivers``: as in ``Call``."""
+    """The HTTP application that serves S3 requests from a cluster. ``deadline_s`` limits the duration of a request."""
 
     audited = False
 
@@ -55,8 +54,8 @@ class Gateway:
         self._later: set[asyncio.Task[None]] = set()
 
     async def respond(self, asked: http.Request, begun: BegunRead | None = None) -> Response:
-        """Answer a request. All errors become answers, except a ConnectionError of the client, which is raised.
-        ``begun``: the read of its object, if the lane has begun it."""
+        """Handle a request, turning every error except the client's ConnectionError into a response. ``pending_read``
+        is the object read that the fast path has already started, if any."""
         request, id = None, new_id()
         try:
             request = Request(asked, self._settings.domains, begun)
@@ -104,7 +103,7 @@ class Gateway:
         return await verify(self._keys.current_secret)
 
     async def _answer_everybody(self, request: Request) -> Response:
-        """Answer a request without a signature: the nodes decide whether everybody may read what it asks for."""
+        """Handle an unsigned request. The nodes decide whether its path is publicly readable."""
         request.restore_headers()
         operation = find(request)
         if operation.name not in _FOR_EVERYBODY or "versionId" in request.query:
@@ -118,7 +117,7 @@ class Gateway:
         try:
             return await operation.answer(call)
         except S3Error as error:
-            if error.code == "InvalidAccessKeyId":  # the nodes miss a token
+            if error.code == "InvalidAccessKeyId":  # the nodes require a token for this path
                 raise S3Error("AccessDenied") from None
             raise
 
@@ -130,7 +129,7 @@ class Gateway:
         )
 
     async def _answer_health(self, path: str) -> Response:
-        """Answer a health check of a load balancer or monitor. Readiness takes a linearizable read, and so a quorum."""
+        """Report liveness or readiness. Readiness requires a linearizable read, and therefore a quorum."""
         if path not in _LIVENESS:
             try:
                 await self._keys.own.stat("/", timeout=_READY_S_MAX)
@@ -155,7 +154,7 @@ class Gateway:
         return Response()
 
     async def _cors(self, request: Request) -> dict[str, str]:
-        """Return the CORS headers for a request; empty if the bucket has no rule that allows it."""
+        """Return the CORS response headers, or no headers if no rule of the bucket allows the request."""
         if not request.bucket:
             return {}
         try:
@@ -165,8 +164,7 @@ class Gateway:
         return dict(cors.headers(cors.load(settings.cors), request)) if settings.cors else {}
 
     def _do_later(self, work: Coroutine[None, None, None]) -> None:
-        """Run cleaning up in the background, so that the client need not wait for it. If too much is waiting, it is
-        left out, as what it would delete also expires by itself."""
+        """Run cleanup in the background. Skip it if too much is pending: the data it would delete also expires."""
         if len(self._later) >= _LATER_MAX:
             work.close()
             return
@@ -180,14 +178,14 @@ class Gateway:
         task.add_done_callback(self._later.discard)
 
     async def close(self) -> None:
-        """Cancel all work in the background."""
+        """Cancel all deferred cleanup."""
         for task in list(self._later):
             task.cancel()
         await asyncio.gather(*self._later, return_exceptions=True)
 
 
 def _is_health_check(request: Request) -> bool:
-    """Return False if a request to the path of a health check means a bucket or an object of that name."""
+    """Return True if a request to a health check path does not address a bucket or object of that name."""
     is_object = not request.in_path and request.path.startswith("/minio/")
     return request.method in ("GET", "HEAD") and not _is_signed(request) and not is_object
 
@@ -201,10 +199,10 @@ def _is_signed(request: Request) -> bool:
 
 
 async def _settle(asked: http.Request, response: Response) -> None:
-    """Bring the connection into order if the body was not read.
+    """Keep the connection consistent if the request body was not read.
 
-    A client that has sent ``Expect: 100-continue`` gets its 100 before an answer with success. After an error, the
-    connection is closed instead: botocore would take a later answer on it for that of another request.
+    A client that sent ``Expect: 100-continue`` receives the 100 before a success response. After an error the
+    connection is closed instead, because botocore would attribute a later response on it to the wrong request.
     """
     if response.status >= 300 and not asked.body.complete:
         response.ends = True
@@ -216,7 +214,6 @@ async def _settle(asked: http.Request, response: Response) -> None:
 
 
 def _refusal(asked: http.Request, error: S3Error, id: str) -> Response:
-    """Return the answer with an error document."""
     if error.status == 304:
         return Response(status=304)
     place = {"Resource": asked.target.partition("?")[0], "RequestId": id}

@@ -1,4 +1,4 @@
-"""The server of an S3 endpoint."""
+"""The HTTP server of the S3 gateway."""
 
 from __future__ import annotations
 
@@ -19,9 +19,8 @@ from raftfs.s3.notify.notifier import Notifier
 
 
 class S3Config(NamedTuple):
-    """Configuration of an S3 endpoint. ``listen``: ``host:port``; port 0 takes a free one. ``tls``: None for HTTP
-    without TLS. ``deadline_s``: the time that a request may take. ``receivers``: where the notifications of
-    buckets can go, by name."""
+    """The configuration of an S3 server. ``listen`` is ``host:port``; port 0 picks a free port. ``deadline_s`` limits
+    the duration of a request. ``receivers`` maps names to the webhooks that can receive bucket notifications."""
 
     listen: str
     settings: Settings = Settings()
@@ -31,7 +30,7 @@ class S3Config(NamedTuple):
 
 
 class S3Server(GatewayServer):
-    """Serves S3 on a port of its own. ``keys``: the access keys with which signatures are verified."""
+    """Serves the S3 API on its own port and runs a notifier for each receiver."""
 
     name = "S3 endpoint"
     route = "s3"

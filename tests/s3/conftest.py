@@ -1,4 +1,4 @@
-"""A node that is a cluster of its own, with an S3 endpoint before it, and clients for both."""
+"""Fixtures: a single-node cluster with an S3 gateway, and clients for both."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _numbers = itertools.count(1)
 
 
 class Endpoint(NamedTuple):
-    """``fs`` may do everything; ``key`` and ``secret`` are those of an S3 client that may, too."""
+    """An S3 gateway's URL, an administrator's store client ``fs``, and an administrator's access key and secret."""
 
     url: str
     fs: Client
@@ -32,7 +32,7 @@ class Endpoint(NamedTuple):
     secret: str
 
     def client(self, key: str = "", secret: str = "", **options: Any) -> Any:
-        """One of boto3's, which tries nothing twice."""
+        """Return a boto3 client that does not retry."""
         return boto3.client(
             "s3", endpoint_url=self.url, region_name="us-east-1", aws_access_key_id=key or self.key,
             aws_secret_access_key=secret or self.secret,
@@ -61,7 +61,7 @@ def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
     server = S3Server(S3Config("127.0.0.1:0"), Keys(Options((node.url,), token=root)))
     try:
         with Client(node.url, token=root) as fs:
-            while fs.cluster_status().format != FORMAT_VERSION:  # it begins with the first one
+            while fs.cluster_status().format != FORMAT_VERSION:  # a new cluster starts at the first format
                 pass
             secret = fs.token_create("everything", ["admin:/"], s3=True)
             thread.run(server.__aenter__())
@@ -79,7 +79,7 @@ def s3(endpoint: Endpoint) -> Any:
 
 @pytest.fixture
 def bucket(s3: Any) -> str:
-    """A new one."""
+    """Create an empty bucket and return its name."""
     name = f"bucket-{next(_numbers)}"
     s3.create_bucket(Bucket=name)
     return name

@@ -1,4 +1,4 @@
-"""Gets of objects have the same answers in the lane and on the general way."""
+"""GetObject gets the same response on the fast path and on the slow path."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ from tests.server.api.test_fast_path import Watched, open_lane
 pytestmark = open_lane
 HOST = "s3.test"
 PASSING = re.compile(rb"(Date: |x-amz-request-id: |<RequestId>|<ServerTime>)[^\r<]*")
-"""The parts of an answer that differ from request to request."""
+"""The parts of a response that differ between requests."""
 
 
 class Answering(Watched):
-    """Also counts the requests that leave the lane again."""
+    """A fast path wrapper that also counts the requests that fall back to the slow path."""
 
     left = 0
 
@@ -62,7 +62,7 @@ class WatchedServer(S3Server):
 
 
 class Ways(NamedTuple):
-    """Two S3 endpoints before the node of ``endpoint``, the second one without a lane."""
+    """Two S3 gateways for the node of ``endpoint``: ``fast`` has the fast path enabled, and ``slow`` does not."""
 
     endpoint: Endpoint
     lane: WatchedServer
@@ -70,7 +70,7 @@ class Ways(NamedTuple):
     token: str
 
     def requests(self) -> int:
-        """Return how many requests for files the node has answered. This one is none."""
+        """Return the number of file requests that the node has served. Reading the metrics does not count."""
         url = f"{self.endpoint.fs.options.endpoints[0]}/metrics"
         asked = urllib.request.Request(url, headers={"Authorization": f"Bearer {self.token}"})
         with urllib.request.urlopen(asked) as answer:
@@ -78,8 +78,8 @@ class Ways(NamedTuple):
         return sum(map(int, map(float, found)))
 
     def in_lane(self, ask: Callable[[], bytes]) -> bytes:
-        """Ask until the lane answers, and return that answer. First, there has to be a link to the leader for the key
-        of the request; and every few seconds, the general way reads the settings of a bucket."""
+        """Repeat a request until the fast path serves it, and return that response. The key first needs a multiplexed
+        connection to the leader, and every few seconds the slow path refreshes the bucket settings."""
         ends_s = time.monotonic() + 20
         while True:
             before = self.lane.watched.answered
@@ -106,7 +106,7 @@ def ways(endpoint: Endpoint) -> Iterator[Ways]:
 
 
 def exchange(url: str, data: bytes) -> bytes:
-    """Send a request as it is, and return the answer without what differs from request to request."""
+    """Send a raw request and return the response without its volatile fields."""
     host, port = url.removeprefix("http://").split(":")
     with closing(socket.create_connection((host, int(port)), timeout=30)) as connection:
         connection.sendall(data)
@@ -127,7 +127,7 @@ def signed(
     endpoint: Endpoint, target: str, *, method: str = "GET", key: str = "", secret: str = "", url: bool = False,
     host: str = HOST, **headers: str,
 ) -> bytes:  # fmt: skip
-    """Return a request as AWS's SDKs sign it, ``url``: in its URL. ``_`` in the names of headers stands for ``-``."""
+    """Return a request signed like an AWS SDK's, presigned if ``url``. In header names, ``_`` stands for ``-``."""
     asked = AWSRequest(
         method, f"http://{host}{target}", headers={name.replace("_", "-"): value for name, value in headers.items()}
     )
@@ -141,7 +141,7 @@ def signed(
 
 @pytest.fixture
 def filled(ways: Ways, s3: Any, bucket: str) -> str:
-    """A bucket with objects of all kinds."""
+    """Return a bucket with objects of all kinds."""
     s3.put_object(Bucket=bucket, Key="plain", Body=b"x" * 4096)
     s3.put_object(Bucket=bucket, Key="empty", Body=b"")
     s3.put_object(Bucket=bucket, Key="long", Body=b"z" * 300_000)
@@ -163,7 +163,7 @@ KEYS = ("plain", "empty", "a/described", "own")
 
 
 def alike(ways: Ways, asked: bytes) -> bytes:
-    """Return the answer, which both ways must give."""
+    """Check that both paths give the same response, and return it."""
     found = exchange(ways.general.url, asked)
     assert exchange(ways.lane.url, asked) == found, asked
     return found
@@ -219,11 +219,11 @@ def test_all_else_is_answered_alike(ways: Ways, filled: str) -> None:
 
 @pytest.mark.parametrize("key", ["plain", "long", "missing"])
 def test_the_general_way_asks_for_nothing_again(ways: Ways, filled: str, key: str) -> None:
-    """Each request counts at the node, for the rate of the key."""
+    """Every request to the node counts against the key's rate limit."""
     asked, counts = signed(ways.endpoint, f"/{filled}/{key}"), []
     for server in (ways.general, ways.lane):
         of_way = []
-        for _ in range(5):  # now and then, an endpoint also reads the settings of the bucket
+        for _ in range(5):  # a gateway occasionally also reads the bucket settings
             before = ways.requests()
             exchange(server.url, asked)
             of_way.append(ways.requests() - before)
@@ -234,7 +234,7 @@ def test_the_general_way_asks_for_nothing_again(ways: Ways, filled: str, key: st
 def test_objects_and_buckets_change_between_gets(ways: Ways, filled: str, s3: Any) -> None:
     get = partial(signed, ways.endpoint, f"/{filled}/plain", url=True)
     s3.put_bucket_versioning(Bucket=filled, VersioningConfiguration={"Status": "Enabled"})
-    time.sleep(2.1)  # so long, an endpoint relies on the settings that it has read
+    time.sleep(2.1)  # longer than a gateway caches bucket settings
     version = s3.put_object(Bucket=filled, Key="plain", Body=b"new")["VersionId"]
     said = ways.in_lane(get)
     assert said == exchange(ways.general.url, get())

@@ -1,4 +1,4 @@
-"""The health checks of the S3 endpoint follow the state of the cluster."""
+"""The S3 gateway's health checks reflect the state of the cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An object of more than 5 GiB, and a list of 100,000 keys."""
+"""An object of more than 5 GiB, and a listing of 100,000 keys."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ KEYS = [f"{folder:02}/{number:04}" for folder in range(100) for number in range(
 
 
 class Much(io.RawIOBase):
-    """``SIZE`` bytes, of which no two MiB are the same."""
+    """A stream of ``SIZE`` bytes in which every MiB is different."""
 
     def __init__(self) -> None:
         self.left, self.digest = SIZE, hashlib.md5(usedforsecurity=False)
@@ -49,7 +49,7 @@ def test_five_gibibytes(s3: Any, bucket: str) -> None:
     assert digest.digest() == source.digest.digest()
     began = time.monotonic()
     s3.copy({"Bucket": bucket, "Key": "much"}, bucket, "again", Config=TransferConfig(multipart_chunksize=1 << 30))
-    assert time.monotonic() - began < 20  # no byte moves
+    assert time.monotonic() - began < 20  # no data is transferred
     assert s3.head_object(Bucket=bucket, Key="again")["ContentLength"] == SIZE
     for key in ("much", "again"):
         s3.delete_object(Bucket=bucket, Key=key)
@@ -66,4 +66,4 @@ def test_a_hundred_thousand_keys(s3: Any, bucket: str, endpoint: Endpoint) -> No
     began = time.monotonic()
     assert len(s3.list_objects_v2(Bucket=bucket, Delimiter="/")["CommonPrefixes"]) == 100
     assert s3.list_objects_v2(Bucket=bucket, StartAfter="99/0997")["KeyCount"] == 2
-    assert time.monotonic() - began < 1  # neither reads what it does not show
+    assert time.monotonic() - began < 1  # neither listing reads the keys that it skips

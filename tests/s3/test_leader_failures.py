@@ -17,7 +17,7 @@ from raftfs import LocalCluster
 
 pytestmark = pytest.mark.cluster
 
-LARGE = b"".join(b"%08d" % number for number in range(1_200_000))  # two parts, as most clients cut them
+LARGE = b"".join(b"%08d" % number for number in range(1_200_000))  # two parts at most clients' default size
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +27,7 @@ def cluster() -> Iterator[LocalCluster]:
 
 
 def connect(cluster: LocalCluster, attempts: int) -> Any:
-    """A client of boto3, which tries so often."""
+    """Return a boto3 client that makes at most ``attempts`` attempts per request."""
     found = cluster.s3_environment
     return boto3.client(
         "s3", endpoint_url=found["AWS_ENDPOINT_URL"], region_name=found["AWS_REGION"],
@@ -37,7 +37,7 @@ def connect(cluster: LocalCluster, attempts: int) -> Any:
 
 
 def test_leaders_die(cluster: LocalCluster) -> None:
-    """Small objects are written without the client's help, large ones go on, and of two that race, one is first."""
+    """Small puts need no client retries, multipart uploads continue, and exactly one of two racing creates wins."""
     s3 = connect(cluster, 1)
     s3.create_bucket(Bucket="deaths")
     parts = TransferConfig(multipart_threshold=5 << 20, multipart_chunksize=5 << 20, max_concurrency=2)

@@ -1,4 +1,4 @@
-"""Notifications of buckets: their rules, and what receivers get."""
+"""Bucket notifications: their rules, and the messages that receivers get."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ PUT, DELETE, MARKER = "ObjectCreated:Put", "ObjectRemoved:Delete", "ObjectRemove
 
 
 class Receiver:
-    """Answers with 503 for the key ``refused``, and takes all others."""
+    """A webhook receiver that responds with 503 for the key ``rejected_key`` and accepts all others."""
 
     def __init__(self) -> None:
         self.url, self.refused = "", ""
         self.got = queue.Queue[tuple[Any, bytes]]()
 
     def next(self) -> dict[str, Any]:
-        """The next record, whose signature is right, with its ``webhook-id`` as ``id``."""
+        """Verify the next post's signature and return its record, with the ``webhook-id`` header as ``id``."""
         headers, body = self.got.get(timeout=30)
         signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
         assert headers["webhook-signature"] == f"v1,{base64.b64encode(hmac.digest(KEY, signed, 'sha256')).decode()}"
@@ -91,7 +91,7 @@ def secret(tmp_path: Path) -> Path:
 
 @contextmanager
 def notifying(endpoint: Endpoint, secret: Path, urls: dict[str, str], token: str | None = None) -> Iterator[Endpoint]:
-    """Another endpoint of the same store, with these receivers."""
+    """Run another gateway for the same cluster, with these receivers."""
     options = Options(endpoint.fs.options.endpoints, token=token or endpoint.fs.options.token)
     config = S3Config("127.0.0.1:0", receivers={name: Webhook(url, secret) for name, url in urls.items()})
     thread, server = LoopThread(), S3Server(config, Keys(options))
@@ -152,7 +152,7 @@ def test_rules_are_kept_or_refused_by_name(endpoint: Endpoint, bucket: str, secr
         arn = "arn:minio:sqs:us-east-1:kept:webhook"
         config = NotificationConfig(queue_config_list=[QueueConfig(events=ALL, config_id="c", queue=arn, **filters)])
         minio.set_bucket_notification(bucket, config)
-        assert marshal(minio.get_bucket_notification(bucket)) == marshal(config)  # older ones have no ==
+        assert marshal(minio.get_bucket_notification(bucket)) == marshal(config)  # older SDK releases lack __eq__
         minio.delete_bucket_notification(bucket)
         assert marshal(minio.get_bucket_notification(bucket)) == marshal(NotificationConfig())
 
@@ -233,12 +233,12 @@ def test_another_endpoint_goes_on_after_a_kill(
         process.kill()
         process.wait()
         receiver.refused = ""
-        fs.lease_release(lease)  # instead of waiting for its end
+        fs.lease_release(lease)  # instead of waiting for it to expire
         while (told := receiver.told(1, "id")[0])[1] != "e/c":
             assert told in (a, b)
             again = told
         assert again == b
-    with notifying(endpoint, secret, {"killed": receiver.url}):  # after a stop, at most the last one comes again
+    with notifying(endpoint, secret, {"killed": receiver.url}):  # a clean stop repeats at most the last event
         fs.remove(f"/{bucket}/e/a")
         assert receiver.told(1) in ([(DELETE, "e/a")], [(PUT, "e/c")])
 
@@ -251,14 +251,14 @@ def test_positions_do_not_feed_each_other(endpoint: Endpoint, bucket: str, secre
     revision = endpoint.fs.list_page("/").revision
     with notifying(endpoint, secret, {"one": receiver.url, "two": receiver.url}):
         time.sleep(0.3)
-    # A position would be saved at the stop, and is once more if the stop before came in the middle of a post.
+    # Any due position is saved at shutdown. One is due again only if the previous shutdown interrupted a post.
     assert endpoint.fs.list_page("/").revision <= revision + 2 * receiver.got.qsize()
 
 
 def test_a_position_from_another_history_is_not_used(
     endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver
 ) -> None:
-    """As after a restore of a backup, which brings the position's file into a store with other revisions."""
+    """Restoring a backup puts the position file into a store with different revisions."""
     fs, urls, position = endpoint.fs, {"restored": receiver.url}, f"{FOLDER}/restored.json"
     with notifying(endpoint, secret, urls) as other:
         configure(other.client(), bucket, rule("restored"))
@@ -281,7 +281,7 @@ def test_nothing_is_told_while_the_position_cannot_be_saved(
     position = f"{FOLDER}/{name}.json"
     fs.write(position, json.dumps(json.loads(fs.read(position)) | {"cluster": cluster}).encode())
     fs.write(f"/{bucket}/mirrored", b"")
-    token = fs.token_create(name, ["reader:/", f"writer:{FOLDER}/{name}"])  # it gets the lease, and cannot write
+    token = fs.token_create(name, ["reader:/", f"writer:{FOLDER}/{name}"])  # can take the lease, but not write
     with notifying(endpoint, secret, urls, token):
         wait_for(lambda: "until its delivery position can be saved" in caplog.text)
         revision = fs.write(f"/{bucket}/mirrored", b"").revision

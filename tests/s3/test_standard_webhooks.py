@@ -1,4 +1,4 @@
-"""A secret that is created as raftfs advises works with the library of Standard Webhooks."""
+"""A secret created as raftfs advises works with the Standard Webhooks library."""
 
 from __future__ import annotations
 

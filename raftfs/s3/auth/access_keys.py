@@ -1,8 +1,4 @@
-"""Access keys: their secrets, and for each key a client of the store with the token that belongs to it.
-
-A cached secret is read again when a signature does not match. Without access control, every request waits for a
-linearizable read of the secret that was sent after the request arrived; concurrent requests share that read.
-"""
+"""Access keys: their cached secrets, and for each key a store client that uses the key's token."""
 
 from __future__ import annotations
 
@@ -22,22 +18,22 @@ _KEYS_MAX: Final = 10_000
 
 
 class Keys:
-    """The access keys that this gateway has seen. ``options``: endpoints and credentials of the gateway itself. Without
-    credentials, the cluster has no access control, and all keys use the gateway's own client. ``everybody``: the client
-    for requests without a signature.
+    """A cache of the access keys that this gateway has seen. ``options`` holds the gateway's own endpoints and
+    credentials. Without credentials, the cluster has no access control and all keys share ``gateway_store``.
 
-    A revocation holds from the next request on. With access control the nodes reject the token of a revoked key, so
-    secrets can be cached. Without it the gateway is the only guard, and reads the secret again for each request.
+    Revocation takes effect with the next request. With access control the nodes reject a revoked key's token, so
+    secrets can be cached. Without it the gateway is the only guard: every request waits for a linearizable read of the
+    secret that was sent after the request arrived.
     """
 
     def __init__(self, options: Options) -> None:
         self._options = options
         self.own = DoorClient.from_options(options)
-        # Made without the environment, which may have the gateway's token.
+        # For unsigned requests. Ignores the environment, which may contain the gateway's token.
         self.everybody = exactly(OpenClient, dataclasses.replace(options, token=None, direct=False))
-        self._secrets: dict[str, tuple[float, str]] = {}  # access key → when it was read, its secret
-        self._running: dict[str, asyncio.Task[str | None]] = {}  # access key → the read that has been sent
-        self._queued: dict[str, asyncio.Task[str | None]] = {}  # access key → the read that follows it
+        self._secrets: dict[str, tuple[float, str]] = {}  # access key → (time of the read, secret)
+        self._running: dict[str, asyncio.Task[str | None]] = {}  # by access key
+        self._queued: dict[str, asyncio.Task[str | None]] = {}  # each waits for the key's read in flight
         self._has_credentials = options.token is not None or options.cert is not None
         self._asked_nodes_s: float | None = None
         self.nodes_check_tokens = False
@@ -48,17 +44,16 @@ class Keys:
         return self._options.endpoints
 
     async def secret_of(self, access_key: str) -> str | None:
-        """Return the secret for verifying a request, None if there is no such key. Raises the errors of the store."""
+        """Return the key's secret, or None for an unknown key. Use the cache only if the nodes check tokens."""
         known = self.known_secret(access_key) if self.nodes_check_tokens else None
         return known or await self.current_secret(access_key)
 
     async def current_secret(self, access_key: str) -> str | None:
-        """Return the same without using the cache."""
+        """Read the key's secret from the cluster, bypassing the cache."""
         return await asyncio.shield(self.begin_read(access_key))
 
     def begin_read(self, access_key: str) -> asyncio.Task[str | None]:
-        """Return a linearizable read of a secret that is sent after this call. Concurrent requests share it, so callers
-        must not cancel it."""
+        """Return a task for a linearizable read of the secret, sent after this call. It is shared: do not cancel it."""
         if (task := self._queued.get(access_key)) is None:
             task = self._queued[access_key] = asyncio.create_task(self._read(access_key))
             task.add_done_callback(partial(self._finish, access_key))
@@ -86,17 +81,16 @@ class Keys:
         if self._running.get(access_key) is task:
             del self._running[access_key]
         if not task.cancelled():
-            task.exception()  # marks it as retrieved: all requests that waited for it may be gone
+            task.exception()  # mark it as retrieved: all waiting requests may have been cancelled
 
     def known_secret(self, access_key: str) -> str | None:
-        """Return the cached secret of an access key. The key may have been revoked since."""
+        """Return the cached secret of an access key, which may since have been revoked."""
         known = self._secrets.get(access_key)
         if known is not None and (time.monotonic() - known[0] < _KNOWN_S or access_key in self._running):
-            return known[1]  # while one request reads it again, the others use the old one
+            return known[1]  # while one request refreshes the secret, the others use the stale one
         return None
 
     def store_of(self, secret: str) -> DoorClient:
-        """Return the client with the token that belongs to a secret."""
         if not self._has_credentials:
             return self.own
         if secret not in self._stores:

@@ -20,7 +20,6 @@ _SIGNED: Final = frozenset({
     "response-expires", "restore", "select", "select-type", "storageClass", "tagging", "torrent", "uploadId", "uploads",
     "versionId", "versioning", "versions", "website",
 })  # fmt: skip
-"""The query parameters that are part of the signed resource."""
 
 
 def is_presigned(request: Request) -> bool:
@@ -28,7 +27,7 @@ def is_presigned(request: Request) -> bool:
 
 
 async def authenticate(request: Request, secret_of: SecretOf, now: datetime) -> tuple[Signer, str]:
-    """Verify a presigned URL. Returns the same as ``signature.authenticate``. Raises S3Error."""
+    """Verify a presigned URL. Return the signer and the payload hash, like ``signature_v4.authenticate``."""
     query = request.query
     expires = query.text("Expires")
     if not (expires.isascii() and expires.isdigit() and len(expires) < 12):
@@ -42,8 +41,8 @@ async def authenticate(request: Request, secret_of: SecretOf, now: datetime) -> 
 
 
 def _canonical(request: Request, expires: str, end: str = "") -> str:
-    """Return the text that must have been signed. Headers may have been put into the query when the URL was made.
-    ``end``: added to the path of a bucket, as clients that request ``/bucket`` may have signed ``/bucket/``."""
+    """Return the string that the client must have signed. Headers may have been moved into the presigned URL's query.
+    ``suffix`` is appended to a bucket's path, because a client that requests ``/bucket`` may sign ``/bucket/``."""
     said = {name.lower(): value for name, value in request.query.pairs}
     said |= {name.lower(): ",".join(map(str.strip, request.headers.getall(name))) for name in request.headers}
     custom = "".join(f"{name}:{said[name]}\n" for name in sorted(said) if name.startswith("x-amz-"))
@@ -60,7 +59,7 @@ def _canonical(request: Request, expires: str, end: str = "") -> str:
 
 
 async def authenticate_form(fields: Mapping[str, str], secret_of: SecretOf) -> Signer:
-    """Verify the signature of a form's policy, and return its signer. Raises S3Error."""
+    """Verify the signature of a POST form's policy and return its signer."""
     for name in ("policy", "signature"):
         if not fields.get(name):
             raise S3Error("InvalidArgument", f"Bucket POST must contain a field named '{name}'.")
@@ -77,7 +76,7 @@ async def _signer(access_key: str, secret_of: SecretOf) -> Signer:
 
 
 def _check(signer: Signer, text: str, signature: str, *others: str) -> None:
-    """Raises S3Error unless ``signature`` is that of ``text`` or of one of ``others``."""
+    """Raise S3Error unless ``signature`` is valid for ``text`` or for one of ``others``."""
     given = signature.encode("utf-8", "surrogateescape")
     digests = [
         hmac.digest(signer.secret.encode(), one.encode("utf-8", "surrogateescape"), "sha1") for one in (text, *others)

@@ -1,7 +1,6 @@
-"""AWS Signature Version 4 for S3: verifies the signature of a request and returns the access key that has signed it.
+"""Verification of AWS Signature Version 4 in the Authorization header, a presigned URL or a POST form.
 
-The signature is in a header, in the query of a presigned URL, or in a form. It includes a digest of the body, which is
-compared when the body is read (``content``).
+The signature covers a hash of the payload, which ``body`` verifies while the body is read.
 """
 
 from __future__ import annotations
@@ -32,22 +31,19 @@ _HEADER: Final = re.compile(
     rf"{ALGORITHM}\s+Credential=([^,\s]+)\s*,\s*SignedHeaders=([^,\s]+)\s*,\s*Signature=([0-9a-f]+)\s*,?\s*"
 )
 _SAFE: Final = "-_.~"
-_encode: Final = lru_cache(1024)(partial(quote, safe=_SAFE))  # queries have mostly the same names and credentials
+_encode: Final = lru_cache(1024)(partial(quote, safe=_SAFE))  # names and credentials recur in most queries
 _PAYLOAD: Final = "x-amz-content-sha256"
 _IN_QUERY: Final = tuple(
     f"X-Amz-{name}" for name in ("Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature")
 )
 
 SecretOf = Callable[[str], Awaitable[str | None]]
-"""Returns the secret of an access key, None if there is no such key."""
+"""A function that returns the secret of an access key, or None for an unknown key."""
 
 
 class Signer(NamedTuple):
-    """The access key that has signed a request, and all that is needed to verify the signed chunks of its body.
-
-    ``seed`` is the signature of the request. Each chunk's signature depends on the one before it, the first one's on
-    ``seed``.
-    """
+    """The access key that signed a request, with the state needed to verify the signed chunks of its body. Chunk
+    signatures form a chain that starts at ``seed_signature``, the signature of the request."""
 
     access_key: str
     secret: str
@@ -57,13 +53,11 @@ class Signer(NamedTuple):
     seed: str
 
     def sign(self, kind: str, *lines: str) -> str:
-        """Return the signature of a chunk or trailer. ``kind``: "PAYLOAD" or "TRAILER"; ``lines``: the signature before
-        it, and digests."""
+        """Sign a chunk (``kind`` "PAYLOAD") or the "TRAILER". ``lines`` are the previous signature and the digests."""
         return _hmac(self.key, "\n".join((f"{ALGORITHM}-{kind}", self.time, self.scope, *lines))).hex()
 
 
 NOBODY: Final = Signer("", "", b"", "", "", "")
-"""Stands for the signer of a request without a signature."""
 
 
 class _Credential(NamedTuple):
@@ -91,8 +85,7 @@ def _signing_key(secret: str, date: str, region: str, service: str) -> bytes:
 
 @lru_cache(1024)
 def _credential(text: str, code: str) -> _Credential:
-    """Parse a credential of the form ``KEY/20260131/REGION/s3/aws4_request``; the key may contain slashes. ``code``:
-    that of the S3Error which is raised for others."""
+    """Parse ``KEY/20260131/REGION/s3/aws4_request``, in which the key may contain slashes."""
     parts = text.rsplit("/", 4)
     if len(parts) != 5 or parts[-1] != "aws4_request" or parts[-2] != "s3":
         raise S3Error(code, f"the credential {text!r} does not have the form KEY/YYYYMMDD/REGION/s3/aws4_request")
@@ -100,9 +93,8 @@ def _credential(text: str, code: str) -> _Credential:
 
 
 class Claim(NamedTuple):
-    """The signature that a request has, not verified yet. ``signed``: the names of the headers that it includes, with a
-    semicolon between them; ``payload``: what the body must be; ``begins`` and ``ends``: when it is valid; ``in_url``:
-    it is that of a URL, which need not include the payload."""
+    """A request's parsed but unverified signature. ``signed_headers`` is a semicolon-separated list of names.
+    ``payload`` is the declared payload hash, which the signature of a presigned URL need not cover."""
 
     credential: _Credential
     time: str
@@ -114,7 +106,7 @@ class Claim(NamedTuple):
     in_url: bool = False
 
     def verify(self, request: Request, secret: str | None) -> Signer:
-        """Return the signer. ``secret``: that of the access key, None if there is no such key. Raises S3Error."""
+        """Return the signer if the signature is correct. ``secret`` is None if the access key is unknown."""
         signer = _signer(self.credential, self.time, self.seed, secret)
         _check(request, signer, self)
         return signer
@@ -128,15 +120,14 @@ def _signer(credential: _Credential, time: str, seed: str, secret: str | None) -
 
 
 async def authenticate(request: Request, secret_of: SecretOf, now: datetime) -> tuple[Signer, str]:
-    """Verify the signature of a request. Return its signer, and what the body must be: a SHA-256 digest in hexadecimal,
-    or one of S3's constants such as UNSIGNED-PAYLOAD. ``now``: the present time, against which the request's is
-    checked. Raises S3Error."""
+    """Verify a request's signature at the time ``now``. Return the signer and the declared payload hash: a hexadecimal
+    SHA-256 digest, or an S3 constant such as UNSIGNED-PAYLOAD."""
     claim = read_claim(request, now)
     return claim.verify(request, await secret_of(claim.credential.access_key)), claim.payload
 
 
 def read_claim(request: Request, now: datetime) -> Claim:
-    """Return the signature of a request, if it is valid at the time ``now``. Raises S3Error."""
+    """Parse a request's signature without verifying it. Raise S3Error if it is missing or not valid at ``now``."""
     if request.header("Authorization"):
         return _in_header(request, now)
     if request.query.get("X-Amz-Algorithm") is not None:
@@ -145,7 +136,6 @@ def read_claim(request: Request, now: datetime) -> Claim:
 
 
 def is_alone(query: Query) -> bool:
-    """Return True if a query holds a signature and nothing else."""
     return len(query.pairs) == len(_IN_QUERY) and all(map(query.__contains__, _IN_QUERY))
 
 
@@ -180,18 +170,16 @@ def _in_header(request: Request, now: datetime) -> Claim:
 
 @lru_cache(256)
 def _moment(text: str) -> datetime:
-    """Parse a time in the format of signatures. Raises ValueError."""
     return datetime.strptime(text, _TIME).replace(tzinfo=UTC)
 
 
 @lru_cache(256)
 def _written(time: datetime, form: str) -> str:
-    """Format a time, which must be in UTC: equal times of different zones share an entry in the cache."""
+    """Format a time, which must be in UTC because equal times in different zones share a cache entry."""
     return f"{time:{form}}"
 
 
 def _signed_at(headers: Mapping[str, str]) -> datetime:
-    """Return the time at which a request was signed. Raises S3Error."""
     try:
         if (text := headers.get("X-Amz-Date")) is not None:
             return _moment(text)
@@ -229,14 +217,14 @@ def _in_query(request: Request, now: datetime) -> Claim:
 
 
 def _check(request: Request, signer: Signer, claim: Claim) -> None:
-    """Raises S3Error unless the request has the signature ``signer.seed``."""
+    """Raise S3Error unless the request's signature is correct and covers all required headers."""
     if bare := _bare(tuple(request.headers), claim.signed, in_url=claim.in_url):
         raise S3Error(
             "AccessDenied", "There were headers present in the request which were not signed", HeadersNotSigned=bare
         )
     lines = _lines(request.headers, claim.signed)
     asked = _Signed(request.method, request.raw_path, request.path, request.query, lines, claim.signed)
-    # The signature of a URL is often seen again, that of a header never.
+    # Only presigned URLs are cached: their signatures recur, those in headers do not.
     if (_has_signed_url if claim.in_url else _has_signed)(signer, asked, claim.payload):
         return
     canonical = asked.canonical(asked.raw_path, claim.payload)
@@ -248,8 +236,7 @@ def _check(request: Request, signer: Signer, claim: Claim) -> None:
 
 @lru_cache(1024)
 def _bare(headers: tuple[str, ...], signed: str, *, in_url: bool) -> str:
-    """Return the names of the headers that a signature would have to include and does not; mostly an empty text.
-    ``headers``: the names of all; ``signed`` and ``in_url``: as in a ``Claim``."""
+    """Return the comma-separated names of the headers that must be signed but are not listed in ``signed``."""
     included = set(signed.split(";"))
     if in_url:
         included.add(_PAYLOAD)
@@ -258,7 +245,6 @@ def _bare(headers: tuple[str, ...], signed: str, *, in_url: bool) -> str:
 
 
 def _lines(headers: Headers, signed: str) -> str:
-    """Return the signed headers as a signature includes them."""
     lines = ""
     for name in signed.split(";"):
         first, *others = headers.getall(name, ("",))
@@ -268,8 +254,7 @@ def _lines(headers: Headers, signed: str) -> str:
 
 
 class _Signed(NamedTuple):
-    """All of a request that a signature includes, but for the digest of the body. ``lines``: the signed headers;
-    ``names``: only their names."""
+    """The parts of a request that its signature covers, except for the payload hash."""
 
     method: str
     raw_path: str
@@ -279,8 +264,7 @@ class _Signed(NamedTuple):
     names: str
 
     def paths(self) -> Iterator[str]:
-        """Yield the paths that may have been signed: some clients sign theirs as they send it, others with the encoding
-        that the API reference prescribes."""
+        """Yield the paths that the client may have signed: as sent, or encoded as the API reference prescribes."""
         yield self.raw_path
         if (path := quote(self.path, safe=f"/{_SAFE}")) != self.raw_path:
             yield path
@@ -291,7 +275,7 @@ class _Signed(NamedTuple):
 
 
 def _has_signed(signer: Signer, asked: _Signed, *payloads: str) -> bool:
-    """Return True if ``signer.seed`` is the signature of the request with one of these payloads."""
+    """Return True if the signer's seed signature is correct for the request with any of these payload hashes."""
     for path in asked.paths():
         for payload in payloads:
             text = _text_to_sign(signer, asked.canonical(path, payload))
@@ -302,7 +286,7 @@ def _has_signed(signer: Signer, asked: _Signed, *payloads: str) -> bool:
 
 @lru_cache(256)
 def _has_signed_url(signer: Signer, asked: _Signed, payload: str) -> bool:
-    """Return the same for a signed URL, which need not include the payload."""
+    """Return True if a presigned URL's signature is correct, whether or not it covers the payload hash."""
     return _has_signed(signer, asked, *dict.fromkeys((payload, UNSIGNED)))
 
 
@@ -317,8 +301,7 @@ def _canonical_query(pairs: Iterable[tuple[str, str]]) -> str:
 
 
 async def authenticate_form(fields: Mapping[str, str], secret_of: SecretOf) -> Signer:
-    """Verify the signature of a form's policy, and return its signer. ``fields``: with names in lower case. Raises
-    S3Error."""
+    """Verify the signature of a POST form's policy and return its signer. Field names must be in lower case."""
     for name in ("policy", "x-amz-signature"):
         if not fields.get(name):
             raise S3Error("InvalidArgument", f"Bucket POST must contain a field named '{name}'.")

@@ -1,9 +1,9 @@
-"""Notifications of buckets: the changes of objects, posted to the receivers that the operator has named.
+"""S3 bucket notifications: object changes, posted to webhook receivers that the operator has configured.
 
-``rules`` are what a bucket wants told. For each receiver, a ``notifier`` watches the whole tree under a lease;
-``changes`` finds the objects that an event has made or removed, ``records`` writes them as S3 does, and ``position``
-keeps in the store how far all that has come.
+For each receiver, a ``notifier`` watches the whole tree under a lease. ``changes`` finds the objects that an event
+created or removed, ``rules`` filters them, ``records`` formats them, and ``position`` stores the delivery progress.
+Start reading at ``notifier``.
 
-The code of this package must never post to a URL that an S3 client has named, move a position past a change that was
-not taken without saying so in the log, or write because a position was written.
+This package must never post to a URL supplied by an S3 client, advance a position past an undelivered change without
+logging it, or write to the store because a position was written.
 """

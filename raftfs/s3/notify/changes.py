@@ -1,7 +1,6 @@
-"""The objects that one event of a watch has made or removed.
+"""Derivation of the objects that a watch event created or removed.
 
-Paths are written as keys here: that of a directory ends with a slash. A directory is an object only if a client has
-created it as a key; the others come and go with their content.
+As in S3 keys, directory paths end with a slash here. A directory is an object only if a client created it as a key.
 """
 
 from __future__ import annotations
@@ -18,9 +17,8 @@ _WITH_ALL_IN_IT: Final = ("removed", "renamed", "copied", "restored")
 
 
 class Place(NamedTuple):
-    """A path at which an event has changed something. ``what``: a "file" was written, of ``size`` bytes; a file is
-    "gone"; one was "fleeting", as the event both made and removed it; the metadata of a "folder" changed; or a whole
-    "tree"."""
+    """A path that an event changed. ``kind`` is "file" (written, with ``size`` bytes), "gone" (file removed),
+    "fleeting" (file both created and removed), "folder" (directory metadata) or "tree" (a whole subtree)."""
 
     path: str
     what: Literal["file", "gone", "fleeting", "folder", "tree"]
@@ -28,7 +26,7 @@ class Place(NamedTuple):
 
 
 class ObjectChange(NamedTuple):
-    """An object that was made or removed. ``entry``: the new one; None if it is gone, or history has it no more."""
+    """The creation or removal of an object. ``entry`` is the new version, or None if it was removed or pruned."""
 
     path: str
     is_removed: bool
@@ -37,12 +35,12 @@ class ObjectChange(NamedTuple):
 
 
 def order(path: str) -> list[str]:
-    """Return what paths are sorted by, which is the order of the store's recursive lists."""
+    """Return the key that sorts paths in the order of the store's recursive listings."""
     return path.split("/")
 
 
 def places_of(event: WatchEvent) -> list[Place]:
-    """Return the places of an event in ``order``, none inside another. A transaction counts by its result."""
+    """Return the sorted, non-overlapping paths that an event changed. Only a transaction's net effect counts."""
     found, was_there = dict[str, Place](), dict[str, bool]()
     for change in event.changes:
         left = change.source if change.change == "renamed" else change.path if change.change == "removed" else None
@@ -65,13 +63,13 @@ def places_of(event: WatchEvent) -> list[Place]:
 
 
 async def changes_at(store: AsyncClient, place: Place, before: int, after: int) -> AsyncIterator[ObjectChange]:
-    """Yield the changes of objects at a place between two revisions, in ``order``. Raises Pruned for a directory."""
+    """Yield the sorted object changes at a path between two revisions. May raise Pruned for a directory."""
     if place.what in ("gone", "fleeting"):
         yield ObjectChange(place.path, True)
     elif place.what == "file":
         try:
             entry = await store.stat(place.path, revision=after)
-        except (errors.Pruned, errors.NotFound):  # the version was deleted since
+        except (errors.Pruned, errors.NotFound):  # the version has since been deleted
             entry = None
         yield ObjectChange(place.path, False, place.size, entry)
     else:
@@ -80,7 +78,7 @@ async def changes_at(store: AsyncClient, place: Place, before: int, after: int) 
 
 
 async def _objects(store: AsyncClient, place: Place, revision: int) -> AsyncIterator[Entry]:
-    """Yield the objects that a directory had at a revision, in ``order``."""
+    """Yield the objects in a directory at a past revision, sorted by ``sort_key``."""
     try:
         top = await store.stat(place.path.removesuffix("/") or "/", revision=revision)
     except (errors.NotFound, errors.NotADirectory):

@@ -1,4 +1,4 @@
-"""The notifier of one receiver: it waits for the receiver's lease, and then posts all that a watch brings."""
+"""The notifier of one receiver: acquires the receiver's lease, then watches the tree and posts notifications."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ log = logging.getLogger(__name__)
 
 
 class Notifier:
-    """Tells the receiver ``name`` the changes of buckets. ``store``: a client with the endpoint's own token."""
+    """Posts bucket notifications to the receiver ``name``. ``store`` is a client with the gateway's own token."""
 
     def __init__(self, store: AsyncClient, name: str, hook: Webhook, region: str) -> None:
         self.store, self.name, self.hook, self.region = store, name, hook, region
         self.file = PositionFile(store, name)
 
     async def run(self) -> None:
-        """Work until it is cancelled."""
+        """Deliver notifications until cancelled."""
         said = ""
         async with self.hook:
             while True:
@@ -64,7 +64,7 @@ class Notifier:
                 )
                 is_waiting = False
                 await _Delivery(self, lease, position).run()
-            except errors.Forbidden as error:  # as at a second site, whose changes the first one has told
+            except errors.Forbidden as error:  # for example on a standby cluster, whose changes the primary reports
                 if not is_waiting:
                     log.info(
                         "notifications to webhook %s are paused until its delivery position can be saved: %s",
@@ -76,15 +76,15 @@ class Notifier:
 
 
 class _Delivery:
-    """The posting from a position on, under one lease."""
+    """The delivery of notifications from a given position onward, while one lease is held."""
 
     def __init__(self, notifier: Notifier, lease: AsyncLease, position: Position) -> None:
         self._notifier, self._lease, self._position = notifier, lease, position
         self._saved_s = -math.inf
-        self._due_s = math.inf  # when the position has to be saved; never while the stored one is as good
+        self._due_s = math.inf  # infinite while the stored position is current enough
 
     async def run(self) -> None:
-        """Post without an end. Raises the errors of the store."""
+        """Deliver notifications indefinitely. Store errors propagate."""
         try:
             while True:
                 try:
@@ -92,7 +92,7 @@ class _Delivery:
                 except errors.Pruned:
                     await self._skip()
         except asyncio.CancelledError:
-            if self._due_s < math.inf:  # so that the next endpoint repeats nothing
+            if self._due_s < math.inf:  # save the position, so that the next gateway sends no duplicates
                 with suppress(RaftfsError, TimeoutError):
                     await asyncio.wait_for(self._save(), limits.S3_NOTIFY_STOP_S_MAX)
             raise
@@ -100,7 +100,7 @@ class _Delivery:
     async def _follow(self) -> None:
         notifier = self._notifier
         records = Records(notifier.store, notifier.name, notifier.region)
-        # A step without events comes every few seconds, so the last changes get saved, too.
+        # The watch yields an empty step every few seconds, so the position is also saved after the last change.
         async with aclosing(notifier.store._watch_positions(paths.ROOT, self._position.bookmark)) as steps:
             async for _, events in steps:
                 for event in events:
@@ -111,7 +111,7 @@ class _Delivery:
     async def _tell(self, records: Records, event: WatchEvent) -> None:
         name, hook = self._notifier.name, self._notifier.hook
         async for path, messages in records.messages(self._position, event):
-            # Before the post, not after it: only a write shows that this is no second site by now.
+            # Save before posting: only a successful write proves that this cluster has not become a standby.
             if time.monotonic() >= self._saved_s + limits.S3_NOTIFY_SAVE_S:
                 await self._save()
             for message in messages:
@@ -120,12 +120,12 @@ class _Delivery:
             self._position = replace(self._position, after=path)
             self._save_within(limits.S3_NOTIFY_SAVE_S)
         self._position = Position(self._position.cluster, event.revision, timeline=event.timeline)
-        # The position also passes changes that no bucket's rule asks for, or it would become too old to go on from.
+        # Also advance past changes that match no rule, or the position would become too old to resume from.
         if not all(paths.is_inside(change.path, FOLDER) for change in event.changes):
             self._save_within(limits.S3_NOTIFY_UNTOLD_SAVE_S)
 
     async def _skip(self) -> None:
-        """Go on at the present, as the next changes are not kept."""
+        """Resume at the current revision, because the pending changes have been pruned from the history."""
         old, now = self._position, await self._notifier.store.bookmark()
         self._position = Position(old.cluster, now.revision, timeline=now.timeline)
         await self._save()

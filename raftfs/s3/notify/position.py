@@ -1,4 +1,4 @@
-"""The position of a receiver: a file in the store that says up to which change all was taken.
+"""A receiver's delivery position: a file in the store that records the last change delivered.
 
 It includes the last path within an event, so that the notifications for a large directory do not start over. Saves are
 rate-limited, and a change to a position file never triggers one.
@@ -23,13 +23,13 @@ from raftfs.models.replication import FollowStatus
 log = logging.getLogger(__name__)
 
 FOLDER: Final = "/.raftfs+notify"
-"""The directory of positions and leases. No bucket can have a ``+`` in its name, so S3 clients cannot reach it."""
+"""The directory of positions and leases. Bucket names cannot contain ``+``, so S3 clients cannot reach it."""
 
 
 class Position(msgspec.Struct, frozen=True, omit_defaults=True):
-    """All changes up to ``revision`` are told; of the next event, those of the objects up to the path ``after``.
-    ``cluster``: the id of the cluster whose revision it is, as a standby cluster gets the file, too. ``timeline``:
-    that of the revision, as a restored backup brings the file into a store with other revisions."""
+    """Delivery progress: all changes up to ``revision``, plus the next event's objects up to the path ``after``.
+    ``cluster`` and ``timeline`` identify the history that the revision belongs to, because the file is also replicated
+    to standby clusters and restored from backups."""
 
     cluster: str
     revision: int
@@ -42,17 +42,16 @@ class Position(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class PositionFile:
-    """The file with the position of the receiver ``name``. ``store``: a client with the endpoint's own token."""
+    """The file that stores the position of the receiver ``name``. ``store`` uses the gateway's own token."""
 
     def __init__(self, store: AsyncClient, name: str) -> None:
         self._store, self._path = store, f"{FOLDER}/{name}.json"
-        self._refused_at = 0  # the store took no writes at this revision, so no earlier change is told
-        self._was_refused = False  # since the last position was opened
+        self._refused_at = 0  # the store rejected a write at this revision; earlier changes are skipped
+        self._was_refused = False  # since the last successful ``load_or_create``
 
     async def open(self) -> Position:
-        """Return the stored position. If there is none that counts here, store a new one first: that of the promotion
-        if this cluster was a standby, else the present one. Raises Forbidden if the store takes no writes, and its
-        other errors."""
+        """Return the stored position. If it is missing or invalid for this cluster, first store a new one: the point of
+        promotion on a former standby, otherwise the current revision. Raise Forbidden if writes are rejected."""
         cluster = await find_cluster_id(self._store)
         while True:
             stored, version = await self._read()
@@ -62,11 +61,11 @@ class PositionFile:
                     self._was_refused = False
                     return stored
             now = await self._store.bookmark()
-            self._refused_at = min(self._refused_at, now.revision)  # it is higher after a rollback
+            self._refused_at = min(self._refused_at, now.revision)  # a rollback lowers the current revision
             if self._was_refused or (stored is not None and stored.cluster != cluster):
                 now = await self._since_promotion(now)
             position = Position(cluster, now.revision, timeline=now.timeline)
-            with suppress(errors.AlreadyExists, errors.PreconditionFailed):  # another endpoint was quicker
+            with suppress(errors.AlreadyExists, errors.PreconditionFailed):  # another gateway won the race
                 await self._write(position, version=version)
                 self._was_refused = False
                 if version is not None:
@@ -79,11 +78,11 @@ class PositionFile:
                 return position
 
     async def save(self, position: Position, lease: HeldLease) -> None:
-        """Store a position. Raises LeaseLost, and as ``open``."""
+        """Store a position. Raise LeaseLost if the lease has ended, and Forbidden if writes are rejected."""
         await self._write(position, lease=lease)
 
     async def _since_promotion(self, now: Bookmark) -> Bookmark:
-        """Return the position at which this cluster began to accept writes, if it was promoted; else ``now``."""
+        """Return the point at which this cluster was promoted from standby, or ``now`` if it never was."""
         with suppress(errors.NoSuchRoute):
             status = await self._store._json(Request("GET", "/v1/follow"), FollowStatus)
             if status.marker is not None and not status.is_read_only:
@@ -91,7 +90,7 @@ class PositionFile:
         return now
 
     async def _read(self) -> tuple[Position | None, int | None]:
-        """Return the position in the file, if it has one, and the file's revision, if it exists."""
+        """Return the stored position (None if missing or malformed) and the file's revision (None if missing)."""
         try:
             version = (await self._store.stat(self._path)).revision
             data = await self._store.read(self._path)
@@ -103,14 +102,14 @@ class PositionFile:
             return None, version
 
     async def _write(self, position: Position, *, lease: HeldLease | None = None, version: int | None = None) -> None:
-        """Write the file: under a lease, or else only if it still has this ``version`` (None: does not exist)."""
+        """Write the file under a lease or, without one, only if its revision is still ``version`` (None: absent)."""
         try:
             await self._store.write(
                 self._path, msgspec.json.encode(position) + b"\n", content_type="application/json", parents=True,
                 lease=lease, if_match=version, if_absent=lease is None and version is None,
             )  # fmt: skip
         except errors.Forbidden:
-            # A position that another endpoint begins after this refusal is not before the revision of ``open``.
+            # A position that another gateway creates after this rejection cannot precede the revision recorded here.
             self._was_refused = True
             self._refused_at = position.revision if lease is None else await self._store.revision()
             raise

@@ -1,4 +1,4 @@
-"""The messages for a receiver: S3's event documents, for the changes that the rules of their buckets ask for."""
+"""Construction of S3 event documents for the changes that match a bucket's notification rules."""
 
 from __future__ import annotations
 
@@ -26,30 +26,30 @@ log = logging.getLogger(__name__)
 
 
 class Message(NamedTuple):
-    """A document to post. ``id`` is the same whichever endpoint posts it, and however often."""
+    """A document to post. ``id`` is stable across retries and gateways."""
 
     id: str
     body: bytes
 
 
 class _Bucket(NamedTuple):
-    """The settings of a bucket at a revision, and its rules for one receiver."""
+    """A bucket's settings at one revision, and its notification rules for one receiver."""
 
     settings: BucketSettings
     rules: list[Rule]
 
 
 class Records:
-    """Makes the messages for the receiver ``name``. It has to get all events of a watch of the whole tree, in order."""
+    """Builds the messages for the receiver ``name``. It must see every event of a watch on the root, in order."""
 
     def __init__(self, store: AsyncClient, name: str, region: str) -> None:
         self._store, self._name, self._region = store, name, region
-        self._known: dict[str, _Bucket] = {}  # as they were at the last event
+        self._known: dict[str, _Bucket] = {}  # as of the last event
 
     async def messages(self, position: Position, event: WatchEvent) -> AsyncIterator[tuple[str, list[Message]]]:
-        """Yield the path and the messages of each object that is to be told of the event after ``position``."""
+        """Yield the path and messages of each object in ``event`` that matches a rule and comes after ``position``."""
         places = places_of(event)
-        # A bucket whose own directory changes has other rules before and after: removals go by the former.
+        # An event that changes a bucket's own directory may change its rules. Removals use the earlier rules.
         earlier = dict[str, _Bucket]()
         for place in places:
             bucket, slash, key = place.path[1:].partition("/")
@@ -87,7 +87,7 @@ class Records:
         return self._known[name]
 
     async def _read(self, name: str, revision: int) -> _Bucket:
-        """Return a bucket as it was at a revision, or as it is if history has that no more."""
+        """Return a bucket's configuration at a revision, or its current one if that revision has been pruned."""
         try:
             try:
                 entry = await self._store.stat(f"/{name}", revision=revision)
@@ -133,12 +133,12 @@ class Records:
         ]  # fmt: skip
 
     async def _marker(self, path: str, settings: BucketSettings, before: int, after: int) -> str | None:
-        """Return the id of the delete marker that a removal between two revisions has left; None if there is none."""
+        """Return the id of the delete marker left by a removal between two revisions, if any."""
         if not settings.versioning or path.endswith("/"):
             return None
         try:
             removals = (await self._store.history(path, limit=2, before=after + 1)).removals
-        except errors.InvalidPath:  # a rename above it has made the path too long to ask for
+        except errors.InvalidPath:  # renaming an ancestor has made the path too long to query
             return None
         revision = max((one.revision for one in removals if before < one.revision <= after), default=None)
         return None if revision is None else settings.id_of(revision)
@@ -164,7 +164,7 @@ class Records:
 
 
 def _made(change: ObjectChange, settings: BucketSettings) -> dict[str, str | int]:
-    """Return what a record says of a new object. Parsers require an ETag, so it is empty if the version is gone."""
+    """Return the record fields for a new object. Parsers require an ETag, so it is empty if the version is gone."""
     found: dict[str, str | int] = {"size": change.size, "eTag": ""}
     if (entry := change.entry) is not None:
         found["eTag"] = attributes.sums(entry).etag

@@ -1,4 +1,4 @@
-"""The notification rules of a bucket: which changes of which keys are told to which receiver."""
+"""A bucket's notification rules, which select the events and keys that each receiver is notified of."""
 
 from __future__ import annotations
 
@@ -14,18 +14,17 @@ from raftfs.s3.protocol.xml import Element, Value
 from raftfs.wording import decoding_problem
 
 PUT: Final = "ObjectCreated:Put"
-"""The event of every new object. A watch does not show whether a form, a copy or parts have made it."""
+"""The event for every new object. A watch cannot distinguish a PUT from a POST, a copy or a multipart upload."""
 DELETE: Final = "ObjectRemoved:Delete"
 MARKER: Final = "ObjectRemoved:DeleteMarkerCreated"
 RECEIVER: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
-"""Matches the name of a receiver."""
 _EVENTS: Final = tuple(f"s3:{name}" for name in ("ObjectCreated:*", PUT, "ObjectRemoved:*", DELETE, MARKER))
 _ARN: Final = re.compile(rf"arn:(?:raftfs|minio):(?:sqs|sns):[^:]*:({RECEIVER.pattern}):webhook")
 _KINDS: Final = ("Queue", "Topic")
 
 
 class Rule(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A rule, as it is stored in JSON. ``kind``: "Queue" or "Topic", which are the same but for their XML."""
+    """A notification rule in its stored JSON form. ``kind`` is "Queue" or "Topic", which differ only in their XML."""
 
     id: str
     kind: str
@@ -36,7 +35,7 @@ class Rule(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def receiver(self) -> str | None:
-        """The name in the ARN; None if that is not one of a receiver."""
+        """The receiver named in the ARN, or None if the ARN has another form."""
         found = _ARN.fullmatch(self.arn)
         return None if found is None else found[1]
 
@@ -44,7 +43,7 @@ class Rule(msgspec.Struct, frozen=True, omit_defaults=True):
         return key.startswith(self.prefix) and key.endswith(self.suffix)
 
     def may_fit_below(self, folder: str) -> bool:
-        """Return True if a key that begins with ``folder`` can fit."""
+        """Return True if a key that starts with ``directory`` could match."""
         return folder.startswith(self.prefix) or self.prefix.startswith(folder)
 
     def wants(self, event: str) -> bool:
@@ -52,7 +51,7 @@ class Rule(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def parse(document: Element, receivers: Collection[str]) -> list[Rule]:
-    """Return the rules in a document. ``receivers``: the names that they may have. Raises S3Error."""
+    """Parse a NotificationConfiguration document, whose rules may name only the given ``receivers``."""
     rules = [_rule(kind, found) for kind in _KINDS for found in document.all(f"{kind}Configuration")]
     ids = set[str]()
     for rule in rules:
@@ -95,7 +94,7 @@ def dump(rules: Sequence[Rule]) -> str:
 
 
 def load(text: str) -> list[Rule]:
-    """Return the rules in a bucket's metadata. Raises ValueError, as other clients can write anything there."""
+    """Parse the rules in a bucket's metadata. Raise ValueError if they are malformed: any client can write there."""
     try:
         return msgspec.json.decode(text or "[]", type=list[Rule])
     except msgspec.MsgspecError as error:

@@ -1,7 +1,6 @@
-"""The operations on the ACLs of buckets and objects, of which there are two, see ``access``.
+"""The operations on bucket and object ACLs. Only two ACLs exist; see ``public_access``.
 
-``GetBucketAcl`` asks the nodes as an anonymous client would, so it cannot report anything other than the access that
-actually applies.
+``GetBucketAcl`` probes the nodes as an anonymous client, so it always reports the access that actually applies.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _XSI: Final = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type'
 
 
 async def get_acl(call: Call) -> Response:
-    """Answer with an ACL that gives the owner full control and, where everybody may read, everybody that."""
+    """Respond with an ACL that grants the owner full control and, on a public path, all users read access."""
     entry = await _find(call)
     is_old = isinstance(entry, Version) and entry.until is not None
     grants = [(f'{_XSI}="CanonicalUser"', f"<ID>{OWNER}</ID><DisplayName>{OWNER}</DisplayName>", "FULL_CONTROL")]
@@ -39,7 +38,7 @@ async def get_acl(call: Call) -> Response:
 
 
 async def put_acl(call: Call) -> Response:
-    """Set one of the two ACLs, which is in a header or in a document as that of ``get_acl``; refuse all others."""
+    """Apply ``private`` or ``public-read``, given as a header or an XML document. Reject any other ACL."""
     entry = await _find(call)
     asked = public_access.asked_acl(call) or (PRIVATE if call.request.header("x-amz-grant-full-control") else "")
     if call.request.body.size != 0:
@@ -59,7 +58,7 @@ async def put_acl(call: Call) -> Response:
 
 
 async def _read_document(call: Call) -> str:
-    """Return the canned ACL for which a document stands. Raises S3Error."""
+    """Return the canned ACL that is equivalent to the AccessControlPolicy in the request body."""
     document = await call.document("AccessControlPolicy")
     owner, grants = document.first("Owner"), document.first("AccessControlList")
     found = {
@@ -75,7 +74,6 @@ async def _read_document(call: Call) -> str:
 
 
 async def _find(call: Call) -> Entry:
-    """Return the request's object, or its bucket if it names no key. Raises S3Error."""
     if call.key:
         return await stat_object(call)
     await call.require_bucket()

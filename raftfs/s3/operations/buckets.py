@@ -1,4 +1,4 @@
-"""The operations on buckets, which are the directories at the top of the tree."""
+"""The operations on buckets, which are the top-level directories."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _SHOWN: Final = re.compile(r"[A-Za-z0-9._-]{1,255}")
 _BUCKETS_MAX: Final = 10_000
 _TAGS_MAX: Final = limits.S3_BUCKET_TAGS_MAX
 _OWNERSHIPS: Final = ("BucketOwnerPreferred", "ObjectWriter", public_access.ENFORCED)
-"""The rules for the owner of an object, the default first. With the last one, the bucket has no ACLs."""
+"""The object ownership settings, starting with the default. The last one disables ACLs."""
 
 
 async def list_buckets(call: Call) -> Response:
@@ -51,19 +51,19 @@ async def list_buckets(call: Call) -> Response:
 
 
 async def _buckets(call: Call) -> list[Entry]:
-    """Return the buckets of which the client may read at least a part."""
+    """Return the buckets that the client may read at least in part."""
     return [each async for each in call.store.list("/") if each.type == "directory" and _SHOWN.fullmatch(each.name)]
 
 
 async def create_bucket(call: Call) -> Response:
-    """Create a bucket. In the region us-east-1, as on AWS, a client may create a bucket again that it has already."""
+    """Create a bucket. As on AWS, creating a bucket that the client already owns succeeds only in us-east-1."""
     if _NAME.fullmatch(call.bucket) is None or _ADDRESS.fullmatch(call.bucket):
         raise S3Error("InvalidBucketName", BucketName=call.bucket)
     ownership = _check_ownership(call.request.header("x-amz-object-ownership"))
     if (ownership, call.request.header("x-amz-acl")) == (public_access.ENFORCED, PUBLIC):
         raise S3Error("InvalidBucketAclWithObjectOwnership")
     tags = dict[str, str]()
-    if call.request.body.size != 0:  # the region that it may name is ignored
+    if call.request.body.size != 0:  # any region in the document is ignored
         document = await call.document("CreateBucketConfiguration")
         if (found := document.first("Tags")) is not None:
             tags = tags_in(found, _TAGS_MAX)
@@ -82,7 +82,7 @@ async def create_bucket(call: Call) -> Response:
         if call.settings.region != "us-east-1" or (kept and kept.items() - entry.metadata.items()):
             raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
     else:
-        await public_access.forget(call, call.bucket_path)  # of an earlier directory with this name
+        await public_access.forget(call, call.bucket_path)  # left by an earlier directory of this name
         call.buckets.forget(call.bucket_path)
     if call.request.header("x-amz-acl") == PUBLIC:
         await public_access.publish(call, call.bucket_path)
@@ -90,7 +90,7 @@ async def create_bucket(call: Call) -> Response:
 
 
 def _check_ownership(said: str) -> str:
-    """Return the ownership if there is such a one, or an empty text. Raises S3Error."""
+    """Return ``ownership`` if it is empty or supported; otherwise raise NotImplemented."""
     if said not in ("", *_OWNERSHIPS):
         raise not_implemented(f"the object ownership {said}")
     return said
@@ -114,7 +114,6 @@ async def delete_bucket(call: Call) -> Response:
 
 
 async def _stat(call: Call) -> Entry:
-    """Return the bucket's directory. Raises S3Error."""
     try:
         entry = await call.store.stat(call.bucket_path)
     except errors.NotFound:
@@ -153,7 +152,7 @@ async def put_versioning(call: Call) -> Response:
     present = bucket_settings.settings_of(entry.metadata)
     if status == present.versioning:
         return Response()
-    # The switch counts for all revisions after the present one.
+    # The change applies to all revisions after the current one.
     now = (await call.store.keys_page(call.bucket_path, limit=1)).revision
     switches = [*present.switches, *([now, now] if (status, present.versioning) == ("Suspended", "") else [now])]
     changes = {bucket_settings.VERSIONING: status, bucket_settings.SWITCHES: " ".join(map(str, switches))}
@@ -161,7 +160,7 @@ async def put_versioning(call: Call) -> Response:
 
 
 async def _set(call: Call, metadata: Mapping[str, str | None], status: int, *, if_match: int | None = None) -> Response:
-    """Change settings of the bucket, and answer with ``status``. Raises S3Error."""
+    """Update the bucket's metadata and respond with ``status``."""
     await _stat(call)
     try:
         await call.store.set_metadata(call.bucket_path, metadata, if_match=if_match)
@@ -197,7 +196,7 @@ async def get_notification(call: Call) -> Response:
 async def put_notification(call: Call) -> Response:
     rules = notifications.parse(await call.document("NotificationConfiguration"), call.receivers)
     await _stat(call)
-    # With a position before the rules, all later changes are told, whenever an endpoint gets the receiver's lease.
+    # Store the position before the rules, so that no later change is missed, however late a gateway gets the lease.
     for name, position in call.receivers.items():
         if any(rule.receiver == name for rule in rules):
             await position.open()
@@ -226,7 +225,7 @@ async def get_ownership(call: Call) -> Response:
 
 
 async def put_ownership(call: Call) -> Response:
-    """Set who owns objects. All have the same owner, so this only decides whether the bucket can have ACLs."""
+    """Set the object ownership. All objects have the same owner, so this only enables or disables ACLs."""
     rule = (await call.document("OwnershipControls")).first("Rule")
     said = _check_ownership("none" if rule is None else rule.required_text("ObjectOwnership").strip())
     await _stat(call)

@@ -1,8 +1,6 @@
-"""Copies of objects. The store composes the new file from the chunks of the source, so no bytes are sent.
+"""Server-side copies. The store composes the new file from the source's chunks, so no data is transferred.
 
-The source is read only if the copy needs a checksum that the source does not have.
-
-Because a copy is composed, copying an object onto itself also creates a new version.
+The source is read only to compute a checksum that it does not have.
 """
 
 from __future__ import annotations
@@ -32,8 +30,7 @@ _CHANGING: Final = ("x-amz-storage-class", "x-amz-website-redirect-location", "x
 
 
 class Source:
-    """The source of a copy, from the header ``x-amz-copy-source``. It is encoded as in a URL's query, so ``+`` is a
-    space."""
+    """The object named in ``x-amz-copy-source``. The header is encoded like a URL query, so ``+`` is a space."""
 
     def __init__(self, call: Call) -> None:
         text, _, query = as_text(call.request.header("x-amz-copy-source")).partition("?")
@@ -54,28 +51,26 @@ class Source:
         self.path, self.version = object_path(self.bucket, self.key), version or None
 
     async def stat(self, call: Call) -> Entry:
-        """Return the source if it meets the conditions in the request. Raises S3Error."""
+        """Return the source's entry, or raise S3Error if it fails the request's copy-source conditions."""
         entry = await stat_object(call, self.bucket, self.key, self.version)
         if condition := check_read(call.request.headers, entry, prefix="x-amz-copy-source-"):
             raise S3Error("PreconditionFailed", Condition=condition)
         return entry
 
     def part(self, entry: Entry, start: int = 0, stop: int | None = None) -> FilePart:
-        """Return the bytes [start, stop) of the source, in the version that ``stat`` has returned, as a part of a new
-        file. ``stop`` None: all to the end."""
+        """Return a reference to bytes [start, stop) of the version ``entry``. ``stop`` defaults to the end."""
         revision = entry.at if isinstance(entry, Version) else entry.revision
         stop = entry.size if stop is None else stop
         return FilePart(path=self.path, revision=revision, offset=start, length=stop - start)
 
     async def version_header(self, call: Call, entry: Entry) -> dict[str, str]:
-        """Return the header with the id of the copied version; empty if the bucket of the source never had
-        versioning."""
+        """Return the header with the source's version id, or no header if its bucket is unversioned."""
         version = (await call.version_header(entry, self.bucket)).get("x-amz-version-id")
         return {} if version is None else {"x-amz-copy-source-version-id": version}
 
 
 async def copy_object(call: Call) -> Response:
-    """Copy an object. A copy onto itself makes a new version, too."""
+    """Copy an object. Copying an object onto itself also creates a new version."""
     source = Source(call)
     entry, condition = await source.stat(call), await condition_of_write(call)
     is_new = _directive(call, "x-amz-metadata-directive")
@@ -116,8 +111,7 @@ async def copy_object(call: Call) -> Response:
 
 
 def _directive(call: Call, name: str) -> bool:
-    """Return True if the directive ``name`` says that the request replaces the source's metadata or tags. Raises
-    S3Error."""
+    """Return True if the directive header ``name`` is REPLACE, and False if it is COPY or missing."""
     said = call.request.header(name).upper() or "COPY"
     if said not in ("COPY", "REPLACE"):
         raise S3Error("InvalidArgument", f"Unknown {name}: {said}", ArgumentName=name, ArgumentValue=said)
@@ -125,7 +119,7 @@ def _directive(call: Call, name: str) -> bool:
 
 
 async def read_sums(call: Call, part: FilePart, algorithm: str) -> Sums:
-    """Read a part of a file, and return its sums. Raises S3Error."""
+    """Download a part of a file and return its ETag and checksum."""
     md5, whole = hashlib.md5(usedforsecurity=False), checksums.start(algorithm)
     assert part.path is not None
     if part.length:

@@ -1,5 +1,5 @@
-"""Deleting objects. If the bucket keeps versions, this leaves a delete marker. A request that names a version or a
-delete marker deletes it for good; if it was the newest one, the version before it becomes the present one."""
+"""Object deletion. In a versioned bucket, a delete creates a delete marker. Deleting a specific version or delete
+marker is permanent; if it was the newest, the previous version becomes current."""
 
 from __future__ import annotations
 
@@ -37,17 +37,16 @@ async def delete_object(call: Call) -> Response:
 
 
 def _wanted(call: Call) -> DeleteCondition:
-    """Return the preconditions in the request's headers. Raises S3Error."""
     headers = call.request.headers
     size, modified = headers.get("x-amz-if-match-size"), headers.get("x-amz-if-match-last-modified-time")
     return DeleteCondition.read(headers.get("If-Match"), size, modified)
 
 
 async def _delete_version(call: Call, version: str) -> Response:
-    """Delete a version. It is no error if it does not exist (any more)."""
+    """Delete a version. A missing version is not an error."""
     if (wanted := _wanted(call)) != DeleteCondition():
         wanted.check(await stat_version(call))
-    await call.require_bucket()  # a version that comes back would create the directory again
+    await call.require_bucket()  # an older version that becomes current would recreate the directory
     markers = await _forget(call, call.key, [version])
     await writing.remove_empty_directories(call.store, call.bucket_path, [_above(call, call.key)])
     is_marker = markers.get(version, False)
@@ -55,12 +54,12 @@ async def _delete_version(call: Call, version: str) -> Response:
 
 
 async def _forget(call: Call, key: str, versions: Sequence[str]) -> dict[str, bool]:
-    """Delete versions of a key. Return those that existed, and whether each was a delete marker. Raises S3Error."""
+    """Permanently delete versions of a key. Map the id of each one that existed to whether it was a delete marker."""
     try:
         path = object_path(call.bucket, key)
     except S3Error:
         return {}  # no object can have such a key
-    if key.endswith("/"):  # it has only the null version: others at its path belong to the key without the slash
+    if key.endswith("/"):  # a directory has only the null version; others belong to the key without the slash
         if NULL not in versions:
             return {}
         with translated(key), suppress(errors.NotFound, errors.NotADirectory):
@@ -69,8 +68,8 @@ async def _forget(call: Call, key: str, versions: Sequence[str]) -> dict[str, bo
     found: dict[str, bool] = {}
     while True:
         wanted, present = await _revisions(call, path, versions)
-        revisions = sorted(wanted)  # the newest last, so that no version becomes the present one in between
-        # If there is a newer version by now, or one with new metadata, the revisions are read again.
+        revisions = sorted(wanted)  # newest last, so that no other version briefly becomes current
+        # If a newer version or a metadata change has appeared meanwhile, look up the revisions again.
         with translated(key), suppress(errors.PreconditionFailed):
             for start in range(0, len(revisions), TRANSACTION_OPERATIONS_MAX):
                 some = revisions[start : start + TRANSACTION_OPERATIONS_MAX]
@@ -81,8 +80,8 @@ async def _forget(call: Call, key: str, versions: Sequence[str]) -> dict[str, bo
 
 
 async def _revisions(call: Call, path: str, versions: Sequence[str]) -> tuple[dict[int, str], int | None]:
-    """Find the revisions of these versions in the store, which has one for each change of their metadata. Return them
-    with the versions' ids, and the revision of the present version, if it is one of them. Raises S3Error."""
+    """Map the store revisions of these versions (one per metadata change) to their version ids. Also return the current
+    version's revision if it is among them."""
     wanted = {revision_of(version): version for version in versions if version != NULL}
     wanted.pop(0, None)
     oldest = 0 if NULL in versions else min(wanted, default=REVISIONS_MAX)
@@ -90,7 +89,7 @@ async def _revisions(call: Call, path: str, versions: Sequence[str]) -> tuple[di
     async for one in versions_of(call, path):
         if one.since < oldest:
             break
-        if one.is_null and NULL in versions:  # all of them, or an older one would take the place of the newest
+        if one.is_null and NULL in versions:  # delete all, or an older null version would become visible
             found[one.revision] = one.id
         elif one.came_with in wanted:
             found[one.revision] = wanted[one.came_with]
@@ -102,7 +101,7 @@ async def _revisions(call: Call, path: str, versions: Sequence[str]) -> tuple[di
 
 
 async def _delete_wanted(call: Call, key: str, wanted: DeleteCondition) -> str | None:
-    """Delete an object as ``_delete`` does, if it meets the preconditions."""
+    """Delete an object like ``_delete_key``, provided that it meets ``condition``."""
 
     async def look() -> int | None:
         return await _revision(call, key, wanted)
@@ -111,8 +110,8 @@ async def _delete_wanted(call: Call, key: str, wanted: DeleteCondition) -> str |
 
 
 async def _delete(call: Call, key: str, if_match: int | None = None) -> str | None:
-    """Delete an object. Return the id of the delete marker, None if there is none. It is no error if the object does
-    not exist. ``if_match``: the revision that it must have; 0: there was none. Raises S3Error."""
+    """Delete an object and return the id of its delete marker, if any. A missing object is not an error. ``if_match``
+    is the required revision; 0 means that the object was already found missing."""
     if if_match == 0:
         return None
     try:
@@ -139,8 +138,8 @@ async def _delete(call: Call, key: str, if_match: int | None = None) -> str | No
 
 
 async def _mark(call: Call, path: str, if_match: int | None) -> int | None:
-    """Remove a file. If there is none, create one and remove it at once, as S3 makes a delete marker for each DELETE.
-    Return the revision of the removal, None if there can be none."""
+    """Remove a file and return the revision of the removal, or None if no delete marker can be created. S3 creates one
+    for every DELETE, so a missing file is created and removed in one transaction."""
     remove = RemoveOperation(path=path, type="file", if_match=if_match)
     write = WriteOperation(path=path, data=b"", if_absent=True, parents=True)
     while True:
@@ -154,13 +153,12 @@ async def _mark(call: Call, path: str, if_match: int | None) -> int | None:
         except S3Error as error:
             if error.code in ("InvalidRequest", "QuotaExceeded", "StorageFull"):
                 return None
-            if error.code != "PreconditionFailed":  # a file was created meanwhile: remove that one
+            if error.code != "PreconditionFailed":  # the file was created meanwhile, so retry the removal
                 raise
 
 
 async def _delete_folder(call: Call, path: str, if_match: int | None = None) -> None:
-    """Delete a key that ends with a slash. A directory with other keys below it stays, but without its metadata, so
-    that it is no key any more."""
+    """Delete a key that ends with a slash. A non-empty directory stays, but loses the metadata that made it a key."""
     remove = RemoveOperation(path=path, type="directory", if_match=if_match)
     try:
         await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
@@ -171,8 +169,7 @@ async def _delete_folder(call: Call, path: str, if_match: int | None = None) -> 
 
 
 class _Named(NamedTuple):
-    """An object in a DeleteObjects request. ``version``: None if the request names none; ``wanted``: its
-    preconditions."""
+    """One ``Object`` element of a DeleteObjects request."""
 
     key: str
     version: str | None
@@ -213,9 +210,8 @@ async def delete_objects(call: Call) -> Response:
 
 
 async def _delete_all(call: Call, objects: Sequence[_Named]) -> list[tuple[_Named, str | S3Error | None]]:
-    """Delete objects and versions of a single key. Return for each the id of the delete marker that was made or
-    deleted, None without one, or the error. All named versions are deleted together: one by one, those between them
-    would become the present version for a moment."""
+    """Delete the items of one key. Pair each with its error, the id of the delete marker created or deleted, or None.
+    All versions are deleted together; otherwise older ones would briefly become current."""
     outcomes: dict[int, str | S3Error | None] = {}
     has_versions = bool((await call.settings_of(call.bucket_path)).versioning)
     named = dict[int, str]()
@@ -238,7 +234,7 @@ async def _delete_all(call: Call, objects: Sequence[_Named]) -> list[tuple[_Name
 
 
 async def _check_version(call: Call, one: _Named) -> None:
-    """Raises S3Error if the version's id is not valid, or the version does not meet the preconditions."""
+    """Raise S3Error if the version id is invalid or the version fails the item's preconditions."""
     assert one.version is not None
     try:
         if one.version != NULL:
@@ -250,8 +246,8 @@ async def _check_version(call: Call, one: _Named) -> None:
 
 
 async def _revision(call: Call, key: str, wanted: DeleteCondition) -> int | None:
-    """Check the preconditions of an object. Return its revision, for the store to check at the moment of the change.
-    None if there are no preconditions; 0 if there is no object, which contradicts no size or time. Raises S3Error."""
+    """Check the preconditions and return the object's revision, for the store to check atomically with the delete.
+    Return None without preconditions, and 0 for a missing object, which satisfies any size or time condition."""
     if wanted == DeleteCondition():
         return None
     try:
@@ -269,7 +265,7 @@ async def _revision(call: Call, key: str, wanted: DeleteCondition) -> int | None
 
 
 def _above(call: Call, key: str) -> str:
-    """Return the directory that contains an object; "" if no object can have this key."""
+    """Return the directory that contains the object, or "" if the key is invalid."""
     try:
         return paths.split(object_path(call.bucket, key))[0]
     except S3Error:

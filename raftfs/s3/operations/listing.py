@@ -1,4 +1,4 @@
-"""Lists of objects, in the order of S3: by the bytes of the whole key."""
+"""Object listings in S3 order, which compares whole keys byte by byte."""
 
 from __future__ import annotations
 
@@ -18,12 +18,11 @@ from raftfs.s3.protocol.xml import ListedKey, Value, from_ms
 
 KEYS_MAX: Final = limits.S3_KEYS_MAX
 LAST: Final = "\U0010ffff"
-"""The last character of Unicode, which no key contains. A text followed by it sorts after all keys that begin with the
-text."""
+"""The highest code point, which no key contains. ``prefix + MAX_CHAR`` sorts after all keys with that prefix."""
 
 
 class Found(NamedTuple):
-    """A page of a list. ``last``: the key or common prefix after which the next page begins; None at the end."""
+    """One page of a listing. The next page starts after ``last_key`` (a key or common prefix; None at the end)."""
 
     objects: list[tuple[str, Entry]]
     prefixes: list[str]
@@ -31,7 +30,7 @@ class Found(NamedTuple):
 
 
 class _Keys:
-    """The keys of a bucket that begin with ``prefix``."""
+    """Reads the keys of a bucket that start with ``prefix``, page by page."""
 
     def __init__(self, call: Call, prefix: str, *, recursive: bool) -> None:
         self._call, self._recursive = call, recursive
@@ -40,8 +39,8 @@ class _Keys:
         self._path = directory_of(call.bucket, prefix)
 
     async def page(self, after: str, limit: int) -> tuple[list[tuple[str, Entry]], str | None]:
-        """Return up to ``limit`` objects from after the key ``after``, and the last key if there are more."""
-        below: str | None = None if self._folder else ""  # the bucket itself is no key
+        """Return up to ``limit`` objects after the key ``after``, and the last key if more follow."""
+        below: str | None = None if self._folder else ""  # the bucket itself is not a key
         if after.startswith(self._folder):
             below = after[len(self._folder) :] or below
             below = "" if after == self._folder else below
@@ -67,7 +66,7 @@ class _Keys:
 
 
 async def find(call: Call, prefix: str, delimiter: str, after: str, limit: int) -> Found:
-    """Return a page of at most ``limit`` objects and common prefixes. Raises S3Error."""
+    """Return a page of at most ``limit`` objects and common prefixes."""
     if not limit:
         await call.require_bucket()
         return Found([], [], None)
@@ -79,8 +78,8 @@ async def find(call: Call, prefix: str, delimiter: str, after: str, limit: int) 
 
 
 async def _grouped(call: Call, prefix: str, delimiter: str, after: str, limit: int) -> Found:
-    """Return a page for a delimiter other than ``/``, by which the store cannot group: after the first key of each
-    group, the list continues after the whole group."""
+    """Return a page for a delimiter other than ``/``. The store cannot group by it, so the listing skips to the end of
+    each group after reading the group's first key."""
     keys, objects, prefixes = _Keys(call, prefix, recursive=True), list[tuple[str, Entry]](), list[str]()
     last: str | None = after
 
@@ -102,14 +101,14 @@ async def _grouped(call: Call, prefix: str, delimiter: str, after: str, limit: i
                 shown = key
                 continue
             prefixes.append(common)
-            shown, last, size = common, common + LAST, max(size // 64, 1)  # many groups: fewer keys for each
+            shown, last, size = common, common + LAST, max(size // 64, 1)  # many groups: read smaller pages
             break
     return Found(objects, prefixes, None)
 
 
 class KeyEncoder:
-    """The encoding of keys in an answer. With ``encoding-type=url``, they may have characters that XML cannot
-    contain. ``exact``: without it, such characters are not replaced either, although strict parsers then fail."""
+    """Encodes keys for a listing. ``encoding-type=url`` can represent characters that XML forbids. Without it they are
+    replaced or, if ``exact``, written as character references, which strict parsers reject."""
 
     def __init__(self, call: Call, *, exact: bool = True) -> None:
         self._plain = ListedKey if exact else str
@@ -122,7 +121,7 @@ class KeyEncoder:
 
 
 def object_element(key: str, entry: Entry, owner: bool) -> dict[str, Value]:
-    """Return the elements of an object in a list. ``key``: already encoded; ``owner``: whether to name the owner."""
+    """Return the XML elements that describe an object in a listing. ``key`` must already be encoded."""
     sums = attributes.sums(entry)
     content: dict[str, Value] = {
         "Key": key, "LastModified": from_ms(entry.modified_ms), "ETag": f'"{sums.etag}"',
@@ -133,7 +132,7 @@ def object_element(key: str, entry: Entry, owner: bool) -> dict[str, Value]:
 
 
 async def list_objects(call: Call) -> Response:
-    """Answer the first version of the operation, in which the next page begins after a key instead of a token."""
+    """Handle ListObjects (version 1), which paginates by key instead of by continuation token."""
     query, encoder = call.request.query, KeyEncoder(call)
     prefix, delimiter, marker = query.text("prefix"), query.text("delimiter"), query.text("marker")
     limit = query.number("max-keys", KEYS_MAX, KEYS_MAX)
@@ -173,7 +172,7 @@ def to_token(key: str) -> str:
 
 
 def from_token(token: str) -> str:
-    """Return the key in a continuation token. Raises S3Error."""
+    """Return the key in a continuation token."""
     try:
         found = urlsafe_b64decode(token.encode("ascii")).decode()
     except (binascii.Error, ValueError):

@@ -1,14 +1,11 @@
 """Multipart uploads.
 
-Their whole state is in the cluster, as unfinished uploads. So any gateway can continue a multipart upload, and one that
-is never completed expires like every other upload (``upload_expiry_s``). The names of these uploads contain the id that
-the client got:
+All state is kept in the cluster as unfinished store uploads, so any gateway can continue a multipart upload, and an
+abandoned one expires like any other upload (``upload_expiry_s``). The store uploads are named after the upload id:
 
-| name | content |
-| --- | --- |
-| ``s3u-ID`` | the multipart upload itself; its metadata are those of the object that it will become |
-| ``s3b-ID-RANDOM`` | the bytes of a part |
-| ``s3p-ID-NUMBER-RANDOM`` | where the bytes of a part are, and their sums; the newest one with a number counts |
+- ``s3u-ID``: the multipart upload itself, with the metadata of the future object
+- ``s3b-ID-RANDOM``: the data of a part
+- ``s3p-ID-NUMBER-RANDOM``: the location and checksums of a part; the newest one for each number wins
 """
 
 from __future__ import annotations
@@ -49,15 +46,13 @@ _ALGORITHM: Final = "s3:algorithm"
 _MADE: Final = "s3:made"
 _PUBLIC: Final = "s3:public"
 _CONDITIONS: Final = {"s3:if-match": "If-Match", "s3:if-none-match": "If-None-Match"}
-"""Metadata → header. Some clients send these headers when they begin an upload, but not when they complete it, so they
-are stored."""
+"""Metadata key → header. These are stored because some clients send them only when they create the upload."""
 _DROPS_AT_ONCE: Final = 8
 _RANGE: Final = re.compile(r"bytes=([0-9]{1,18})-([0-9]{1,18})")
 
 
 class Part(NamedTuple):
-    """A part of an upload. ``part``: where its bytes are; ``order``: greater than that of all parts that came
-    before."""
+    """A part of a multipart upload. ``source`` locates its data; ``sequence`` increases with each part uploaded."""
 
     number: int
     size: int
@@ -68,8 +63,8 @@ class Part(NamedTuple):
 
 
 class Upload(NamedTuple):
-    """A multipart upload. ``algorithm`` and ``kind``: those of the object's checksum, empty if it gets none;
-    ``conditions``: headers with preconditions that came when it was begun; ``is_public``: everybody may read it."""
+    """A multipart upload. ``algorithm`` and ``checksum_type`` describe the object's checksum and are empty without one.
+    ``conditions`` holds the conditional headers that were sent when the upload was created."""
 
     id: str
     metadata: dict[str, str]
@@ -94,19 +89,18 @@ def _upload(entry: UploadEntry) -> Upload:
 
 
 async def _find(call: Call) -> Upload:
-    """Return the upload that the request names. Raises S3Error."""
+    """Return the upload that the request names, or raise NoSuchUpload."""
     name = call.request.query.text("uploadId")
     if _ID.fullmatch(name) and not call.is_folder:
         async for entry in _list_uploads(call, f"s3u-{name}"):
-            if entry.path == call.path:  # the list also has the uploads below the path
+            if entry.path == call.path:  # the listing also includes uploads below the path
                 return _upload(entry)
     await call.require_bucket()
     raise S3Error("NoSuchUpload", UploadId=name)
 
 
 async def _list_uploads(call: Call, beginning: str, path: str | None = None) -> AsyncIterator[UploadEntry]:
-    """Yield the unfinished uploads whose names start with ``beginning``, for the object or for ``path`` and below
-    it."""
+    """Yield the unfinished store uploads whose names start with ``prefix``, at or below ``path`` or the object."""
     after = ""
     while True:
         try:
@@ -121,7 +115,7 @@ async def _list_uploads(call: Call, beginning: str, path: str | None = None) -> 
 
 
 async def _parts(call: Call, upload: str) -> dict[int, Part]:
-    """Return the parts of an upload by number, in the order of their numbers."""
+    """Return the newest part for each part number, sorted by number."""
     found: dict[int, Part] = {}
     async for entry in _list_uploads(call, f"s3p-{upload}-"):
         part = _part(entry)
@@ -187,7 +181,7 @@ async def upload_part(call: Call) -> Response:
 
 
 async def _store_bytes(call: Call, upload: str, pieces: AsyncIterator[bytes], size: int) -> str:
-    """Store the bytes of a part. Return the name of the upload that has them."""
+    """Store the data of a part and return the name of the store upload that holds it."""
     name = f"s3b-{upload}-{secrets.token_hex(8)}"
     try:
         with translated(call.key):
@@ -200,8 +194,7 @@ async def _store_bytes(call: Call, upload: str, pieces: AsyncIterator[bytes], si
 
 
 async def _store_part(call: Call, upload: str, number: int, size: int, sums: Sums, part: FilePart) -> None:
-    """Store the description of a part whose bytes are durable, as the metadata of an upload. That upload never gets all
-    its bytes, so it never becomes a file."""
+    """Record a part whose data is durable, in the metadata of a store upload that is never completed."""
     name = f"s3p-{upload}-{number:05}-{secrets.token_hex(8)}"
     metadata = {
         "number": str(number), "size": str(size), "sums": " ".join(filter(None, sums)),
@@ -212,7 +205,7 @@ async def _store_part(call: Call, upload: str, number: int, size: int, sums: Sum
 
 
 async def copy_part(call: Call) -> Response:
-    """Make a part from another object. Its bytes are not copied; they are read only if the object gets a checksum."""
+    """Create a part from another object without copying data. The data is read only to compute a checksum."""
     number, upload, source = call.part_number, await _find(call), Source(call)
     entry = await source.stat(call)
     start, stop = 0, entry.size
@@ -231,8 +224,8 @@ async def copy_part(call: Call) -> Response:
 
 
 async def _sums_of(call: Call, part: FilePart, algorithm: str) -> Sums:
-    """Return the sums of a copied part. Without a checksum, its bytes are not read, and its ETag has a form that
-    clients do not take for an MD5."""
+    """Return the ETag and checksum of a copied part. Without a checksum algorithm the data is not read, and the ETag
+    has a form that clients do not mistake for an MD5."""
     if not algorithm:
         return Sums(hashlib.md5(part.model_dump_json().encode(), usedforsecurity=False).hexdigest() + "-0")
     return await read_sums(call, part, algorithm)
@@ -263,7 +256,7 @@ async def list_uploads(call: Call) -> Response:
     limit = query.number("max-uploads", _UPLOADS_MAX, _UPLOADS_MAX)
     await call.require_bucket()
     above = len(call.bucket_path) + 1
-    folder = directory_of(call.bucket, prefix)  # a client that may read only a part of the bucket can list that part
+    folder = directory_of(call.bucket, prefix)  # works with access to only a part of the bucket
     found = []
     if folder is not None:
         found = [(entry.path[above:], _upload(entry), entry) async for entry in _list_uploads(call, "s3u-", folder)]
@@ -303,7 +296,7 @@ async def list_uploads(call: Call) -> Response:
 
 
 def _is_after(found: list[tuple[str, Upload, UploadEntry]], key: str, upload: str, marker: str) -> bool:
-    """Return True if an upload for a key comes after the upload ``marker`` for the same key."""
+    """Return True if ``upload`` is listed after the upload ``marker`` of the same key."""
     order = [each[1].id for each in found if each[0] == key]
     return marker not in order or order.index(upload) > order.index(marker)
 
@@ -320,7 +313,7 @@ async def abort(call: Call) -> Response:
 
 
 async def _forget(call: Call, upload: str) -> None:
-    """Delete the parts of an upload that has been completed or aborted."""
+    """Delete the parts of a completed or aborted upload."""
     turns = asyncio.Semaphore(_DROPS_AT_ONCE)
 
     async def drop(name: str) -> None:
@@ -369,8 +362,7 @@ def _completed(call: Call, sums: Sums, headers: dict[str, str]) -> Response:
 
 
 async def _answer_repeated(call: Call, error: S3Error) -> Response:
-    """Answer a client that completes an upload again, as it has missed the first answer. Raises ``error`` if the object
-    was not made from this upload."""
+    """Repeat a lost completion response. Raise ``error`` if this upload did not create the object."""
     try:
         entry = await call.stat()
     except S3Error:
@@ -381,8 +373,7 @@ async def _answer_repeated(call: Call, error: S3Error) -> Response:
 
 
 def _choose_parts(wanted: Iterable[Element], there: dict[int, Part], upload: Upload) -> list[Part]:
-    """Return the parts that the client has listed for the object. ``there``: all parts of the upload. Raises
-    S3Error."""
+    """Validate the client's list of parts against the ``uploaded`` ones, and return the listed parts."""
     found: list[Part] = []
     for each in wanted:
         number = each.required_text("PartNumber").strip()
@@ -409,15 +400,14 @@ def _choose_parts(wanted: Iterable[Element], there: dict[int, Part], upload: Upl
 
 
 def _join_sums(call: Call, upload: Upload, parts: list[Part]) -> Sums:
-    """Return ETag and checksum of the object, computed from those of its parts. Raises S3Error if the request has
-    another checksum."""
+    """Compute the object's ETag and checksum from its parts. Raise S3Error if the client's checksum differs."""
     whole = hashlib.md5(
         b"".join(bytes.fromhex(part.sums.etag.partition("-")[0]) for part in parts), usedforsecurity=False
     )
     etag = f"{whole.hexdigest()}-{len(parts)}"
     said = {checksums.algorithm_of(name) or "": value for name, value in call.request.headers.items()}
     said.pop("", None)
-    # A checksum that was not announced when the upload began may still be computed from those of its parts.
+    # A checksum that was not declared when the upload was created can still be computed from those of the parts.
     algorithm, said_kind = upload.algorithm or next(iter(said), ""), call.request.header("x-amz-checksum-type").upper()
     kind = upload.kind or (algorithm and (said_kind or checksums.default_type(algorithm)))
     is_known = not algorithm or all(part.sums.algorithm == algorithm for part in parts)

@@ -1,10 +1,8 @@
-"""Versions of objects, which are taken from the history of the store.
+"""Object versions, derived from the store's history, whose retention is a cluster setting.
 
-The id of a version is the revision at which its bytes were written. The id of a delete marker is the revision of the
-removal. The history also has an entry for each change of metadata; S3 clients see only the newest of those with the
-same bytes. Objects that were written while the bucket did not keep versions have the id "null". A key has only one
-version with this id: the newest replaces those before it, so these are left out. How long versions are kept is a
-setting of the cluster.
+A version's id is the revision at which its data was written; a delete marker's id is the revision of the removal. The
+history also has an entry for each metadata change; S3 clients see only the newest entry with the same data. Objects
+written while versioning was not enabled have the id "null", and only the newest of them is visible.
 """
 
 from __future__ import annotations
@@ -24,35 +22,33 @@ from raftfs.s3.call import Call
 from raftfs.s3.protocol.errors import S3Error, from_store, range_error
 
 _FOREIGN: Final = re.compile(r"[A-Za-z0-9._-]{32}")
-"""Matches a version id in the form of AWS. Some clients request one to test how an unknown version is answered."""
+"""Some clients request a version id in the AWS format to probe how unknown versions are handled."""
 
 
 class HistoryEntry(NamedTuple):
     """An entry in the history of a key: a version, or a delete marker if ``entry`` is None."""
 
     id: str
-    """the id for S3 clients; empty if they must not see the entry: a newer "null" version has replaced it, there is an
-    entry with the same bytes and newer metadata, or it was removed and brought back"""
+    """The S3 version id. Empty if the entry is hidden: it is superseded by a newer "null" version or by newer metadata
+    for the same data, or it was removed and restored."""
     revision: int
-    """the revision by which the store identifies it"""
+    """The revision that identifies the entry in the store."""
     came_with: int
-    """the revision of its bytes, or of the removal"""
+    """The revision at which the data was written, or that of the removal."""
     since: int
-    """the revision at which the key got it"""
+    """The revision at which the entry appeared at this key."""
     is_null: bool
-    """whether it was made while the bucket did not keep versions"""
+    """Whether the entry was created while versioning was not enabled."""
     entry: Entry | None = None
     removed_ms: int = 0
-    """the time of a removal"""
 
     @property
     def is_there(self) -> bool:
-        """True if it is the present version."""
         return isinstance(self.entry, Version) and self.entry.until is None
 
 
 def revision_of(version: str) -> int:
-    """Return the revision in a version id; 0, which no version has, for an id in the form of AWS. Raises S3Error."""
+    """Return the revision in a version id, or 0 (which matches no version) for an id in the AWS format."""
     if version.isascii() and version.isdigit() and len(version) < 20 and int(version) <= REVISIONS_MAX:
         return int(version)
     if _FOREIGN.fullmatch(version):
@@ -62,7 +58,7 @@ def revision_of(version: str) -> int:
 
 
 def in_order(page: VersionList) -> list[Version | Removal]:
-    """Return versions and removals together, sorted by key, and for each key the newest first."""
+    """Merge versions and removals, sorted by key and then from newest to oldest."""
     return sorted([*page.versions, *page.removals], key=lambda one: (_key(one), -_since(one)))
 
 
@@ -77,15 +73,15 @@ def _since(one: Version | Removal) -> int:
 def with_ids(
     settings: BucketSettings, found: Iterable[Version | Removal], seen: set[int], *, had_null: bool = False
 ) -> Iterator[HistoryEntry]:
-    """Yield the history of a key, the newest entry first, with the ids for S3 clients. ``seen``: revisions of the bytes
-    of newer versions, to which those of ``found`` are added; ``had_null``: one of them had the id "null"."""
+    """Yield a key's history with S3 version ids, newest first. ``seen`` holds the data revisions of newer versions and
+    is updated. ``had_null`` is True if a newer version had the id "null"."""
     for one in found:
         is_folder = isinstance(one, Version) and one.type == "directory"  # directories have no versions
         came_with = one.revision if isinstance(one, Removal) else one.contents_revision
         version = NULL if is_folder else settings.id_of(came_with)
         is_null, since = version == NULL, _since(one)
         if is_null:
-            # A removal from before versioning is no delete marker.
+            # A removal that predates versioning is not a delete marker.
             is_nothing = isinstance(one, Removal) and settings.is_before(one.revision)
             version, had_null = "" if had_null or is_nothing else NULL, True
         if isinstance(one, Removal):
@@ -96,8 +92,7 @@ def with_ids(
 
 
 async def versions_of(call: Call, path: str) -> AsyncIterator[HistoryEntry]:
-    """Yield the whole history of the file at ``path``, the newest entry first, with those that clients must not see.
-    Raises S3Error."""
+    """Yield the whole history of the file at ``path``, newest first, including hidden entries."""
     settings, before, had_null, seen = await call.settings_of(path), None, False, set[int]()
     while True:
         try:
@@ -116,12 +111,12 @@ async def versions_of(call: Call, path: str) -> AsyncIterator[HistoryEntry]:
 
 
 async def _find(call: Call, path: str, version: str) -> HistoryEntry | None:
-    """Return the version or delete marker with this id, None if there is none. Raises S3Error."""
+    """Return the version or delete marker with this id, if any."""
     revision = 0 if version == NULL else revision_of(version)
     if version != NULL and not revision:
         return None
     if revision and (found := await _at(call, path, revision)) is not None and found.revision == revision:
-        # The usual case, without reading the whole history: its metadata have never changed.
+        # Avoid reading the whole history in the common case that the version's metadata never changed.
         if found.contents_revision != revision:
             return None
         following = None if found.until is None else await _at(call, path, found.until)
@@ -134,7 +129,7 @@ async def _find(call: Call, path: str, version: str) -> HistoryEntry | None:
 
 
 async def _at(call: Call, path: str, revision: int) -> Version | None:
-    """Return the newest version that the path got up to ``revision``, if it was a file. Raises S3Error."""
+    """Return the newest version of ``path`` up to ``revision``, if it is a file."""
     try:
         newest = (await call.store.history(path, limit=1, before=revision + 1)).versions
     except RaftfsError as error:
@@ -143,8 +138,7 @@ async def _at(call: Call, path: str, revision: int) -> Version | None:
 
 
 async def stat_version(call: Call, path: str | None = None, version: str | None = None) -> Entry:
-    """Return a file in one of its versions (None: the present one); without ``path``, the object and version of the
-    request. Raises S3Error."""
+    """Return a version of a file (None: the current one). Without ``path``, use the request's object and version."""
     if path is None:
         path, version = call.path, call.request.query.get("versionId")
     bucket = path.split("/")[1]
@@ -172,7 +166,7 @@ async def stat_version(call: Call, path: str | None = None, version: str | None 
 
 
 async def _missing(call: Call, path: str, bucket: str) -> S3Error:
-    """Return the error for an object that does not exist, with the headers of a delete marker if that is the reason."""
+    """Return the error for a missing object, with delete marker headers if a delete marker is the cause."""
     error = await call.missing(bucket=bucket)
     if error.code == "NoSuchKey" and call.store is not call.everybody and (await call.settings_of(path)).versioning:
         async for one in versions_of(call, path):
@@ -187,8 +181,7 @@ def marker_headers(version: str) -> dict[str, str]:
 
 
 async def open_version(call: Call, part: str | None) -> tuple[Entry, Download]:
-    """Return the object, in the version that the request names, and the download of its bytes. ``part``: the value of a
-    Range header, None for all bytes. Raises S3Error."""
+    """Start downloading the requested version of the object. ``byte_range`` is a Range header value, or None."""
     revision = None
     if call.request.query.get("versionId") is not None:
         entry = await stat_version(call)

@@ -1,4 +1,4 @@
-"""The operations on objects that write, read and describe them, and those on their tags."""
+"""The operations that put, get and describe objects and their tags."""
 
 from __future__ import annotations
 
@@ -33,9 +33,6 @@ _OVERRIDES: Final = {
 }  # fmt: skip
 
 
-# Writing
-
-
 async def put_object(call: Call) -> Response:
     if call.request.header("x-amz-checksum-type").upper() not in ("", "FULL_OBJECT"):
         raise S3Error("InvalidRequest", "An object uploaded in a single part must use the checksum type FULL_OBJECT")
@@ -43,7 +40,7 @@ async def put_object(call: Call) -> Response:
 
 
 async def put_content(call: Call, content: Content) -> Response:
-    """Store ``content`` as the object, with the attributes in the request's headers."""
+    """Store ``content`` as the object, with the attributes given in the request headers."""
     metadata, content_type = attributes.requested_metadata(call.request), attributes.content_type(call.request)
     is_public = await public_access.prepare(call)
     if not call.is_folder:
@@ -59,16 +56,12 @@ async def put_content(call: Call, content: Content) -> Response:
     return Response(headers={"ETag": f'"{sums.etag}"', **sums.headers})
 
 
-# Reading
-
-
 def wants_sums(request: Request) -> bool:
-    """Return True if the answer is to have the checksum of the object."""
     return request.header("x-amz-checksum-mode").upper() == "ENABLED"
 
 
 def describe(entry: Entry, *, with_sums: bool) -> CIMultiDict[str]:
-    """Return the headers that describe an object, without its version id. ``with_sums``: with its checksum."""
+    """Return the response headers that describe an object, except its version id. ``with_sums`` adds its checksum."""
     headers = attributes.headers(entry)
     sums = attributes.sums(entry)
     headers["ETag"] = f'"{sums.etag}"'
@@ -80,9 +73,8 @@ def describe(entry: Entry, *, with_sums: bool) -> CIMultiDict[str]:
 
 
 class _RequestedPart(NamedTuple):
-    """The part of an object that a client requests. ``range``: as in the header Range, None for the whole object. If
-    the client requests a part by its number, ``parts`` is the number of all parts, and ``sums`` has the part's
-    checksum."""
+    """The requested part of an object. ``range`` is a Range header value, or None for the whole object. For a request
+    by part number, ``part_count`` is the number of parts and ``sums`` holds the part's checksum."""
 
     range: str | None = None
     parts: int = 0
@@ -91,7 +83,7 @@ class _RequestedPart(NamedTuple):
 
 async def get_object(call: Call) -> Response:
     if call.is_folder:
-        return await head_object(call)  # a directory has no bytes
+        return await head_object(call)  # a directory has no content
     asked = await _find_requested_part(call)
     entry, download = await open_version(call, asked.range)
     try:
@@ -111,7 +103,7 @@ async def get_object(call: Call) -> Response:
 def _describe_part(
     call: Call, headers: CIMultiDict[str], asked: _RequestedPart, start: int, stop: int, entry: Entry
 ) -> int:
-    """Adapt the headers to the bytes [start, stop) that are sent. Return the status."""
+    """Adjust the headers for a response with the bytes [start, stop), and return its status."""
     headers["Content-Length"] = str(stop - start)
     if stop - start != entry.size or asked.parts:
         attributes.drop_sums(headers)
@@ -126,7 +118,7 @@ def _describe_part(
 
 
 async def _describe_version(call: Call, entry: Entry) -> CIMultiDict[str]:
-    """Return the headers that describe an object, with its version id."""
+    """Return the object's headers with its version id and the request's ``response-*`` overrides."""
     headers = describe(entry, with_sums=wants_sums(call.request))
     if not _OVERRIDES.keys().isdisjoint(call.request.query):
         for parameter, name in _OVERRIDES.items():
@@ -145,8 +137,8 @@ def _not_modified(headers: CIMultiDict[str]) -> Response:
 async def stat_object(
     call: Call, bucket: str | None = None, key: str | None = None, version: str | None = None
 ) -> Entry:
-    """Return an object in one of its versions; without ``bucket`` and ``key``, those that the request names. A key that
-    ends with a slash exists if there is a directory that is empty or has metadata. Raises S3Error."""
+    """Return a version of an object, by default the one that the request names. A key that ends with a slash exists if
+    its directory is empty or has metadata."""
     if bucket is None or key is None:
         bucket, key, version = call.bucket, call.key, call.request.query.get("versionId")
     path = object_path(bucket, key)
@@ -166,7 +158,6 @@ async def stat_object(
 
 
 async def _find_requested_part(call: Call) -> _RequestedPart:
-    """Return the part of the object that the request asks for. Raises S3Error."""
     text = call.request.headers.get("Range")
     if call.request.query.get("partNumber") is None:
         match = None if text is None else _RANGE.fullmatch(text.strip())
@@ -174,7 +165,7 @@ async def _find_requested_part(call: Call) -> _RequestedPart:
             return _RequestedPart()
         if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
             return _RequestedPart()
-        wanted = call.request.headers.get("If-Range")  # a date never matches, as it is not exact enough
+        wanted = call.request.headers.get("If-Range")  # a date is too imprecise, so it never matches
         if wanted is not None and not matches(wanted, attributes.sums(await stat_object(call)).etag):
             return _RequestedPart()
         return _RequestedPart(match[0])
@@ -202,7 +193,7 @@ async def head_object(call: Call) -> Response:
 
 
 def _slice(part: str, entry: Entry) -> tuple[int, int]:
-    """Return the first byte, and the one after the last, of a range in an object. Raises S3Error."""
+    """Return the offsets [start, stop) that a Range header value selects, or raise InvalidRange."""
     match = _RANGE.fullmatch(part)
     assert match is not None
     first, last, size = match[1], match[2], entry.size
@@ -250,9 +241,6 @@ async def get_attributes(call: Call) -> Response:
     return answer("GetObjectAttributesResponse", content, headers=headers | await call.version_header(entry))
 
 
-# Tags
-
-
 async def get_tagging(call: Call) -> Response:
     entry = await stat_object(call)
     return answer("Tagging", tag_set(attributes.tags(entry)), headers=await call.version_header(entry))
@@ -263,7 +251,7 @@ def tag_set(tags: dict[str, str]) -> Value:
 
 
 def read_tags(document: Element, most: int = 10) -> dict[str, str]:
-    """Return the tags in a document, at most ``most``. Raises S3Error."""
+    """Return the tags in a Tagging document. More than ``limit`` tags are an error."""
     found = document.first("TagSet")
     if found is None:
         raise S3Error("MalformedXML", f"{document.name} requires a TagSet element")
@@ -271,7 +259,6 @@ def read_tags(document: Element, most: int = 10) -> dict[str, str]:
 
 
 def tags_in(found: Element, most: int) -> dict[str, str]:
-    """Return the tags in an element, at most ``most``. Raises S3Error."""
     pairs = [(tag.required_text("Key"), tag.required_text("Value")) for tag in found.all("Tag")]
     if len(dict(pairs)) != len(pairs):
         raise S3Error("InvalidTag", "Cannot provide multiple Tags with the same key")
@@ -296,7 +283,7 @@ async def _set_tags(call: Call, tags: dict[str, str], status: int) -> Response:
             await call.store.set_metadata(
                 call.path, attributes.make_room(entry.metadata, changes), if_match=entry.revision
             )
-        except errors.PreconditionFailed:  # the object has changed, and this may be an old version now: check again
+        except errors.PreconditionFailed:  # the object has changed, so this version may no longer be current
             continue
         except errors.NotFound:
             raise await call.missing() from None

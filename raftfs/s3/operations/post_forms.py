@@ -1,4 +1,4 @@
-"""Uploads by a form in a web page (``POST`` of ``multipart/form-data``), which a signed policy allows."""
+"""Browser-based uploads: a ``multipart/form-data`` POST that is authorized by a signed policy."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _AS_HEADERS: Final = (
     "cache-control", "content-disposition", "content-encoding", "content-language", "content-md5", "content-type",
     "content-range", "expires", *parameters.CONDITIONS,
 )  # fmt: skip
-"""Fields with the meaning of the header of the same name, as have those that begin with ``x-amz-``."""
+"""Fields that act like the header of the same name, as do all ``x-amz-`` fields."""
 _OF_FORMS: Final = (
     *_UNCHECKED, "acl", "bucket", "key", "redirect", "success_action_redirect", "success_action_status", "tagging",
 )  # fmt: skip
@@ -40,8 +40,8 @@ _PARAMETER: Final = re.compile(r'(?<!\w)(\w+)=(?:"((?:[^"\\]|\\.)*)"|([^\s;"]+))
 
 
 class Form:
-    """A form that is read as it comes. ``fields``: those before the file, by their names in lower case; S3 ignores
-    those after it. ``pieces`` yields the file's bytes, once."""
+    """A streaming parser for a POST form. ``fields`` holds the fields before the file, by lower-case name; S3 ignores
+    any fields after it. ``pieces`` yields the file's data and can be consumed only once."""
 
     def __init__(self, request: Request) -> None:
         kind = Message()
@@ -54,7 +54,7 @@ class Form:
         self.fields: dict[str, str] = {}
 
     async def read(self) -> None:
-        """Read the fields up to the file. Raises S3Error."""
+        """Read the fields that precede the file."""
         await self._until(self._mark, 2)
         size = 0
         while True:
@@ -77,8 +77,7 @@ class Form:
                 raise S3Error("InvalidArgument", f"The form has conflicting values for the field {name}")
 
     async def _until(self, mark: bytes, most: int) -> bytes:
-        """Return all bytes before ``mark``, and skip it. Raises S3Error if it does not come after about ``most``
-        bytes."""
+        """Return the bytes before ``separator`` and skip it. Raise S3Error after about ``limit`` bytes without it."""
         while (end := self._held.find(mark)) < 0:
             piece = await anext(self._source, b"")
             if not piece or len(self._held) > most + len(mark):
@@ -88,7 +87,6 @@ class Form:
         return found
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        """Yield the bytes of the file. Raises S3Error."""
         while (end := self._held.find(self._mark)) < 0:
             sure = len(self._held) - len(self._mark)
             if sure > 0:
@@ -117,7 +115,7 @@ async def _read(body: Body) -> AsyncIterator[bytes]:
 
 
 def _disposition(head: bytes) -> tuple[str, str]:
-    """Return the name of a field, and the name of the file in it (empty if it has none)."""
+    """Return the field name and the file name (empty if there is none) from a field's Content-Disposition."""
     for line in as_text(head.decode("utf-8", "surrogateescape")).split("\r\n"):
         name, _, value = line.partition(":")
         if name.strip().lower() == "content-disposition":
@@ -128,7 +126,7 @@ def _disposition(head: bytes) -> tuple[str, str]:
 
 
 class Policy:
-    """The policy in the form's field of that name, JSON in base64: the conditions that the fields must meet."""
+    """A POST form's policy: base64-encoded JSON with the conditions that the fields must meet."""
 
     def __init__(self, text: str) -> None:
         try:
@@ -141,8 +139,8 @@ class Policy:
             ) from None
 
     def check(self, fields: Mapping[str, str], now: datetime) -> tuple[int, int | None]:
-        """Return the smallest and the greatest size that the file may have (None: no limit). Raises S3Error if the
-        policy has expired, or the fields do not meet its conditions."""
+        """Return the minimum and maximum file size (None: unlimited). Raise S3Error if the policy has expired or the
+        fields violate it."""
         if self._ends.tzinfo is None or now > self._ends:
             raise S3Error("AccessDenied", "Invalid according to Policy: Policy expired.")
         least, most = 0, None
@@ -165,8 +163,8 @@ class Policy:
 
 
 def _conditions(given: Any) -> list[tuple[str, str, str]]:
-    """Parse an item of a policy's conditions. Return (kind, field, value) for each condition in it; for
-    "content-length-range" these are (kind, smallest size, greatest size). Raises ValueError, TypeError."""
+    """Parse one item of a policy's conditions into (kind, field, value) tuples, or (kind, minimum, maximum) for
+    "content-length-range". Raise ValueError or TypeError if it is malformed."""
     if isinstance(given, dict):
         if not given:
             raise ValueError("empty")
@@ -183,8 +181,7 @@ def _conditions(given: Any) -> list[tuple[str, str, str]]:
 
 
 async def post_object(call: Call, form: Form, now: datetime) -> Response:
-    """Store the file in a form as an object. ``call``: a request for the key that the form names, with the token of the
-    policy's signer."""
+    """Store the form's file as an object. ``call`` must address the form's key with the policy signer's token."""
     least, most = Policy(form.fields["policy"]).check({**form.fields, "bucket": call.bucket}, now)
     parameters.check(call.request, "PostObject")
     call.check()
@@ -203,8 +200,7 @@ async def post_object(call: Call, form: Form, now: datetime) -> Response:
 
 
 def _answered(call: Call, fields: Mapping[str, str], made: Response) -> Response:
-    """Return the answer that the form asks for: a redirect, a document or just a status. ``made``: the answer to a PUT
-    of the same object."""
+    """Convert the PutObject ``response`` into the redirect, XML document or bare status that the form requests."""
     etag = made.headers["ETag"]
     made.headers["Location"] = call.location
     target = fields.get("success_action_redirect") or fields.get("redirect")
@@ -220,7 +216,7 @@ def _answered(call: Call, fields: Mapping[str, str], made: Response) -> Response
 
 
 def as_request(request: Request, form: Form) -> Request:
-    """Give the request the key that the form names, and headers from its fields. Raises S3Error."""
+    """Set the request's key and headers from the form's fields, and return the request."""
     if not form.fields.get("key"):
         raise S3Error("InvalidArgument", "Bucket POST must contain a field named 'key'.")
     request.key = form.fields["key"]

@@ -1,8 +1,7 @@
-"""Access for everybody: the canned ACLs ``private`` and ``public-read``, which are the only ones.
+"""Anonymous access through the only two supported ACLs, ``private`` and ``public-read``.
 
-A bucket with ``public-read`` is a directory that the store shares with everybody, with all objects in it. An object
-with it is shared only while it has these contents: a client that writes the key anew decides anew, as in S3. The nodes
-decide which clients may read; here, a client without a token asks them.
+A public bucket is a directory that the store shares publicly, including all its objects. A public object is shared only
+until it is overwritten, as in S3. The nodes enforce access; this module probes them with an anonymous client.
 """
 
 from __future__ import annotations
@@ -16,17 +15,17 @@ from raftfs.s3.call import PUBLIC, Call
 from raftfs.s3.protocol.errors import S3Error, from_store, not_implemented
 
 ENFORCED: Final = "BucketOwnerEnforced"
-"""The ownership of objects with which a bucket has no ACLs."""
+"""The object ownership setting that disables ACLs."""
 PRIVATE: Final = "private"
 
 
 async def is_open(call: Call, path: str) -> bool:
-    """Return True if everybody may read the path, whether something is there or not. Raises S3Error."""
+    """Return True if anonymous clients may read the path, whether or not it exists."""
     try:
         await call.everybody.stat(path)
     except (errors.NotFound, errors.NotADirectory):
         return True
-    except (errors.Unauthorized, errors.Forbidden, errors.InvalidRequest):  # the last one: a node of an older release
+    except (errors.Unauthorized, errors.Forbidden, errors.InvalidRequest):  # InvalidRequest: from an older release
         return False
     except RaftfsError as error:
         raise from_store(error) from None
@@ -34,14 +33,13 @@ async def is_open(call: Call, path: str) -> bool:
 
 
 def asked_acl(call: Call) -> str:
-    """Return the ACL that the request's headers name: PUBLIC, PRIVATE, or an empty text without one."""
+    """Return the ACL in the request headers: ``PUBLIC_READ``, ``PRIVATE``, or "" if there is none."""
     said = call.request.header("x-amz-acl")
     return said if said in ("", PUBLIC) else PRIVATE
 
 
 async def prepare(call: Call) -> bool:
-    """Check the ACL that a new object is to have, before it is written. Return True if it has to be published
-    afterwards. Raises S3Error."""
+    """Validate a new object's ACL and apply it if private. Return True if it must be published after the write."""
     asked = asked_acl(call)
     if asked == PRIVATE and await is_open(call, call.path) and not await _belongs_to_other_key(call):
         await hide(call, call.path)
@@ -54,8 +52,8 @@ async def prepare(call: Call) -> bool:
 
 
 async def _belongs_to_other_key(call: Call) -> bool:
-    """Return True if the key is ``a`` and its path holds ``a/``, or the other way round. The write will then fail, and
-    must leave the ACL of the other key alone."""
+    """Return True if the key is ``a`` but ``a/`` exists, or vice versa. The write will then fail, and must not change
+    the other key's ACL."""
     try:
         return ((await call.store.stat(call.path)).type == "directory") != call.is_folder
     except (errors.NotFound, errors.NotADirectory):
@@ -63,7 +61,7 @@ async def _belongs_to_other_key(call: Call) -> bool:
 
 
 async def publish(call: Call, path: str, revision: int | None = None) -> None:
-    """Let everybody read a path. ``revision``: only as long as it has the contents of this revision. Raises S3Error."""
+    """Allow anonymous reads of a path. With ``revision``, allow them only while it has that revision's contents."""
     if revision is None and await is_open(call, path):
         return
     if revision is not None and await is_open(call, paths.split(path)[0]):
@@ -77,7 +75,7 @@ async def publish(call: Call, path: str, revision: int | None = None) -> None:
 
 
 async def hide(call: Call, path: str) -> None:
-    """Let only those read a path who have a right to it. Raises S3Error if everybody may read a directory above it."""
+    """Disallow anonymous reads of a path. Raise S3Error if a parent directory is public."""
     if not await is_open(call, path):
         return
     await forget(call, path)
@@ -90,7 +88,7 @@ async def hide(call: Call, path: str) -> None:
 
 
 async def forget(call: Call, path: str) -> None:
-    """End the permission for everybody to read this path, if there is one. Raises S3Error."""
+    """Remove the public share of exactly this path, if there is one."""
     try:
         await call.store.unshare(open_share_name(path))
     except (errors.NotFound, errors.Forbidden, errors.NoSuchRoute):
@@ -100,6 +98,6 @@ async def forget(call: Call, path: str) -> None:
 
 
 async def require_acls(call: Call) -> None:
-    """Raises S3Error if the bucket has no ACLs, as its ownership of objects says."""
+    """Raise S3Error if the bucket's object ownership setting disables ACLs."""
     if (await call.settings_of(call.bucket_path)).ownership == ENFORCED:
         raise S3Error("AccessControlListNotSupported")

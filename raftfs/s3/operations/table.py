@@ -1,5 +1,4 @@
-"""The table of all operations. The operation of a request follows from its method, from its query, and from whether it
-names a bucket and a key."""
+"""The routing table: selects an operation by a request's method and query, and by whether it names a bucket or key."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ from raftfs.s3.protocol.request import Request
 
 
 class Operation(NamedTuple):
-    """An operation of S3. ``name``: the one in the API reference of AWS; ``answer``: carries out a request."""
+    """An S3 operation: its name in the AWS API reference, and the function that handles it."""
 
     name: str
     answer: Callable[[Call], Awaitable[Response]]
@@ -87,8 +86,7 @@ _OBJECT: Final[dict[tuple[str, str], Operation]] = {
 
 
 def find(request: Request) -> Operation:
-    """Return the operation of a request. Raises S3Error if there is none, or if the request asks for something that the
-    operation does not provide."""
+    """Return a request's operation. Raise S3Error if there is none, or if it does not support the parameters."""
     table = _OBJECT if request.key else _BUCKET if request.bucket else _SERVICE
     subresource = next((name for name in request.query if name in parameters.SUBRESOURCES), "")
     if table is _BUCKET and request.method == "GET" and request.query.get("list-type") not in (None, "1"):

@@ -1,5 +1,5 @@
-"""Settings of buckets that AWS has and this endpoint does not support. Many programs read all of them before they do
-their work, so reads are answered as on AWS for a bucket without the setting. To set one is refused."""
+"""Bucket settings that AWS supports and this gateway does not. Many programs read all of them at startup, so reads get
+the response that AWS gives for a bucket without the setting. Attempts to change one are rejected."""
 
 from __future__ import annotations
 
@@ -21,19 +21,17 @@ _MISSING: Final[Mapping[str, str]] = {
     "replication": "ReplicationConfigurationNotFoundError",
     "website": "NoSuchWebsiteConfiguration",
 }
-"""Query parameter → code of the error for a bucket without this setting."""
+"""Subresource → error code for a bucket without this setting."""
 _EMPTY: Final[Mapping[str, tuple[str, Value]]] = {
     "accelerate": ("AccelerateConfiguration", None),
     "logging": ("BucketLoggingStatus", None),
     "requestPayment": ("RequestPaymentConfiguration", {"Payer": "BucketOwner"}),
 }
-"""Query parameter → root and content of the document for a bucket with the default setting."""
+"""Subresource → root element and content of the setting's default document."""
 _DELETED: Final = ("encryption", "lifecycle", "policy", "publicAccessBlock", "replication", "website")
 
 
 def _missing(code: str) -> Callable[[Call], Awaitable[Response]]:
-    """Return an operation that answers with the error ``code``."""
-
     async def refuse(call: Call) -> Response:
         await call.require_bucket()
         raise S3Error(code, BucketName=call.bucket)
@@ -42,8 +40,6 @@ def _missing(code: str) -> Callable[[Call], Awaitable[Response]]:
 
 
 def _empty(root: str, content: Value) -> Callable[[Call], Awaitable[Response]]:
-    """Return an operation that answers with this document."""
-
     async def show(call: Call) -> Response:
         await call.require_bucket()
         return answer(root, content)
@@ -52,8 +48,7 @@ def _empty(root: str, content: Value) -> Callable[[Call], Awaitable[Response]]:
 
 
 def accept_default(part: str) -> Callable[[Call], Awaitable[Response]]:
-    """Return an operation that accepts the default value of a setting, and refuses all others: programs may copy the
-    settings of one bucket to another."""
+    """Return a handler that accepts only a setting's default value, because programs copy settings between buckets."""
     root, content = _EMPTY[part]
 
     async def check(call: Call) -> Response:
@@ -76,4 +71,4 @@ OPERATIONS: Final = {
     **{("GET", part): _empty(*document) for part, document in _EMPTY.items()},
     **{("DELETE", part): _delete for part in _DELETED},
 }
-"""(method, query parameter) → the function that answers."""
+"""(method, subresource) → handler."""

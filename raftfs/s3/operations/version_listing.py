@@ -1,4 +1,4 @@
-"""The operation ListObjectVersions: the versions and delete markers of all keys, page by page."""
+"""ListObjectVersions: a paginated listing of the versions and delete markers of all keys."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ _PAGES_MAX: Final = 20
 
 
 class _Place(NamedTuple):
-    """The place after which a page begins: the version that ``key`` got at the revision ``since`` (None: all versions
-    of the key). ``had_null``: a version of the key with the id "null" was already listed."""
+    """The point after which a page starts: the version of ``key`` that appeared at ``start_revision`` (None: all its
+    versions). ``had_null`` is True if the key's "null" version was already listed."""
 
     key: str
     since: int | None = None
@@ -31,7 +31,6 @@ class _Place(NamedTuple):
 
     @property
     def marker(self) -> str:
-        """The value of NextVersionIdMarker."""
         return NULL if self.since is None else f"{self.since}{'-null' if self.had_null else ''}"
 
 
@@ -42,7 +41,7 @@ class _Shown(NamedTuple):
 
 
 class _Page(NamedTuple):
-    """A page of the list. ``last``: the place after which the next page begins; None at the end."""
+    """One page of the listing. ``next_cursor`` is None on the last page."""
 
     shown: list[_Shown]
     prefixes: list[str]
@@ -50,7 +49,7 @@ class _Page(NamedTuple):
 
 
 async def list_versions(call: Call) -> Response:
-    """Answer with a page of versions; for a bucket that never had versioning, with its present objects."""
+    """Respond with a page of versions, or of current objects if versioning was never configured."""
     query, encoder = call.request.query, KeyEncoder(call)
     prefix, delimiter, marker = query.text("prefix"), query.text("delimiter"), query.text("key-marker")
     limit = query.number("max-keys", KEYS_MAX, KEYS_MAX)
@@ -87,7 +86,7 @@ async def list_versions(call: Call) -> Response:
 
 
 async def has_versions(call: Call) -> bool:
-    """Return True if a bucket has any versions or delete markers."""
+    """Return True if the bucket has any versions or delete markers."""
     place: _Place | None = _Place("")
     while place is not None:
         page = await _versions(call, "", "", place, 1)
@@ -98,8 +97,7 @@ async def has_versions(call: Call) -> bool:
 
 
 async def _place(call: Call, key: str) -> _Place:
-    """Return the place that the request's markers name. Mostly they come from the last page, but a client may also send
-    the id of any version."""
+    """Return the cursor for the request's markers, which may come from the previous page or be any version id."""
     marker = call.request.query.text("version-id-marker")
     if not marker or (marker == NULL and key.endswith("/")):
         return _Place(key)
@@ -118,8 +116,7 @@ async def _place(call: Call, key: str) -> _Place:
 
 
 async def _versions(call: Call, prefix: str, delimiter: str, last: _Place, limit: int) -> _Page:
-    """Return a page of at most ``limit`` versions and common prefixes from after ``last``. It may have few entries,
-    although there is a next one."""
+    """Return up to ``limit`` versions and common prefixes after ``last``. A page can be short even if more follow."""
     settings, pages = await call.settings_of(call.bucket_path), 0
     shown, prefixes = list[_Shown](), list[str]()
     if not limit:
@@ -165,7 +162,7 @@ async def _versions(call: Call, prefix: str, delimiter: str, last: _Place, limit
 
 
 async def _folder(call: Call, prefix: str) -> _Shown | None:
-    """Return the directory ``prefix``, if it is a key."""
+    """Return the listing entry for the directory ``prefix``, if the directory is itself a key."""
     found = (await find(call, prefix, "/", "", 1)).objects
     if not found or found[0][0] != prefix:
         return None
@@ -179,8 +176,8 @@ def key_of(call: Call, one: Version | Removal) -> str:
 
 
 async def _history(call: Call, prefix: str, after: str, before: int | None) -> VersionList:
-    """Read a page of the store's history: of keys that begin with ``prefix``, from after the key ``after``, and before
-    them the versions of that key from before the revision ``before``."""
+    """Read a page of the store's history for keys with ``prefix``: first the versions of the key ``after`` that precede
+    the revision ``before``, then the following keys."""
     folder, slash, name = prefix.rpartition("/")
     above, path = folder + slash, directory_of(call.bucket, prefix)
     if path is None or (after > above and not after.startswith(above)):

@@ -1,5 +1,4 @@
-"""Creating objects. The bytes are stored first, as an upload that no client sees; then a single change makes a file of
-them."""
+"""Object creation. Data is first stored as an upload that no client sees; one change then turns it into a file."""
 
 from __future__ import annotations
 
@@ -40,7 +39,7 @@ class Written(NamedTuple):
 async def put(
     call: Call, content: Content, content_type: str, metadata: Mapping[str, str], condition: WriteCondition
 ) -> Written:
-    """Store the body of a request as an object. Raises S3Error."""
+    """Store the request body as an object, buffering it if it is small."""
     if content.size is None or content.size > BUFFERED_BODY_BYTES_MAX:
         return await put_stream(
             call, content.pieces(), content.size,
@@ -54,7 +53,7 @@ async def put(
     async def write(condition: WriteCondition) -> int:
         with translated(call.key):
             try:
-                # Usually the directory exists. It is not created here, as that could create a missing bucket.
+                # The parent directory usually exists. Creating it here could also create a missing bucket.
                 entry = await call.store.write(
                     call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
                     if_match=condition.if_match,
@@ -77,8 +76,7 @@ async def put_stream(
     call: Call, pieces: AsyncIterator[bytes], size: int | None, known: Callable[[], tuple[Sums, int]],
     content_type: str, metadata: Mapping[str, str], condition: WriteCondition,
 ) -> Written:  # fmt: skip
-    """Store an object whose bytes can be read only once. ``known()``: their sums and their number, after the last
-    piece. Raises S3Error."""
+    """Store an object from a single-use stream. After its end, ``get_totals()`` returns its checksums and size."""
     name = make_upload_name()
     try:
         with translated(call.key):
@@ -102,7 +100,7 @@ async def put_stream(
 
 
 async def compose(call: Call, whole: ComposeOperation, condition: WriteCondition) -> int:
-    """Make an object from parts of others. Return its revision. Raises S3Error."""
+    """Create an object from parts of other files and uploads, and return its revision."""
 
     async def write(condition: WriteCondition) -> int:
         made = whole.model_copy(update=condition._asdict())
@@ -118,8 +116,8 @@ def no_content(call: Call) -> S3Error:
 
 
 async def make_folder(call: Call, content_type: str, metadata: Mapping[str, str], condition: WriteCondition) -> int:
-    """Create a directory for a key that ends with a slash. It gets metadata, so that it stays even if it is empty (see
-    ``remove_empty_directories``). Return its revision. Raises S3Error."""
+    """Create the directory for a key that ends with a slash, and return its revision. The directory gets metadata so
+    that ``remove_empty_directories`` leaves it alone."""
     kept = {**metadata, attributes.FOLDER: "true", attributes.TYPE: content_type}
     try:
         old: dict[str, str | None] = dict.fromkeys((await call.store.stat(call.path)).metadata)
@@ -135,7 +133,7 @@ async def make_folder(call: Call, content_type: str, metadata: Mapping[str, str]
 async def change(
     call: Call, operations: Sequence[Operation], conditions: Iterable[Precondition] = ()
 ) -> TransactionResult:
-    """Carry out the operations in one transaction, if the bucket exists. Raises S3Error."""
+    """Apply the operations in one transaction, provided that the bucket exists."""
     return await _commit(
         call, Transaction(TransactionRequest(operations=list(operations), conditions=list(conditions)))
     )
@@ -148,7 +146,7 @@ async def _commit(call: Call, changes: Transaction) -> TransactionResult:
     with translated(call.key), absence_required(is_new):
         try:
             return await call.store.commit(changes)
-        except errors.Forbidden:  # a client that may write only to a part of the bucket cannot check the bucket itself
+        except errors.Forbidden:  # a client with access to only a part of the bucket cannot check the bucket itself
             changes.conditions = others
             return await call.store.commit(changes)
         except errors.PreconditionFailed as error:
@@ -158,8 +156,8 @@ async def _commit(call: Call, changes: Transaction) -> TransactionResult:
 
 
 async def remove_empty_directories(store: DoorClient, bucket: str, folders: Iterable[str]) -> None:
-    """Remove these directories, and those above them, if they are empty and have no metadata: S3 has no directories, so
-    clients would see each as a key. Directories that cannot be removed now stay."""
+    """Remove these directories and their ancestors if they are empty and have no metadata, because S3 clients would see
+    each as a key. Directories that cannot be removed now are skipped."""
     waiting = sorted(set(folders), key=len, reverse=True)
     while waiting:
         path = waiting.pop(0)

@@ -1,8 +1,8 @@
-"""The attributes of an S3 object beside its bytes, and how they are stored in the metadata of a file.
+"""The attributes of an S3 object, and how they are stored in a file's metadata.
 
-The header ``x-amz-meta-NAME`` is stored as the metadata NAME, as other clients of the store see it. Names that only
-this endpoint uses begin with ``s3:``, which no header name can. Another client may append bytes to the file. So
-checksums are stored together with the size of the file, and count only while it has that size.
+The header ``x-amz-meta-NAME`` is stored under the key NAME, where other clients of the store see it. Keys private to
+this gateway start with ``s3:``, which no header name can. Because other clients may append to a file, checksums are
+stored with the file's size and are valid only while the size is unchanged.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ _OURS: Final = "s3:"
 _TAGS: Final = _OURS + "tags"
 _REDIRECT: Final = _OURS + "x-amz-website-redirect-location"
 FOLDER: Final = _OURS + "folder"
-"""Marks a directory that a client created as a key with a slash at its end."""
+"""The metadata key that marks a directory created as an S3 key with a trailing slash."""
 TYPE: Final = _OURS + "type"
-"""The content type of directories and of unfinished uploads, which have no other place for it."""
+"""The metadata key for the content type of directories and unfinished uploads, which have no field for it."""
 _PARTS_BYTES_MAX: Final = 1024
 _PART_SUMS_BYTES_MAX: Final = 2048
 _ENCODED: Final = re.compile(
     r"(?<!\s)\s*,\s*aws-chunked(?=\s*(?:,|$))|^\s*(?:aws-chunked\s*(?:,\s*|$))+", re.IGNORECASE
 )
-"""Matches ``aws-chunked`` in a Content-Encoding header: it is the encoding of the request, not of the object."""
+"""Matches ``aws-chunked`` in a Content-Encoding header, where it describes the request and not the object."""
 _META: Final = "x-amz-meta-"
 _META_BYTES_MAX: Final = 2048
 _TAGS_MAX: Final = limits.S3_TAGS_MAX
@@ -46,14 +46,13 @@ _HEADERS: Final = (
     "Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires",
     "x-amz-website-redirect-location",
 )  # fmt: skip
-"""Headers of an object that are stored and returned unchanged."""
 _KEPT: Final = tuple((name, _OURS + name.lower()) for name in _HEADERS)
 TYPE_DEFAULT: Final = "binary/octet-stream"
 
 
 class Sums(NamedTuple):
-    """The ETag (without quotes) and the checksum of an object or a part. ``checksum``: in base64; ``kind``: FULL_OBJECT
-    or COMPOSITE. Without a checksum, ``algorithm`` is empty."""
+    """The unquoted ETag and the base64 checksum of an object or part. ``checksum_type`` is FULL_OBJECT or COMPOSITE.
+    ``algorithm`` is empty if there is no checksum."""
 
     etag: str
     algorithm: str = ""
@@ -62,37 +61,35 @@ class Sums(NamedTuple):
 
     @property
     def headers(self) -> dict[str, str]:
-        """The checksum as headers of an answer."""
+        """The checksum as response headers."""
         if not self.algorithm:
             return {}
         return {checksums.HEADER + self.algorithm: self.checksum, checksums.HEADER + "type": self.kind}
 
     @property
     def elements(self) -> dict[str, str]:
-        """The checksum as elements of an XML answer."""
         if not self.algorithm:
             return {}
         return {**self.part_elements, "ChecksumType": self.kind}
 
     @property
     def part_elements(self) -> dict[str, str]:
-        """The same for a part of an object, which has no ChecksumType."""
+        """The checksum as XML elements of a part, which has no ChecksumType."""
         return {checksums.element(self.algorithm): self.checksum} if self.algorithm else {}
 
 
 EMPTY: Final = Sums("d41d8cd98f00b204e9800998ecf8427e")
-"""The sums of an empty object."""
 
 
 def sums_of(md5: bytes, checksum: tuple[str, bytes] | None) -> Sums:
-    """Return the sums of bytes that came in a single request. ``checksum``: (algorithm, digest)."""
+    """Return the ETag and checksum of data uploaded in a single request. ``checksum`` is (algorithm, digest)."""
     if checksum is None:
         return Sums(md5.hex())
     return Sums(md5.hex(), checksum[0], checksums.encode(checksum[1]), "FULL_OBJECT")
 
 
 def requested_metadata(request: Request) -> dict[str, str]:
-    """Return the metadata that the headers of a request give to an object. Raises S3Error."""
+    """Return the file metadata that a request's headers specify for an object."""
     found = _user_metadata(request.headers)
     for name in _HEADERS:
         value = request.text(name)
@@ -124,7 +121,6 @@ def content_type(request: Request) -> str:
 
 
 def stored_content_type(entry: Entry) -> str | None:
-    """Return the content type that a file or directory was given, None if it has none."""
     return entry.content_type or entry.metadata.get(TYPE)
 
 
@@ -137,9 +133,9 @@ def with_tags(tags: Mapping[str, str]) -> dict[str, str]:
 
 
 def with_parts(parts: Sequence[tuple[int, Sums]], upload: str) -> dict[str, str]:
-    """Return the metadata of an object that was uploaded in parts: the id of its ``upload``; the sizes of its parts, as
-    runs ``SIZExTIMES``; and their checksums in a row. If sizes or checksums take too much room, they are left out;
-    without sizes, clients cannot request single parts."""
+    """Return the metadata of a multipart object: its upload id, its part sizes as ``SIZExCOUNT`` runs, and its
+    concatenated part checksums. Sizes or checksums that take too much space are omitted; without sizes, clients cannot
+    request single parts."""
     found = {UPLOAD: upload}
     runs = " ".join(f"{size}x{len(list(same))}" for size, same in groupby(size for size, _ in parts))
     if len(runs) > _PARTS_BYTES_MAX:
@@ -154,9 +150,9 @@ def with_parts(parts: Sequence[tuple[int, Sums]], upload: str) -> dict[str, str]
 
 
 def copied(source: Entry, asked: Mapping[str, str], *, is_new: bool, is_tagged: bool) -> dict[str, str]:
-    """Return the metadata of a copy. ``asked``: those in the request. ``is_new``: they replace the metadata of the
-    source; ``is_tagged``: they replace its tags. A website redirect is never copied."""
-    described = without_sums(source.metadata)  # the rest counts for the copy, too, as it has the same bytes
+    """Return the metadata of a copy. ``new_metadata`` and ``new_tags`` select which of the source's values are replaced
+    by the ``requested`` ones. A website redirect is never copied."""
+    described = without_sums(source.metadata)  # checksums stay valid, because the copy has the same data
     found = {
         key: value for key, value in source.metadata.items()
         if not (is_tagged if key == _TAGS else is_new and key in described) and key not in (_REDIRECT, TYPE, FOLDER)
@@ -168,18 +164,18 @@ def copied(source: Entry, asked: Mapping[str, str], *, is_new: bool, is_tagged: 
 
 
 def no_tags() -> dict[str, str | None]:
-    """Return the change of metadata that removes all tags."""
+    """Return the metadata change that removes all tags."""
     return {_TAGS: None}
 
 
 def upload_of(entry: Entry) -> str | None:
-    """Return the id of the multipart upload that made the object, None if none did."""
+    """Return the id of the multipart upload that created the object, if any."""
     return entry.metadata.get(UPLOAD)
 
 
 def sums(entry: Entry) -> Sums:
-    """Return ETag and checksum of an object. The MD5 of a file that another client has written or changed is not known:
-    its ETag has a form that S3 clients do not take for an MD5."""
+    """Return an object's ETag and checksum. The MD5 of a file written or changed through another interface is unknown,
+    so its ETag has a form that S3 clients do not mistake for an MD5."""
     if entry.type == "directory":
         return EMPTY
     size, *found = entry.metadata.get(SUMS, "").split(" ")
@@ -189,8 +185,7 @@ def sums(entry: Entry) -> Sums:
 
 
 def parts(entry: Entry) -> list[int]:
-    """Return the sizes of the parts from which an object was made; empty if it was not made from parts, or their sizes
-    are not known."""
+    """Return the part sizes of a multipart object, or an empty list if it has no parts or their sizes are unknown."""
     if entry.metadata.get(SUMS, "").partition(" ")[0] != str(entry.size):
         return []
     runs = (run.split("x") for run in entry.metadata.get(PARTS, "").split())
@@ -198,14 +193,14 @@ def parts(entry: Entry) -> list[int]:
 
 
 def make_room(metadata: Mapping[str, str], changes: Mapping[str, str | None]) -> dict[str, str | None]:
-    """Return ``changes`` of metadata; if the result would be too large, they also remove the checksums of the parts."""
+    """Return ``changes``, extended to remove the part checksums if the metadata would otherwise be too large."""
     after = {key: value for key, value in {**metadata, **changes}.items() if value is not None}
     size = sum(len(key.encode()) + len(value.encode()) for key, value in after.items())
     return {**changes, PART_SUMS: None} if PART_SUMS in after and size > METADATA_BYTES_MAX else dict(changes)
 
 
 def part_sums(entry: Entry, number: int) -> Sums | None:
-    """Return the checksum of a part, counted from 1; None if it is not known."""
+    """Return the checksum of the part with this 1-based number, or None if it is unknown."""
     algorithm, _, text = entry.metadata.get(PART_SUMS, "").partition(" ")
     if not algorithm:
         return None
@@ -219,7 +214,7 @@ def tags(entry: Entry) -> dict[str, str]:
 
 
 def _split_tags(text: str) -> Iterator[tuple[str, str]]:
-    """Yield the tags in a header, which are encoded like a query. Raises S3Error."""
+    """Yield the tags in an ``x-amz-tagging`` header, which is encoded like a URL query."""
     seen = dict[str, str]()
     try:
         pairs = parse_qsl(as_text(text), keep_blank_values=True, errors="strict")
@@ -233,7 +228,7 @@ def _split_tags(text: str) -> Iterator[tuple[str, str]]:
 
 
 def check_tags(found: dict[str, str], most: int = _TAGS_MAX) -> dict[str, str]:
-    """Return the tags if S3 allows them. Raises S3Error."""
+    """Return the tags if they are valid in S3; otherwise raise InvalidTag."""
     if len(found) > most:
         raise S3Error("InvalidTag", f"Object tags cannot be greater than {most}")
     for key, value in found.items():
@@ -245,7 +240,7 @@ def check_tags(found: dict[str, str], most: int = _TAGS_MAX) -> dict[str, str]:
 
 
 def headers(entry: Entry) -> CIMultiDict[str]:
-    """Return the headers that describe an object, without its ETag, length and date."""
+    """Return the response headers for an object's stored attributes, excluding its ETag, length and date."""
     found: CIMultiDict[str] = CIMultiDict({"Content-Type": encode_header(stored_content_type(entry) or TYPE_DEFAULT)})
     missing = 0
     for key, value in entry.metadata.items():
@@ -266,13 +261,12 @@ def headers(entry: Entry) -> CIMultiDict[str]:
 
 
 def drop_sums(headers: CIMultiDict[str]) -> None:
-    """Remove the checksums from the headers of an answer that has only a part of the object."""
     for name in [name for name in headers if name.lower().startswith(checksums.HEADER)]:
         del headers[name]
 
 
 def encode_header(text: str) -> str:
-    """Return a text as a header can contain it: encoded by RFC 2047 if it is not printable ASCII."""
+    """Return ``text`` as a header value, encoded according to RFC 2047 unless it is printable ASCII."""
     if text.isascii() and text.isprintable():
         return text
     return f"=?UTF-8?B?{b64encode(text.encode()).decode()}?="

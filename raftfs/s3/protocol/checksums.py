@@ -1,4 +1,4 @@
-"""The checksums that S3 clients send and request, in base64."""
+"""The checksum algorithms of S3, and the base64 form in which clients send and receive checksums."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from raftfs.s3.protocol.errors import S3Error, not_implemented
 
 HEADER: Final = "x-amz-checksum-"
 _OTHERS: Final = ("type", "mode", "algorithm")
-"""The rest of header names that begin with ``HEADER`` but contain no checksum."""
 
 
 class Sum(Protocol):
@@ -27,7 +26,7 @@ class Sum(Protocol):
 
 
 class _Crc:
-    """A running CRC of ``size`` bytes. ``extend(crc, data)`` returns the CRC after more bytes."""
+    """A running CRC that is ``size`` bytes wide. ``extend(crc, data)`` returns the CRC after ``data``."""
 
     def __init__(self, extend: Callable[[int, bytes], int], size: int) -> None:
         self._extend, self._size, self._value = extend, size, 0
@@ -57,12 +56,12 @@ _POLYNOMIALS: Final = {"crc32": crc.CRC32, "crc32c": crc.CRC32C, "crc64nvme": cr
 
 
 def element(algorithm: str) -> str:
-    """Return the name of an algorithm's element in XML."""
+    """Return the name of the XML element that holds this algorithm's checksum."""
     return "Checksum" + algorithm.upper()
 
 
 def known(name: str) -> str:
-    """Return the algorithm that a client has named, in upper or lower case. Raises S3Error."""
+    """Return an algorithm name in lower case, or raise S3Error if the algorithm is not supported."""
     if (algorithm := name.strip().lower()) not in _KINDS:
         raise S3Error("InvalidRequest", f"the checksum algorithm {name} is not one of {', '.join(_KINDS).upper()}")
     return algorithm
@@ -73,13 +72,12 @@ def start(algorithm: str) -> Sum:
 
 
 def is_checksum(header: str) -> bool:
-    """Return True if a header, in lower case, contains a checksum of any algorithm."""
+    """Return True if a lower-case header name denotes a checksum, whether or not its algorithm is supported."""
     return header.startswith(HEADER) and header[len(HEADER) :] not in _OTHERS
 
 
 def algorithm_of(header: str) -> str | None:
-    """Return the algorithm of a header that contains a checksum, None for other headers. Raises S3Error for an
-    algorithm that is not supported."""
+    """Return the algorithm of a checksum header, or None for other headers. Raise S3Error if it is not supported."""
     name = header.lower()
     if not is_checksum(name):
         return None
@@ -89,7 +87,6 @@ def algorithm_of(header: str) -> str | None:
 
 
 def is_of_empty_body(header: str, text: str) -> bool:
-    """Return True if a header contains the checksum of an empty body."""
     before, _, algorithm = header.lower().partition(HEADER)
     return not before and algorithm in _KINDS and text == encode(start(algorithm).digest())
 
@@ -99,7 +96,7 @@ def encode(digest: bytes) -> str:
 
 
 def decode(algorithm: str, text: str) -> bytes:
-    """Return the digest in a header. Raises S3Error if the text is not a checksum of this algorithm."""
+    """Return the digest in a base64 checksum, or raise S3Error if it is not valid for this algorithm."""
     try:
         found = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
@@ -110,20 +107,20 @@ def decode(algorithm: str, text: str) -> bytes:
 
 
 def check_type(algorithm: str, kind: str) -> None:
-    """Raises S3Error if an object that is uploaded in parts cannot have such a checksum. FULL_OBJECT needs an algorithm
-    by which the checksum of the whole can be computed from those of the parts."""
+    """Raise S3Error if a multipart object cannot have this checksum type. FULL_OBJECT requires a CRC, which can be
+    combined from those of the parts."""
     fits = {"FULL_OBJECT": algorithm in _POLYNOMIALS, "COMPOSITE": algorithm != "crc64nvme"}
     if not fits.get(kind, False):
         raise S3Error("InvalidRequest", f"The {kind} checksum type cannot be used with the {algorithm} algorithm.")
 
 
 def default_type(algorithm: str) -> str:
-    """Return the type of checksum of an object in parts for which the client chose none."""
+    """Return the checksum type of a multipart object for which the client chose none."""
     return "FULL_OBJECT" if algorithm == "crc64nvme" else "COMPOSITE"
 
 
 def joined(algorithm: str, kind: str, parts: Sequence[tuple[bytes, int]]) -> str:
-    """Return the checksum of an object, computed from the (digest, length in bytes) of each part. Raises S3Error."""
+    """Return an object's checksum, computed from the (digest, length in bytes) of each part."""
     check_type(algorithm, kind)
     if kind == "FULL_OBJECT":
         polynomial, value = _POLYNOMIALS[algorithm], 0

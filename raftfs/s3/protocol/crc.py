@@ -1,5 +1,4 @@
-"""Arithmetic of CRCs: computes the CRC of a whole from those of its parts, and CRC-64/NVME, which none of the installed
-libraries has.
+"""CRC arithmetic: combining the CRCs of parts, and CRC-64/NVME, which no dependency provides.
 
 Polynomials over GF(2) are reflected, as in zlib: the highest bit of a number is the coefficient of x**0.
 """
@@ -10,7 +9,7 @@ from typing import Final, NamedTuple
 
 
 class Polynomial(NamedTuple):
-    """The polynomial of a CRC. ``value``: its coefficients without the highest one; ``bits``: its degree."""
+    """A CRC's generator polynomial of degree ``bits``. ``value`` holds all coefficients except the highest."""
 
     value: int
     bits: int
@@ -35,7 +34,7 @@ class Polynomial(NamedTuple):
         return found
 
     def combine(self, first: int, second: int, length: int) -> int:
-        """Return the CRC of two contents in a row from their CRCs. ``length``: that of the second one in bytes."""
+        """Return the CRC of two concatenated byte strings from their CRCs. ``length`` is the size of the second."""
         return self.multiply(self.power(8 * length), first) ^ second
 
 
@@ -59,11 +58,10 @@ _TABLE: Final = _table()
 
 
 class _Fold:
-    """Shortens a content without changing its remainder modulo the polynomial of CRC-64/NVME.
+    """Shortens data without changing its remainder modulo the CRC-64/NVME polynomial (CRC folding).
 
-    The content is treated as one long polynomial. Its first ``step`` bytes are removed, and added to later bytes after
-    a multiplication by x**(8 * distance), which has the same remainder. Steps are chosen so that this power has few
-    terms, as each of them costs a shift.
+    The data is treated as one long polynomial. Its first ``step`` bytes are removed, multiplied by the remainder of
+    x**(8 * distance) and added to later bytes. Steps are chosen so that this factor has few terms; each costs a shift.
     """
 
     def __init__(self, step: int) -> None:
@@ -72,7 +70,7 @@ class _Fold:
         self._shifts = [place + 1 for place in range(64) if way >> place & 1]
 
     def run(self, data: bytes) -> bytes:
-        """Return a shorter content with the same remainder: it has less than two steps and 8 bytes."""
+        """Return data with the same remainder that is shorter than ``2 * step + 8`` bytes."""
         step, kept = self.step, self.step + 8
         if len(data) < kept + step:
             return data
@@ -90,7 +88,7 @@ _FOLDS: Final = (_Fold(8440), _Fold(256))
 
 
 def crc64nvme(data: bytes, crc: int = 0) -> int:
-    """Return the CRC after more bytes. ``crc``: that of the bytes before them. Plain Python; about 50 MB/s."""
+    """Return the CRC-64/NVME of ``data``, continuing from ``crc``. Pure Python; about 50 MB/s."""
     state = crc ^ _ONES
     if len(data) > 2 * _FOLDS[-1].step:
         data = (int.from_bytes(data[:8], "little") ^ state).to_bytes(8, "little") + data[8:]

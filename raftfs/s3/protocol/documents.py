@@ -1,4 +1,4 @@
-"""The XML documents of requests: the elements that raftfs supports, and those that it rejects."""
+"""The schemas of XML request bodies: the elements that raftfs supports or rejects."""
 
 from __future__ import annotations
 
@@ -45,4 +45,4 @@ DOCUMENTS: Final[Mapping[str, Elements]] = {
     "Tagging": {"TagSet": _TAGS},
     "VersioningConfiguration": {"MfaDelete": TEXT, "Status": TEXT},
 }  # fmt: skip
-"""Root element of a request's document → its elements in the S3 model. All others are ignored."""
+"""Root element → its child elements in the S3 API model. Unlisted elements are ignored."""

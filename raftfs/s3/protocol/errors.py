@@ -1,4 +1,4 @@
-"""S3's errors: their codes and HTTP statuses, and the translation of the store's errors."""
+"""S3 error codes with their HTTP statuses, and the translation of store errors into them."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ _CODES: Final[Mapping[str, tuple[int, str]]] = {
     "StorageFull": (507, "The cluster has run out of disk space."),
     "XAmzContentSHA256Mismatch": (400, "The provided 'x-amz-content-sha256' header does not match what was computed."),
 }
-"""Code → its HTTP status, and the message of AWS."""
+"""Error code → HTTP status and default message."""
 
 _OF_STORE: Final[tuple[tuple[type[RaftfsError], str], ...]] = (
     (errors.Forbidden, "AccessDenied"),
@@ -110,14 +110,14 @@ _OF_STORE: Final[tuple[tuple[type[RaftfsError], str], ...]] = (
     (errors.Overloaded, "SlowDown"),
     (errors.Unavailable, "ServiceUnavailable"),
     (errors.UpgradeUnfinished, "NotImplemented"),
-    (errors.NoSuchRoute, "NotImplemented"),  # of a node that is still to be upgraded
+    (errors.NoSuchRoute, "NotImplemented"),  # from a node that has not been upgraded yet
 )
-"""Error of the store → code; the first class that matches counts. All others are an InternalError, after which clients
-repeat their request; so is every error with an unknown outcome."""
+"""Store error → S3 error code; the first matching class wins. Any other error, and any error with an unknown outcome,
+becomes InternalError, which clients retry."""
 
 
 class S3Error(Exception):
-    """An error answer. ``fields``: more elements of it, such as ``Key``; ``headers``: more headers."""
+    """An S3 error response. ``fields`` are additional XML elements such as ``Key``; ``headers`` are extra headers."""
 
     def __init__(self, code: str, message: str = "", **fields: str) -> None:
         self.status, usual = _CODES[code]
@@ -127,7 +127,6 @@ class S3Error(Exception):
 
 
 def from_store(error: RaftfsError) -> S3Error:
-    """Translate an error of the store."""
     if error.outcome == "unknown":
         return S3Error("InternalError", error.detail)
     code = next((code for kind, code in _OF_STORE if isinstance(error, kind)), "InternalError")
@@ -135,7 +134,7 @@ def from_store(error: RaftfsError) -> S3Error:
 
 
 def range_error(size: int, asked: str = "") -> S3Error:
-    """Return the error for a range that begins after the end of an object of ``size`` bytes."""
+    """Return the error for a range that starts beyond the end of an object of ``size`` bytes."""
     error = S3Error("InvalidRange", ActualObjectSize=str(size), RangeRequested=asked)
     error.headers["Content-Range"] = f"bytes */{size}"
     return error

@@ -1,4 +1,4 @@
-"""The log of names in requests that the endpoint has ignored."""
+"""Logging of the headers, query parameters, form fields and XML elements that the gateway ignores."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _logged: Final = defaultdict[Kind, set[str]](set)
 
 
 def log_ignored(kind: Kind, name: str, where: str) -> None:
-    """Log an ignored name, unless this process has logged it before. ``where``: the operation or parent element."""
+    """Log an ignored name once per process. ``where`` is the operation or the parent element."""
     logged, name = _logged[kind], name[:_NAME_LENGTH_MAX]
     if name in logged or len(logged) >= S3_IGNORED_NAMES_MAX:
         return

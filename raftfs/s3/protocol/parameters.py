@@ -1,8 +1,7 @@
-"""Which headers and query parameters each operation supports, rejects or ignores.
+"""The headers and query parameters that each operation supports, rejects or ignores.
 
-A request that asks for a guarantee or an operation that raftfs does not provide is rejected by name, because a client
-whose request succeeds relies on it. Names outside the S3 model, and names that do not apply to the operation, are
-ignored as AWS ignores them.
+A request for a guarantee or an operation that raftfs does not provide is rejected with an error that names it, because
+the client would rely on it after a success. Unknown or inapplicable names are ignored, as on AWS.
 """
 
 from __future__ import annotations
@@ -24,9 +23,8 @@ _COMMON: Final = frozenset({
     "x-amz-content-sha256", "x-amz-date", "x-amz-decoded-content-length", "x-amz-expected-bucket-owner",
     "x-amz-sdk-checksum-algorithm", "x-amz-trailer",
 })  # fmt: skip
-"""Headers that all operations support."""
 _DEFAULTS: Final = ("", "false", "off")
-"""Values that mean the same as no header."""
+"""Header values that are equivalent to omitting the header."""
 CONDITIONS: Final = ("if-match", "if-none-match", "if-modified-since", "if-unmodified-since")
 _OLD_SIGNATURE: Final = frozenset({"AWSAccessKeyId", "Signature", "Expires"})
 
@@ -80,9 +78,8 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "UploadPart": f"?partNumber {_BODY} x-amz-checksum-algorithm",
     "UploadPartCopy": f"?partNumber {_SOURCE} x-amz-copy-source-range",
 }
-"""Operation → its supported headers and query parameters (with a leading ``?``). Unlisted operations have none.
-``x-amz-checksum`` stands for the checksum headers of all algorithms, ``x-amz-meta-`` for all headers that begin with
-it."""
+"""Operation → its supported headers and query parameters (prefixed with ``?``). Unlisted operations have none.
+``x-amz-checksum`` stands for all checksum headers, and ``x-amz-meta-`` for all headers with that prefix."""
 
 _ENCRYPTION: Final = "x-amz-server-side-encryption"
 _CUSTOMER_KEY: Final = f"{_ENCRYPTION}-customer-"
@@ -106,8 +103,8 @@ _UNSUPPORTED: Final[Mapping[str, str]] = {
     "UploadPart": f"{_ENCRYPTION} content-range",
     "UploadPartCopy": f"{_ENCRYPTION} {_SOURCE_GUARANTEES}",
 }
-"""Operation → prefixes of the headers that it rejects, unless ``OPERATIONS`` lists them. Prefixes also cover the
-headers that AWS will add to these families. Every write also rejects conditions and checksums that it cannot verify."""
+"""Operation → prefixes of the headers that it rejects unless ``SUPPORTED_NAMES`` lists them. Prefixes also cover
+headers that AWS may add later. Every write also rejects conditions and checksums that it cannot verify."""
 
 SUBRESOURCES: Final = frozenset({
     "abac", "accelerate", "acl", "analytics", "annotation", "attributes", "cors", "default-storage-class", "delete",
@@ -119,9 +116,8 @@ SUBRESOURCES: Final = frozenset({
 })  # fmt: skip
 """Query parameters that select an operation."""
 _SELECTORS: Final = frozenset({*map(str.lower, SUBRESOURCES), "annotationname", "partnumber", "versionid"})
-"""In lower case, the query parameters that address something other than the current object or the bucket itself."""
+"""Lower-case query parameters that address something other than the current object or the bucket itself."""
 _ORDINARY: Final = frozenset(name[1:] for names in OPERATIONS.values() for name in names.split() if name[0] == "?")
-"""Query parameters that are known not to be subresources."""
 
 
 @cache
@@ -131,7 +127,7 @@ def _supported(operation: str) -> frozenset[str]:
 
 @lru_cache(4096)
 def judge_header(operation: str, header: str, reads: bool) -> Verdict:
-    """Return what an operation does with a header. ``reads``: its method is GET or HEAD."""
+    """Return whether an operation accepts, ignores or rejects a header. ``is_read`` is True for GET and HEAD."""
     supported, name = _supported(operation), header.lower()
     if name in supported or (name.startswith("x-amz-meta-") and "x-amz-meta-" in supported):
         return "accept"
@@ -146,11 +142,10 @@ def judge_header(operation: str, header: str, reads: bool) -> Verdict:
 
 @lru_cache(4096)
 def _judge_parameter(operation: str, name: str, subresource: str, reads: bool, has_value: bool) -> Verdict:
-    """Return what an operation does with a query parameter."""
     lower = name.lower()
     if name == subresource or f"?{name}" in _supported(operation) or name in _OLD_SIGNATURE or lower in SIGNING:
         return "accept"
-    if lower.startswith(("x-amz-", "content-")):  # ``Request.restore_headers`` has made headers of those that count
+    if lower.startswith(("x-amz-", "content-")):  # ``S3Request.restore_headers`` has made the relevant ones headers
         return "accept"
     if name in SUBRESOURCES:
         return "reject"
@@ -165,8 +160,8 @@ def _judge_parameter(operation: str, name: str, subresource: str, reads: bool, h
 
 
 def check(request: Request, operation: str, subresource: str = "") -> None:
-    """Raise S3Error if the request asks for something that the operation does not provide. Log ignored names, and
-    remove ignored headers from the request. ``subresource``: the query parameter that selected the operation."""
+    """Raise S3Error if the request needs something that the operation does not provide. Log ignored names and remove
+    ignored headers from the request. ``subresource`` is the query parameter that selected the operation."""
     reads = request.method in ("GET", "HEAD")
     for name, value in request.query.pairs:
         verdict = _judge_parameter(operation, name, subresource, reads, bool(value))
@@ -189,5 +184,4 @@ def check(request: Request, operation: str, subresource: str = "") -> None:
 
 
 def _is_default(name: str, value: str) -> bool:
-    """Return True if a header asks for what happens without it."""
     return value in _DEFAULTS or (name, value) == ("x-amz-bucket-namespace", "global")

@@ -1,6 +1,6 @@
-"""An HTTP request as one of S3: with its bucket, its key and its query, in which names may have no value.
+"""Parsing of an HTTP request into an S3 bucket, key and query.
 
-Text is kept exactly as it was sent. Whitespace is trimmed only from keywords and numbers that S3 defines.
+Text is preserved exactly as sent. Whitespace is trimmed only from keywords and numbers that S3 defines.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ SIGNING: Final = frozenset({
     "x-amz-content-sha256", "x-amz-security-token",
 })  # fmt: skip
 _KEPT_BYTES_MAX: Final = 1024
-"""Length of the longest query that is kept: anybody can send some, also without a signature."""
+"""Longer queries are not cached, because even unauthenticated clients can send them."""
 _ABSOLUTE: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?#]*")
 
 
 class Query:
-    """The decoded query of a URL. ``pairs``: names and values in their order."""
+    """A decoded URL query, in which names may have no value. ``pairs`` holds the names and values in order."""
 
     def __init__(self, text: str) -> None:
         if text.count("&") >= QUERY_PARAMETERS_MAX:
@@ -41,11 +41,11 @@ class Query:
         decode = part if "+" not in text else lambda raw: part(raw.replace("+", " "))
         split = [piece.partition("=") for piece in text.split("&") if piece]
         self.pairs = [(decode(name), decode(value)) for name, _, value in split]
-        self._values = dict(reversed(self.pairs))  # of several, the first one counts
+        self._values = dict(reversed(self.pairs))  # the first value of a repeated name wins
 
     @property
     def valued(self) -> set[str]:
-        """The names that are followed by a ``=``."""
+        """The names that are followed by ``=``, even if the value is empty."""
         return {_decode(piece.partition("=")[0]) for piece in self._text.split("&") if "=" in piece}
 
     def __contains__(self, name: object) -> bool:
@@ -58,12 +58,11 @@ class Query:
         return self._values.get(name)
 
     def text(self, name: str) -> str:
-        """Return the value of a parameter, empty if it is missing."""
+        """Return a parameter's value, or "" if it is missing."""
         return self._values.get(name, "")
 
     def number(self, name: str, default: int, most: int) -> int:
-        """Return the value of a parameter as a number from 0 to ``most``; greater ones count as ``most``. Raises
-        S3Error."""
+        """Return a parameter as a non-negative integer, capped at ``maximum``. Raise S3Error if it is malformed."""
         text = self._values.get(name)
         if text is None or text == "":
             return default
@@ -73,9 +72,9 @@ class Query:
 
 
 class Request:
-    """A request. ``path``: the whole decoded path; ``bucket`` and ``key``: empty if it names none; ``in_path``: whether
-    the bucket is in the path and not in the host name. ``domains``: a request to the host ``BUCKET.DOMAIN`` is one to
-    the bucket. ``begun``: the read of the object, if the lane has begun it."""
+    """A parsed S3 request. ``path`` is the whole decoded path; ``bucket`` and ``key`` are empty if it names none. A
+    host ``BUCKET.DOMAIN`` with one of ``domains`` names the bucket; otherwise the request ``is_path_style``.
+    ``pending_read`` is the object read that the fast path has already started, if any."""
 
     def __init__(self, call: http.Request, domains: Sequence[str], begun: BegunRead | None = None) -> None:
         self.begun = begun
@@ -97,8 +96,8 @@ class Request:
             self.bucket, _, self.key = self.path[1:].partition("/")
 
     def restore_headers(self) -> None:
-        """Copy headers that were put into the query, as presigned URLs do, to the headers. An empty body's checksum
-        is left out: SDKs add it when they sign a URL before there is a body."""
+        """Copy the headers that a presigned URL carries in its query back into the headers. Skip the checksum of an
+        empty body, which SDKs add when they sign a URL before the body is known."""
         found = [
             (name, value) for name, value in self.query.pairs
             if _is_header(name) and not checksums.is_of_empty_body(name, value)
@@ -110,24 +109,24 @@ class Request:
             self.headers = headers
 
     def header(self, name: str) -> str:
-        """Return the value of a header, empty if it is missing."""
+        """Return a header's value, or "" if it is missing."""
         return self.headers.get(name, "")
 
     def without(self, beginning: str) -> Request:
-        """Return a copy without the headers whose names start with ``beginning``."""
+        """Return a copy without the headers whose names start with ``prefix``."""
         other = copy(self)
         kept = ((name, value) for name, value in self.headers.items() if not name.lower().startswith(beginning))
         other.headers = CIMultiDict(kept)
         return other
 
     def text(self, name: str) -> str:
-        """Return all values of a header as one text, separated by commas; empty if it is missing."""
+        """Return all values of a header, decoded and joined with commas, or "" if it is missing."""
         return as_text(", ".join(self.headers.getall(name, ())))
 
 
 @lru_cache(1024)
 def _is_header(parameter: str) -> bool:
-    """Return True if a parameter of a signed URL stands for a header that has another purpose than the signature."""
+    """Return True if a presigned URL's query parameter stands for a header that is not part of the signature itself."""
     lower = parameter.lower()
     if lower in SIGNING or lower.startswith("x-amz-sdk-"):
         return False
@@ -135,12 +134,11 @@ def _is_header(parameter: str) -> bool:
 
 
 def new_id() -> str:
-    """Return the id of a request, which its answer has."""
     return f"{random.getrandbits(64):016X}"
 
 
 def as_text(value: str) -> str:
-    """Decode the value of a header or of a form's field, whose bytes are UTF-8 or else Latin-1."""
+    """Decode a header or form field value as UTF-8, falling back to Latin-1."""
     data = value.encode("utf-8", "surrogateescape")
     try:
         return data.decode()
@@ -157,7 +155,7 @@ def _bucket_of_host(host: str, domains: Sequence[str]) -> str:
 
 
 def _decode(raw: str) -> str:
-    """Decode a part of a URL. Raises S3Error if it is not UTF-8."""
+    """Percent-decode a URL component. Raise InvalidURI if it is not UTF-8."""
     if "%" not in raw and raw.isascii():
         return raw
     try:
@@ -166,5 +164,5 @@ def _decode(raw: str) -> str:
         raise S3Error("InvalidURI") from None
 
 
-_decode_again: Final = lru_cache(1024)(_decode)  # queries have mostly the same names and credentials
-_read_again: Final = lru_cache(1024)(Query)  # a signed URL serves many requests, and the others have few parameters
+_decode_again: Final = lru_cache(1024)(_decode)  # names and credentials recur in most queries
+_read_again: Final = lru_cache(1024)(Query)  # presigned URLs are reused, and other queries vary little

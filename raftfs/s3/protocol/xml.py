@@ -1,7 +1,7 @@
-"""S3's XML: writes answers from trees of plain values, and parses the documents of requests.
+"""S3's XML: renders responses from trees of Python values, and parses request bodies.
 
-A tree is a mapping from the names of elements to their contents: a text, a number, a flag, another tree, or a list for
-an element that occurs several times. None leaves an element out.
+A tree maps element names to their contents: a string, number, boolean or time, another tree, or a list for a repeated
+element. None omits the element.
 """
 
 from __future__ import annotations
@@ -20,26 +20,25 @@ NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 _DECLARATION: Final = '<?xml version="1.0" encoding="UTF-8"?>\n'
 _ESCAPED: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", "\r": "&#13;"}
 _SPECIAL: Final = re.compile("[&<>\x00-\x08\x0b-\x1f\ufffe\uffff]")
-"""Markup, and characters that XML 1.0 cannot contain; clients get those with ``encoding-type=url``."""
+"""Markup, and the characters that XML 1.0 forbids, which clients can request with ``encoding-type=url``."""
 
 Elements: TypeAlias = "Mapping[str, Elements | None]"
-"""Name → content of the elements that an element of a request may contain. With a ``*`` after the name, the element may
-occur several times."""
+"""The allowed children of a request element: name → schema. A ``*`` after the name allows repetition."""
 TEXT: Final[Elements] = {}
-"""The content of an element that has only text."""
+"""The schema of an element that contains only text."""
 UNSUPPORTED: Final = None
-"""The content of an element that asks for something that raftfs does not provide."""
+"""The schema of an element that requests a feature that raftfs does not provide."""
 
 Value: TypeAlias = "str | int | bool | datetime | Mapping[str, Value] | Sequence[Value] | None"
 
 
 class ListedKey(str):
-    """A key in a listing. Characters that XML 1.0 forbids are written as character references, as AWS writes them:
-    with a replacement character it would be the name of another object."""
+    """A key in a listing. As on AWS, characters that XML 1.0 forbids are written as character references, because a
+    replacement character would turn the key into that of another object."""
 
 
 def render(name: str, content: Value, *, namespace: bool = True) -> bytes:
-    """Return a document with the root element ``name``. ``namespace``: whether it has that of S3."""
+    """Return an XML document with the root element ``name``, in the S3 namespace if ``namespace`` is True."""
     pieces: list[str] = []
     _write(name, "" if content is None else content, pieces)
     if namespace:
@@ -48,7 +47,7 @@ def render(name: str, content: Value, *, namespace: bool = True) -> bytes:
 
 
 def _write(name: str, value: Value, pieces: list[str]) -> None:
-    """Add an element to ``pieces``. The types that are quick to test come first, as lists have thousands of values."""
+    """Append an element to ``pieces``. Cheap type checks come first, because listings have thousands of values."""
     if value is None:
         return
     if isinstance(value, (str, int, datetime)):
@@ -74,17 +73,16 @@ def _text(value: str | int | datetime) -> str:
 
 
 def format_time(when: datetime) -> str:
-    """Return a time in the format of S3's XML."""
+    """Format a time as ISO 8601 in UTC with milliseconds, as S3 does."""
     return when.astimezone(UTC).replace(tzinfo=None).isoformat(timespec="milliseconds") + "Z"
 
 
 def from_ms(ms: int) -> datetime:
-    """Return the time ``ms`` milliseconds after the beginning of 1970."""
     return datetime.fromtimestamp(ms / 1000, UTC)
 
 
 class Element:
-    """An element in the document of a request. Names have no namespace."""
+    """An element of an XML request body. Names exclude the namespace."""
 
     def __init__(self, found: ElementTree.Element) -> None:
         self._found = found
@@ -104,30 +102,28 @@ class Element:
         return next(iter(self.all(name)), None)
 
     def text(self, name: str) -> str | None:
-        """Return the text of the child ``name`` with all spaces, None if there is no such child."""
+        """Return the text of the child ``name`` with its whitespace, or None if there is no such child."""
         child = self.first(name)
         return None if child is None else child.content
 
     def stripped_text(self, name: str) -> str | None:
-        """Return the same without spaces around it: for numbers, dates and the constants of S3."""
+        """Return ``child_text(name)`` without surrounding whitespace, for numbers, dates and S3 constants."""
         said = self.text(name)
         return None if said is None else said.strip()
 
     def required_text(self, name: str) -> str:
-        """Return the text of the child ``name``. Raises S3Error if there is no such child."""
+        """Return the text of the child ``name``, or raise MalformedXML if there is no such child."""
         if (said := self.text(name)) is None:
             raise S3Error("MalformedXML", f"{self.name} requires the element {name}")
         return said
 
     @property
     def content(self) -> str:
-        """The text of this element."""
         return self._found.text or ""
 
 
 def parse(body: bytes, root: str, known: Elements) -> Element:
-    """Parse the document of a request and return its root element, which must have the name ``root``. Elements that are
-    not ``known`` are logged and removed. Raises S3Error."""
+    """Parse a request body and return its element ``root``. Elements not in ``schema`` are logged and removed."""
     if b"<!DOCTYPE" in body or b"<!ENTITY" in body:  # no client needs them, and entities can expand to any size
         raise S3Error("MalformedXML")
     try:

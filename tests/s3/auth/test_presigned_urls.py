@@ -1,4 +1,4 @@
-"""URLs and forms that carry a signature, for programs that have no key: as boto3 makes them, old and new."""
+"""Presigned URLs and POST forms, as boto3 creates them with Signature Versions 2 and 4."""
 
 from __future__ import annotations
 

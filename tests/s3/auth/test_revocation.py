@@ -77,7 +77,7 @@ def test_the_fast_path(ways: Ways, url: bool) -> None:
     key = new_key(ways, "fast")
     request = signed(key, "/bucket/k", url=url)
     assert ways.in_lane(partial(bytes, request)).endswith(b"kept")
-    with ThreadPoolExecutor(4) as pool:  # reads of the secret are under way while the key is revoked
+    with ThreadPoolExecutor(4) as pool:  # reads of the secret are in flight while the key is revoked
         earlier = [pool.submit(exchange, key.url, request) for _ in range(20)]
         key.fs.token_revoke("fast")
         assert b"InvalidAccessKeyId" in exchange(key.url, request)

@@ -1,4 +1,4 @@
-"""Every operation, called with a key that is limited to a prefix, or that has been revoked."""
+"""No operation reveals or changes anything outside the prefix to which a key is limited."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ DOCUMENTS: dict[str, Any] = {
 
 
 def call_all(s3: Any, bucket: str, key: str, upload: str) -> Iterator[tuple[str, int, str]]:
-    """Call every operation. Yield its name, and the status and the text of the response."""
+    """Call every operation, and yield its name with the status and text of its response."""
     responses: list[Any] = []
     s3.meta.events.register("after-call.s3", lambda http_response, **_: responses.append(http_response))
     values = {
@@ -37,7 +37,7 @@ def call_all(s3: Any, bucket: str, key: str, upload: str) -> Iterator[tuple[str,
         shape = MODEL.operation_model(name).input_shape
         arguments = {member: values[member] for member in {*shape.required_members, *DOCUMENTS} & set(shape.members)}
         if name in ("PutObject", "CopyObject", "CreateMultipartUpload"):
-            del arguments["Tagging"]  # a header there
+            del arguments["Tagging"]  # these operations take it as a header
         for extra in ({}, {"Prefix": key}, {"Delimiter": "/"}, {"MaxKeys": 0}, {"BucketRegion": "elsewhere"}):
             if extra.keys() <= shape.members.keys():
                 try:

@@ -1,4 +1,4 @@
-"""Signatures, by the examples of AWS's reference; and bodies, signed chunk by chunk."""
+"""Signature Version 4 for requests and chunked bodies, checked against the examples in the AWS reference."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def secret_of(access_key: str) -> str | None:
 
 
 def request(method: str, target: str, headers: dict[str, str], body: bytes = b"") -> Request:
-    """``_`` in the names of headers stands for ``-``."""
+    """Build a request. In header names, ``_`` stands for ``-``."""
     given = CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()})
     sent = http.Body(len(body), data=body)
     call = http.Request(method, target, given, sent, timeout_s=5, clock=time.monotonic)
@@ -127,7 +127,7 @@ def encoded(signatures: tuple[str, ...], *trailer: str) -> bytes:
 
 
 def upload(body: bytes, *, trailer: bool) -> Request:
-    """The examples of an upload in chunks."""
+    """Build the chunked upload request from the AWS examples."""
     kind = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" + ("-TRAILER" if trailer else "")
     seed = (
         "106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e" if trailer

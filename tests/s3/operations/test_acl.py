@@ -1,4 +1,4 @@
-"""What everybody may read: the ACL ``public-read``, and requests without a signature."""
+"""Anonymous access: the ``public-read`` ACL and unsigned requests."""
 
 from __future__ import annotations
 

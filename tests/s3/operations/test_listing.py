@@ -1,4 +1,4 @@
-"""Lists, compared with what S3's reference says of a plain set of keys."""
+"""Object listings, compared with a model of the S3 reference."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from tests.s3.conftest import Endpoint
 from tests.s3.operations.test_objects import code
 
 KEYS = ["a-b", "a/b", "a/b-c", "a/c/d", "a0", "b+c d", "b/1", "b/2", "c", "c/", "ü/\U0001f600", "z&<>"]
-KEYS.remove("c")  # which is a directory
+KEYS.remove("c")  # its path is the directory of "c/"
 
 
 def expected(prefix: str, delimiter: str, after: str) -> list[str]:
-    """Keys and common prefixes in their order."""
+    """Return the keys and common prefixes that S3 would list, in order."""
     found = dict[str, None]()
     for key in sorted(KEYS, key=str.encode):
         if key.startswith(prefix):

@@ -1,4 +1,4 @@
-"""Versions through boto3: deleting single ones and delete markers, and emptying a bucket as test suites do."""
+"""Object versions through boto3: deleting versions and delete markers, and emptying a versioned bucket."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def switch(s3: Any, bucket: str, status: str) -> None:
 
 
 def put(s3: Any, bucket: str, *bodies: str, key: str = "k") -> list[str]:
-    """Ids of new versions."""
+    """Put one version per body and return their ids."""
     return [s3.put_object(Bucket=bucket, Key=key, Body=body, Metadata={"is": body})["VersionId"] for body in bodies]
 
 
@@ -38,7 +38,7 @@ def read(s3: Any, bucket: str, key: str = "k", **which: str) -> str:
 
 
 def listed(s3: Any, bucket: str) -> list[tuple[str, str, bool]]:
-    """Key, id (of a marker, with a minus before it) and whether it is the latest, in the order of their ages."""
+    """Return (key, version id, is latest) for all versions, newest first. Delete marker ids get a "-" prefix."""
     found = s3.list_object_versions(Bucket=bucket)
     assert not found["IsTruncated"]
     every = [(one["LastModified"], one["Key"], one["VersionId"], one["IsLatest"]) for one in found.get("Versions", [])]
@@ -143,7 +143,6 @@ def test_boto3_empties_a_bucket(s3: Any, versioned: str, endpoint: Endpoint) -> 
 
 
 def test_the_null_version(s3: Any, bucket: str) -> None:
-    """What was written while versions were not kept has one id, and one version."""
     for body in ("older", "off"):
         s3.put_object(Bucket=bucket, Key="k", Body=body, Metadata={"is": body})
     s3.put_object(Bucket=bucket, Key="gone")
@@ -187,8 +186,8 @@ def test_copies_of_old_versions_are_new_ones(s3: Any, versioned: str) -> None:
 
 
 def work(s3: Any, bucket: str, seed: int, count: int) -> dict[str, bool]:
-    """Write and delete versions of one key in no order. Returns the ids that this client has made or deleted, and
-    whether each is to be there; what it cannot know is left out."""
+    """Randomly write and delete versions of one key. Map each id that this client created or deleted to whether it
+    should exist, omitting ids with an unknown outcome."""
     dice, ids = random.Random(seed), dict[str, bool]()
     for _ in range(count):
         known = [one for one, is_there in ids.items() if is_there]
@@ -208,7 +207,7 @@ def work(s3: Any, bucket: str, seed: int, count: int) -> dict[str, bool]:
 
 
 def check_work(s3: Any, bucket: str, done: Iterable[dict[str, bool]], *, all_known: bool) -> None:
-    """What was made and not deleted is there, and the newest of it is what everybody sees."""
+    """Check that created versions exist, that deleted ones do not, and that reads see the newest one."""
     found = [one[1] for one in listed(s3, bucket)]
     there = {one.removeprefix("-") for one in found}
     for ids in done:

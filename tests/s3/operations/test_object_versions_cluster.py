@@ -1,4 +1,4 @@
-"""Versions on three nodes, whose leaders die."""
+"""Object versions on a three-node cluster, including leader failures."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Objects through boto3, and what the other doors see of them."""
+"""Objects through boto3, and how other interfaces see them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ KEY = "a/b c+ü&%20.txt"
 
 
 def code(call: Any, **arguments: Any) -> str:
-    """With what a call is refused."""
+    """Return the S3 error code with which a call is rejected."""
     with pytest.raises(ClientError) as caught:
         call(**arguments)
     return str(caught.value.response["Error"]["Code"])
@@ -114,7 +114,6 @@ def test_keys_that_cannot_be_paths(s3: Any, bucket: str) -> None:
 
 
 def test_directories(s3: Any, bucket: str, endpoint: Endpoint) -> None:
-    """One that was made as a key stays; others go with the last object in them."""
     s3.put_object(Bucket=bucket, Key="kept/")
     for key in ("kept/x", "gone/deep/x", "gone/deep/y"):
         s3.put_object(Bucket=bucket, Key=key)
@@ -173,7 +172,7 @@ def test_what_a_key_may_do(endpoint: Endpoint, s3: Any, bucket: str) -> None:
 
 
 def test_a_condition_that_came_with_the_beginning_of_an_upload(s3: Any, bucket: str) -> None:
-    """As minio-go sends it: it holds when the object comes to be."""
+    """minio-go sends the condition only with CreateMultipartUpload."""
 
     def add(request: Any, **_: Any) -> None:
         request.headers["If-None-Match"] = "*"

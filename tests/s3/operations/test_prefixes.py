@@ -1,4 +1,4 @@
-"""Prefixes and markers are compared byte for byte, and a key never stands for another one, but for a leading slash."""
+"""Prefixes and markers are compared byte for byte, and keys are not normalized except for one leading slash."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A change of metadata belongs to the version that it is of: it makes no new one, and leaves its date alone."""
+"""Tag and metadata changes apply to the existing version: they create no new one and keep its date."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.s3.operations.test_objects import code
 
 
 def tag(s3: Any, bucket: str, value: str, **which: str) -> str | None:
-    """The id of the version that says to have the tag."""
+    """Tag the object and return the version id in the response."""
     tags = {"TagSet": [{"Key": "scan", "Value": value}]}
     answer = s3.put_object_tagging(Bucket=bucket, Key="k", Tagging=tags, **which)
     found: str | None = answer.get("VersionId")
@@ -26,7 +26,7 @@ def tags_of(s3: Any, bucket: str, **which: str) -> list[str]:
 
 
 def pages(s3: Any, bucket: str) -> list[str]:
-    """Ids of versions and delete markers, listed one by one."""
+    """Return the ids of all versions and delete markers, listed one per page."""
     found, more = list[str](), dict[str, str]()
     while True:
         page = s3.list_object_versions(Bucket=bucket, MaxKeys=1, **more)
@@ -97,7 +97,7 @@ def test_tags_of_what_was_written_before_versions_were_kept(s3: Any, bucket: str
 def test_a_condition_on_the_etag_holds_while_tags_change(
     s3: Any, versioned: str, endpoint: Endpoint, size: int
 ) -> None:
-    """As of a scanner that tags all that comes, beside a program that counts in a file."""
+    """Simulates a scanner that tags every new version while another program updates a counter in the object."""
     etag, is_done = s3.put_object(Bucket=versioned, Key="k", Body=b"0" * size)["ETag"], False
 
     def scan() -> int:

@@ -1,4 +1,4 @@
-"""What programs ask of a bucket before they do anything else."""
+"""Unsupported bucket settings, which many programs read at startup."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Checksums: by their check values, of any pieces, and of a whole from those of its parts."""
+"""Checksums: standard check values, incremental updates, and combination from parts."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_pieces_and_parts(seed: int, first: int, second: int) -> None:
 
 
 def test_crc64nvme_of_bytes_one_by_one() -> None:
-    """Long ones are folded, short ones are not."""
+    """Only long inputs are folded."""
     data = bytes(range(256)) * 200
     assert digest("crc64nvme", data) == digest("crc64nvme", *(data[at : at + 1] for at in range(len(data))))
 

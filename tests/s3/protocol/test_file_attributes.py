@@ -1,4 +1,4 @@
-"""Every interface treats the attributes of a file as docs/reference/attributes.md says."""
+"""Every interface handles file attributes as docs/reference/attributes.md specifies."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def webdav(endpoint: Endpoint) -> Iterator[str]:
 
 
 class Place(NamedTuple):
-    """The file ``path``, which is the object "f" of ``bucket``, and a local file with the bytes "new"."""
+    """The file ``path`` (the object "f" in ``bucket``), clients that reach it, and a local file containing "new"."""
 
     fs: Client
     s3: Any

@@ -1,4 +1,4 @@
-"""What a request asks for is supported, rejected by name or ignored, for each operation of botocore's model of S3."""
+"""Every header, parameter and XML element in botocore's S3 model is supported, rejected by name or ignored."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import Request
 
 MODEL = botocore.session.get_session().get_service_model("s3")
-OPERATIONS = sorted(set(parameters.OPERATIONS) - {"PostObject"})  # a form, which the model does not have
+OPERATIONS = sorted(set(parameters.OPERATIONS) - {"PostObject"})  # the model does not include POST forms
 HARMLESS = {
     "amz-sdk-invocation-id": "6c4b", "amz-sdk-request": "attempt=1; max=3", "x-amz-date": "20260131T000000Z",
     "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-user-agent": "aws-sdk-js/3.9", "x-amz-sdk-invocation-id": "6c",
@@ -27,11 +27,11 @@ HARMLESS = {
     "x-amz-server-side-encryption-bucket-key-enabled": "false", "x-amz-expected-bucket-owner": "raftfs",
     "x-amz-api-version": "2006-03-01",
 }  # fmt: skip
-"""Headers that programs send without asking for anything that is not so."""
+"""Headers that programs send and that request nothing unsupported."""
 
 
 def members(operation: str, location: str) -> set[str]:
-    """What the model has in the headers or the query of a request."""
+    """Return the names of an operation's headers or query parameters in the model."""
     shape = MODEL.operation_model(operation).input_shape
     found = {} if shape is None else shape.members
     return {
@@ -41,7 +41,7 @@ def members(operation: str, location: str) -> set[str]:
 
 
 def request(operation: str, headers: dict[str, str] | None = None, query: str = "") -> Request:
-    """One that asks for this operation."""
+    """Build a request for this operation."""
     call = MODEL.operation_model(operation).http
     target = call["requestUri"].replace("{Bucket}", "bucket").replace("{Key+}", "key").partition("?")
     chosen = [target[2], *(f"{name}=1" for name in ("uploadId",) if name in members(operation, "querystring")), query]
@@ -54,7 +54,6 @@ def request(operation: str, headers: dict[str, str] | None = None, query: str = 
 
 
 def refused(asked: Request) -> str:
-    """What the refusal says."""
     with pytest.raises(S3Error) as caught:
         find(asked)
     assert caught.value.code in ("NotImplemented", "InvalidArgument")
@@ -70,7 +69,7 @@ ASK_FOR_NOTHING = {
     "x-amz-request-payer",  # no request costs anything
     "x-amz-skip-destination-validation",  # no test event is sent
 }
-"""Headers that the model has for an operation, and that can be ignored all the same."""
+"""Headers that the model defines for an operation but that are safe to ignore."""
 
 
 def outcome(operation: str, header: str) -> str:
@@ -99,7 +98,7 @@ def test_no_header_of_an_operation_is_ignored_by_accident(operation: str) -> Non
 
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_headers_of_other_operations_are_ignored(operation: str) -> None:
-    """Except those without which a write would do something else than its client expects."""
+    """The exceptions are headers whose omission would make a write do something that its client does not expect."""
     others = HEADERS - {name.lower() for name in members(operation, "header")} - {"x-amz-copy-source"}
     rejected = {name for name in others if outcome(operation, name) == "rejected"}
     if MODEL.operation_model(operation).http["method"] in ("GET", "HEAD"):
@@ -138,9 +137,9 @@ def test_a_second_subresource_is_rejected() -> None:
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_the_table_has_no_names_that_s3_does_not_have(operation: str) -> None:
     extra = {
-        "if-match", "if-none-match",  # of CreateMultipartUpload, as minio-go sends them
-        "?encoding-type",  # of ListParts, as other stores have it
-        "x-amz-meta-", "x-amz-checksum", "x-amz-checksum-algorithm", "x-amz-checksum-type",  # as older SDKs send them
+        "if-match", "if-none-match",  # minio-go sends them with CreateMultipartUpload
+        "?encoding-type",  # other stores support it for ListParts
+        "x-amz-meta-", "x-amz-checksum", "x-amz-checksum-algorithm", "x-amz-checksum-type",  # sent by older SDKs
     }  # fmt: skip
     known = {name.lower() for name in members(operation, "header")}
     known |= {f"?{name}" for name in members(operation, "querystring")} | extra
@@ -177,7 +176,7 @@ def test_elements(path: tuple[str, ...]) -> None:
 
 
 def modelled(shape: Any, path: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
-    """Yield the paths of all elements that the model has in a document."""
+    """Yield the paths of all elements that the model defines for a document."""
     if shape.type_name == "list":
         wrapper = () if shape.serialization.get("flattened") else (shape.member.serialization["name"],)
         yield from modelled(shape.member, (*path, *wrapper))
@@ -229,7 +228,7 @@ def test_conditions_of_changes(operation: str, name: str) -> None:
 
 
 def test_headers_in_a_signed_url() -> None:
-    """An SDK that signs before there is a body adds the checksum of no bytes."""
+    """An SDK that signs a URL before the body is known adds the checksum of an empty body."""
     query: Any = "x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32&x-amz-meta-a=b&X-Amz-Signature=c"
     asked = request("PutObject", query=query)
     del asked.headers["Authorization"]

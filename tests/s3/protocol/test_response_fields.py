@@ -1,4 +1,4 @@
-"""Each answer has every field that botocore's model of S3 knows, but for those of features that are not here."""
+"""Every response has all fields of botocore's S3 model, except those of unsupported features."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ NOT_HERE = {
     "SSECustomerAlgorithm", "SSECustomerKeyMD5", "ObjectLockMode", "ObjectLockRetainUntilDate",
     "ObjectLockLegalHoldStatus",
 }  # fmt: skip
-"""Fields of features that the manual does not name, or only of AWS's own regions, archives and invoices."""
+"""Fields of undocumented features, and of AWS's own regions, archives and billing."""
 SUMS = {name for name in MODEL.shape_for("Checksum").members if name != "ChecksumType"}
 
 
 def fields(shape: Any, found: Any, path: str = "") -> Iterator[str]:
-    """Those that an answer lacks. Of a list, the first element has to have all."""
+    """Yield the fields that a response lacks. Only the first element of a list is checked."""
     if shape.type_name == "list" and found:
         yield from fields(shape.member, found[0], path)
     if shape.type_name != "structure":
         return
     names = set(shape.members) - NOT_HERE
-    if names & SUMS:  # one is enough
+    if names & SUMS:  # one checksum is enough
         names = names - SUMS | ({"Checksum*"} if not SUMS & found.keys() else set())
     for name in sorted(names):
         if name in found:
@@ -56,7 +56,7 @@ def parts() -> list[bytes]:
 
 @pytest.fixture
 def made(s3: Any, bucket: str, parts: list[bytes]) -> dict[str, Any]:
-    """An object in two parts that has everything; and what the steps of its upload have answered."""
+    """Upload a two-part object with all attributes, and return the response to each step."""
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     which = {"Bucket": bucket, "Key": "d/k"}
     created = s3.create_multipart_upload(
@@ -144,7 +144,7 @@ def test_lists(s3: Any, bucket: str, made: dict[str, Any]) -> None:
 
 
 def test_a_page_of_versions_says_where_the_next_begins(s3: Any, bucket: str) -> None:
-    """Also in a bucket that never had versions, and behind a common prefix."""
+    """This also holds in an unversioned bucket, and after a common prefix."""
     for key in ("a/1", "b", "c"):
         s3.put_object(Bucket=bucket, Key=key)
     for status in (None, "Enabled"):

@@ -1,4 +1,4 @@
-"""Text of users comes back as it was sent: keys, metadata, tags, headers, prefixes and forms."""
+"""User-supplied text is returned exactly as sent: keys, metadata, tags, headers, prefixes and form fields."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ KEYS = [
     "a\\b", "<a>&amp;", "\"a'", "é", "e\u0301", "\u00a0", "\u3000x", "ﬁ", "İ", "ẞ", "A", "a", "a:b", "a*", "~", "{a}",
     "\U0001f600", "a\u2028b", "a;b", "a,b", "versionId=1", "a.", "...", "null", "a@b|c^`",
 ]  # fmt: skip
-"""Each is another key than all others."""
+"""Similar keys that must all remain distinct."""
 
 
 def listed(s3: Any, bucket: str, **arguments: Any) -> set[str]:
@@ -79,7 +79,7 @@ def test_headers(s3: Any, bucket: str, text: str) -> None:
 
 
 def send(endpoint: Endpoint, target: str, headers: list[tuple[str, str]]) -> int:
-    """A PUT whose headers may have several lines of one name."""
+    """Send a PUT in which header names may repeat, and return its status."""
     plain = AWSRequest("PUT", endpoint.url + target, headers={"X-Amz-Content-SHA256": "UNSIGNED-PAYLOAD"})
     plain.context["payload_signing_enabled"] = False
     for name, value in headers:
@@ -106,7 +106,6 @@ def test_headers_in_several_lines(endpoint: Endpoint, s3: Any, bucket: str) -> N
 
 
 def test_what_the_fields_of_a_form_ask_for(s3: Any, bucket: str) -> None:
-    """The same as headers elsewhere."""
     right, wrong = (base64.b64encode(hashlib.sha256(data).digest()).decode() for data in (b"hello", b"other"))
     for fields, status in (
         ({"x-amz-checksum-sha256": right}, 204), ({"x-amz-checksum-sha256": wrong}, 400), ({"If-None-Match": "*"}, 412),
@@ -123,7 +122,6 @@ def test_what_the_fields_of_a_form_ask_for(s3: Any, bucket: str) -> None:
 
 
 def test_forms(s3: Any, bucket: str) -> None:
-    """The name of the file is put into every field before the policy is looked at."""
     tagging = "<Tagging><TagSet><Tag><Key>a </Key><Value> b</Value></Tag></TagSet></Tagging>"
     fields = {"x-amz-meta-name": "  ${filename} ", "tagging": tagging, "Content-Type": "text/${filename}"}
     conditions = [

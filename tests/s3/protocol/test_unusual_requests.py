@@ -1,4 +1,4 @@
-"""Requests that are right by the API reference, as SDKs send them, though they look odd."""
+"""Unusual requests that the API reference allows and that SDKs send."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ KINDS = [*((name, "COMPOSITE") for name in SUMS), ("CRC32", "FULL_OBJECT"), ("CR
 @pytest.mark.parametrize(("algorithm", "kind"), KINDS)
 @pytest.mark.parametrize("is_announced", [True, False])
 def test_a_checksum_at_the_end(s3: Any, bucket: str, algorithm: str, kind: str, is_announced: bool) -> None:
-    """Right ones are accepted, with and without the number of parts, and wrong ones refused."""
+    """Correct checksums are accepted with or without the part count suffix, and wrong ones are rejected."""
     which, total = {"Bucket": bucket, "Key": "k"}, SUMS[algorithm]
     digest = total(b"".join(map(total, PARTS)) if kind == "COMPOSITE" else b"".join(PARTS))
     right = base64.b64encode(digest).decode()
@@ -99,7 +99,6 @@ def test_a_bucket_that_one_has_can_be_created_again(s3: Any, bucket: str) -> Non
 
 
 def test_copies(s3: Any, bucket: str) -> None:
-    """Directories, too, and an object onto itself if something of it is another one."""
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     s3.put_object(Bucket=bucket, Key="d/", Metadata={"a": "b"}, Tagging="c=d")
     s3.put_object_tagging(Bucket=bucket, Key="d/", Tagging={"TagSet": [{"Key": "e", "Value": "f"}]})
@@ -126,7 +125,7 @@ def test_copies(s3: Any, bucket: str) -> None:
 
 
 def test_a_plus_in_a_copy_source_is_a_space(endpoint: Endpoint, s3: Any, bucket: str) -> None:
-    """As in a query; a plus is written %2B."""
+    """As in a URL query, a literal plus is written as %2B."""
     for key in ("a b", "a+b"):
         s3.put_object(Bucket=bucket, Key=key, Body=key.encode())
     for source, key in (("a+b", "a b"), ("a%20b", "a b"), ("a%2Bb", "a+b"), ("a b", "a b")):
@@ -138,7 +137,7 @@ def test_a_plus_in_a_copy_source_is_a_space(endpoint: Endpoint, s3: Any, bucket:
 
 @pytest.mark.parametrize("algorithm", ["CRC32", "SHA256", "CRC64NVME"])
 def test_a_url_that_was_signed_before_there_was_a_body(endpoint: Endpoint, bucket: str, algorithm: str) -> None:
-    """SDKs put the checksum of no bytes into it; one of other bytes counts."""
+    """SDKs add that checksum when they sign before the body is known. Any other checksum is verified."""
     nothing = {"CRC32": bytes(4), "CRC64NVME": bytes(8), "SHA256": hashlib.sha256().digest()}[algorithm]
     for digest, status in ((nothing, 200), (b"\1" * len(nothing), 400)):
         said = {f"x-amz-checksum-{algorithm.lower()}": base64.b64encode(digest).decode(), "x-id": "PutObject"}
@@ -149,7 +148,7 @@ def test_a_url_that_was_signed_before_there_was_a_body(endpoint: Endpoint, bucke
 
 
 def test_a_delete_on_a_condition(s3: Any, bucket: str) -> None:
-    """Of size and time, as of the ETag; where nothing is, neither is wrong."""
+    """A missing object satisfies any size or time condition."""
     which = {"Bucket": bucket, "Key": "k"}
     s3.put_object(**which, Body=b"12345")
     made = s3.head_object(**which)["LastModified"]
@@ -166,7 +165,6 @@ def test_a_delete_on_a_condition(s3: Any, bucket: str) -> None:
 
 
 def test_who_owns_a_bucket(s3: Any, bucket: str) -> None:
-    """On reads as well."""
     s3.put_object(Bucket=bucket, Key="k", ExpectedBucketOwner="raftfs")
     for call, arguments in (
         (s3.get_object, {"Key": "k"}), (s3.head_object, {"Key": "k"}), (s3.list_objects_v2, {}), (s3.head_bucket, {}),

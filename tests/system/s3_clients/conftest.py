@@ -1,4 +1,4 @@
-"""One cluster with access control, and a shell in which S3 clients know only its endpoint."""
+"""Fixtures: a cluster with access control, and a shell whose S3 clients know only that cluster's gateway."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from raftfs import Client, LocalCluster
 from tests.support.host_resources import not_shown, require_aws
 
 INSTALLED = Path(sys.prefix) / "clients"
-"""Where scripts/clients.sh installs."""
+"""The directory into which scripts/clients.sh installs."""
 LARGE = b"".join(b"%08d" % number for number in range(1_400_000))  # several parts of 5 or 8 MiB
 FILES = {"a": b"a", "empty": b"", "odd näme/b c+d&e%20.txt": b"odd", "x/large": LARGE}
 MODE, MTIME = 0o640, 1_600_000_000
@@ -25,8 +25,7 @@ _OFFLINE = {
 
 
 class Shell:
-    """Runs commands in ``folder``, with an environment that has nothing of the user's but PATH. ``$BUCKET`` is a bucket
-    name that no other test uses."""
+    """Runs commands in ``directory``, inheriting only PATH. ``$BUCKET`` is a bucket name unique to the test."""
 
     def __init__(self, cluster: LocalCluster, folder: Path, bucket: str) -> None:
         path = os.pathsep.join((str(Path(sys.executable).parent), str(INSTALLED / "mc" / "bin"), os.environ["PATH"]))
@@ -64,7 +63,7 @@ def fs(cluster: LocalCluster) -> Iterator[Client]:
 
 @pytest.fixture
 def run(cluster: LocalCluster, tmp_path: Path, request: pytest.FixtureRequest) -> Shell:
-    """A shell whose directory ``source`` has FILES, with MODE and MTIME."""
+    """Return a shell whose subdirectory ``source`` contains FILES, with MODE and MTIME."""
     for name, data in FILES.items():
         file = tmp_path / "source" / name
         file.parent.mkdir(parents=True, exist_ok=True)

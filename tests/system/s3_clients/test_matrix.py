@@ -38,7 +38,6 @@ def stored(fs: Client, folder: str) -> dict[str, bytes]:
 
 
 def attributes(folder: Path) -> set[tuple[int, int]]:
-    """Return the modes and modification times of the copies of FILES."""
     return {(found.st_mode & 0o777, int(found.st_mtime)) for found in ((folder / name).stat() for name in FILES)}
 
 

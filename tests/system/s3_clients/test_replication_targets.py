@@ -1,4 +1,4 @@
-"""Replication to a bucket of a foreign S3 server: MinIO, and in the deep tests SeaweedFS."""
+"""Replication to a bucket on a third-party S3 server: MinIO and, in the deep tests, SeaweedFS."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def seaweedfs(folder: Path, port: int) -> list[str]:
 
 @pytest.fixture(scope="module", params=[minio, pytest.param(seaweedfs, marks=pytest.mark.deep)])
 def server(request, tmp_path_factory) -> Iterator[dict[str, str]]:
-    """The arguments of boto3's ``client`` for a running server."""
+    """Start a server and yield the arguments for ``boto3.client``."""
     folder, (port,) = tmp_path_factory.mktemp("server"), free_ports(1)
     program, *arguments = request.param(folder, port)
     if not (INSTALLED / program).exists():

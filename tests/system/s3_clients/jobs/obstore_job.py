@@ -1,4 +1,4 @@
-"""Upload ``source`` with obstore, rename it, download it to ``back``, and write on conditions."""
+"""Upload ``source`` with obstore, rename it, download it to ``back``, and try conditional writes."""
 
 import os
 from pathlib import Path
