@@ -1,11 +1,11 @@
-"""Backups of a cluster: made while it runs, verified without it, and restored into a new or running cluster.
+"""Cluster backups: created online, verified offline, and restored into a new or running cluster.
 
-``create`` reads the whole tree at one revision through a client, and writes it to a directory in which all backups
-share equal data. ``create_tar`` writes a tar stream instead. ``verify`` and ``restore`` read either of them. Every byte
-is compared with its digest when it arrives, when it is verified and before it is restored.
+``create`` reads the whole tree at one revision through a client and writes it to a deduplicated backup directory or a
+tar stream. Data is checked against its digest on download, on verification and before a restore. Start reading at
+``create``.
 
-Must never happen: an unfinished backup looks like a finished one, a backup mixes two revisions, a damaged byte is
-restored, or a restore overwrites a file of the cluster without being told to. This package never imports the server.
+Must never happen: an unfinished backup looks finished, a backup mixes two revisions, corrupt data is restored, or a
+restore overwrites a file unless the caller requested it. This package never imports the server.
 """
 
 from pathlib import Path

@@ -1,7 +1,7 @@
-"""Finds the small contents that a directory of backups already has.
+"""Deduplication of small chunks: finds the chunks that a backup directory already stores in bundles.
 
-Manifest and tree are both in path order. So contents that are still at the same path are found by reading the newest
-manifest beside the tree. Only when one is not found there, all contents of that backup are put into an index.
+The manifest and the tree are both sorted by path, so chunks that are still at the same path are found by reading the
+newest manifest in step with the tree. Only after the first miss are all bundled chunks of that backup indexed.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from raftfs.errors import CorruptData, NotFound
 
 
 class BundleIndex:
-    """Maps digests of small contents to their places: a temporary database, which stays in memory while it is small."""
+    """Maps the digests of small chunks to their bundles and offsets, in a temporary database that spills to disk."""
 
     def __init__(self) -> None:
         self._db = sqlite3.connect("", check_same_thread=False)
@@ -32,13 +32,11 @@ class BundleIndex:
         self._db.executemany("INSERT OR IGNORE INTO small VALUES (?, ?, ?)", rows)
 
     def add_existing(self, chunks: Iterable[Chunk], is_there: Callable[[str], bool]) -> None:
-        """Add the contents of a manifest whose bundles still exist. ``is_there`` is called once for each bundle, not
-        for each content."""
+        """Add the chunks whose bundles still exist, calling ``exists`` once per bundle instead of once per chunk."""
         is_there = lru_cache(limits.BACKUP_BUNDLES_KNOWN_MAX)(is_there)
         self.add(chunk for chunk in chunks if is_there(chunk.bundle))
 
     def find(self, digest: str, length: int) -> Chunk | None:
-        """Return a content with its place, or None if the index does not have it."""
         row = self._db.execute("SELECT bundle, at FROM small WHERE digest = ?", (digest,)).fetchone()
         return None if row is None else Chunk(digest, length, row[0], row[1])
 
@@ -47,16 +45,16 @@ class BundleIndex:
 
 
 class BundleCatalog:
-    """The small contents in a directory of backups, including those of an interrupted backup."""
+    """Locates the small chunks already stored in a backup directory, including those of an interrupted backup."""
 
     def __init__(self, target: BackupDirectory | None = None) -> None:
         self.revision = 0  # of the newest backup; 0 without one
         self._stack = ExitStack()
         self.index = self._stack.enter_context(closing(BundleIndex()))
-        self._newest: tuple[BackupDirectory, str] | None = None  # the newest backup, until the index has all of it
-        self._contents: Iterator[tuple[str, list[Chunk]]] = iter(())  # of the newest manifest, from _next on
-        self._next: tuple[str, list[Chunk]] | None = None  # path and chunks that were read, and not yet compared
-        self._matches: dict[str, Chunk] = {}  # wanted contents that the newest manifest has at the present paths
+        self._newest: tuple[BackupDirectory, str] | None = None  # the newest backup, until it is fully indexed
+        self._contents: Iterator[tuple[str, list[Chunk]]] = iter(())  # the rest of the newest manifest
+        self._next: tuple[str, list[Chunk]] | None = None  # the file that was read but not yet compared
+        self._matches: dict[str, Chunk] = {}  # needed chunks that the newest manifest lists at the current paths
         if target is not None:
             try:
                 with suppress(FileNotFoundError), target.unfinished.open("rb") as left:
@@ -67,8 +65,7 @@ class BundleCatalog:
                 raise
 
     def _open(self, target: BackupDirectory) -> None:
-        """Begin to read the newest manifest. A damaged one is ignored here, so that more data is fetched; ``verify``
-        reports it."""
+        """Open the newest manifest. A corrupt one is ignored, which only costs downloads; ``verify`` reports it."""
         names = target.names()
         if not names:
             return
@@ -82,8 +79,8 @@ class BundleCatalog:
                 self._next = next(self._contents, None)
 
     def read_up_to(self, path: str, wanted: Collection[str], *, more: bool) -> None:
-        """Read the newest manifest up to this path, and note the contents that have one of the wanted digests.
-        ``more``: further chunks of this file follow, so stop before it."""
+        """Remember the chunks in ``digests`` that the newest manifest lists up to ``path``. With ``more``, further
+        chunks of that file follow, so stop before it."""
         self._matches, end = {}, path_key(path)
         while self._next is not None and (key := path_key(self._next[0])) <= end and not (more and key == end):
             for chunk in self._next[1]:
@@ -92,7 +89,7 @@ class BundleCatalog:
             self._next = next(self._contents, None)
 
     def find(self, digest: str, length: int) -> Chunk | None:
-        """Return a content with its place, or None if the directory does not have it."""
+        """Return a chunk with its bundle and offset, or None if the backup directory does not have it."""
         found = self._matches.get(digest) or self.index.find(digest, length)
         if found is None and self._newest is not None:
             (target, name), self._newest = self._newest, None
@@ -106,8 +103,7 @@ class BundleCatalog:
 
 
 def _find_undamaged(target: BackupDirectory, chunks: Iterable[Chunk]) -> Iterator[Chunk]:
-    """Iterate over the chunks that are really in their bundles. An unfinished manifest has no digest that would prove
-    it."""
+    """Yield the chunks whose data is really in their bundles. An unfinished manifest has no digest to prove that."""
     bundle, data = "", b""
     for chunk in chunks:
         if chunk.bundle != bundle:

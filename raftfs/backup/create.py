@@ -1,8 +1,7 @@
-"""Creates backups: reads the tree at one revision, page by page, while the cluster goes on, and fetches only missing
-data.
+"""Creates online backups: reads the tree at one revision, page by page, and downloads only the missing data.
 
-The revision of the previous backup is only a hint, which tells the node which small files to include in its pages.
-Digests decide what is fetched.
+The revision of the previous backup is only a hint that determines which small files the node inlines in its pages.
+Digests decide what is downloaded.
 """
 
 from __future__ import annotations
@@ -74,7 +73,7 @@ async def create(
     with closing(target), closing(await asyncio.to_thread(BundleCatalog, target)) as known:
         earlier = await asyncio.to_thread(newest_heads, target)
         await asyncio.to_thread(target.clear_unfinished)
-        # ``writing`` is around the manifest, too, as closing the file writes its buffer.
+        # ``reporting_full_disk`` also covers the manifest, because closing the file flushes its buffer.
         with writing(directory), open_private(target.unfinished, "w+b") as file:
             done = await _BackupRun(client, target, known, report, concurrency).run(cluster_id, file, earlier)
             await asyncio.to_thread(target.finish, file, done.backup.name)
@@ -128,18 +127,16 @@ async def create_tar_file(
 
 @dataclass(frozen=True, slots=True)
 class _MissingChunk:
-    """A chunk to fetch."""
+    """A chunk that the backup target does not have yet."""
 
     digest: str
     length: int
     path: str  # a file that contains the chunk
-    offset: int  # where it begins in the file
-    data: bytes | None  # the bytes, if they came with the page
+    offset: int  # within that file
+    data: bytes | None  # the data, if the export page included it
 
 
 class _BackupRun:
-    """One run of ``create`` or ``create_tar``."""
-
     def __init__(
         self,
         client: AsyncClient,
@@ -154,17 +151,15 @@ class _BackupRun:
         self._new_objects = self._new_bytes = 0
 
     async def run(self, cluster_id: str, file: BinaryIO, earlier: list[Head]) -> Created:
-        """Write the backup: all data to the target, and the manifest to ``file``. ``earlier``: as ``newest_heads``
-        returns them."""
+        """Write all data to the target and the manifest to ``file``. ``earlier`` is the result of
+        ``newest_headers``."""
         async with pinned_revision(self._client) as self._revision:
             mark = await self._client.bookmark()
             base = await find_base(self._client, earlier)
             diverged = bool(earlier) and base is None
             now_ms = time.time_ns() // 1_000_000
             if earlier and base is not earlier[0] and now_ms // 1000 == earlier[0].created_ms // 1000:
-                await asyncio.sleep(
-                    1
-                )  # the revisions of two histories can neither tell their backups apart nor sort them
+                await asyncio.sleep(1)  # revisions from two histories can neither distinguish nor order their backups
                 now_ms += 1000
             name = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now_ms / 1000))}-r{self._revision}"
             history = name if diverged else "" if base is None else base.history
@@ -198,7 +193,7 @@ class _BackupRun:
             ) from None
 
     async def _add_page(self, page: TreePage, writer: Writer) -> None:
-        """Add one page of the tree to the backup: first its data, then its lines in the manifest."""
+        """Add one export page to the backup: first its data, then its manifest lines."""
         if page.revision != self._revision:
             raise BadAnswer(f"the pages of one export have different revisions: {self._revision} and {page.revision}")
         large, small = await asyncio.to_thread(self._find_missing, page)
@@ -212,8 +207,7 @@ class _BackupRun:
             self._tally.add(page.entries[-1].path, size, files)
 
     def _find_missing(self, page: TreePage) -> tuple[list[_MissingChunk], list[_MissingChunk]]:
-        """Return the chunks of a page that the target lacks, each once: first those that become an object of their own,
-        then the small ones, which share objects."""
+        """Return the distinct chunks of a page that the target lacks: the large ones, and the small ones to bundle."""
         large: dict[str, _MissingChunk] = {}
         small: dict[str, _MissingChunk] = {}
         if page.entries:
@@ -231,12 +225,11 @@ class _BackupRun:
         return list(large.values()), list(reversed(small.values()))
 
     async def _store_chunk(self, part: _MissingChunk) -> None:
-        """Fetch a chunk and store it as an object."""
         data = await self._fetch(part)
         await asyncio.to_thread(self._store_object, part.digest, data)
 
     async def _fetch_bundle(self, small: list[_MissingChunk]) -> None:
-        """Fetch small contents, as many as fill one object, and store them in it. Removes them from ``small``."""
+        """Pop enough chunks from ``small`` to fill one bundle, then download and store them."""
         taken: list[_MissingChunk] = []
         size = 0
         while small and size < limits.BACKUP_BUNDLE_BYTES:
@@ -251,7 +244,6 @@ class _BackupRun:
         await asyncio.to_thread(self._store_bundle, [(part.digest, found[part.digest]) for part in taken])
 
     def _store_bundle(self, contents: list[tuple[str, bytes]]) -> None:
-        """Store small contents as one object, and note where each of them is."""
         data = b"".join(content for _, content in contents)
         bundle = blake3(data).hexdigest()
         self._store_object(bundle, data)
@@ -263,13 +255,12 @@ class _BackupRun:
         self._catalog.index.add(chunks)
 
     def _store_object(self, digest: str, data: bytes) -> None:
-        """Store an object, and count it."""
         self._target.put_object(digest, data)
         self._new_objects += 1
         self._new_bytes += len(data)
 
     async def _fetch(self, part: _MissingChunk) -> bytes:
-        """Return the bytes of a chunk. Raises CorruptData if they do not have its digest."""
+        """Return the data of a chunk. Raises CorruptData if the data does not match its digest."""
         if (data := part.data) is not None:
             hashed = blake3(data)
         else:
@@ -284,7 +275,6 @@ class _BackupRun:
         return data
 
     def _write_lines(self, page: TreePage, writer: Writer) -> None:
-        """Write the lines of a page to the manifest."""
         for entry in page.entries:
             if entry.type == "directory":
                 line = Directory(entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.metadata)
@@ -301,7 +291,6 @@ class _BackupRun:
         writer.flush()
 
     def _chunks(self, entry: TreeEntry) -> list[Chunk]:
-        """Return the chunks of a file with their places in the backup."""
         chunks = []
         for digest, length in entry.chunks:
             small = length <= limits.BACKUP_BUNDLED_BYTES_MAX

@@ -1,7 +1,7 @@
-"""Finds out which earlier backups a new one continues.
+"""Determines which earlier backup a new backup descends from.
 
-Digests decide which data is reused, so a backup is correct whatever happened to the store. Retention is different:
-after a rollback, the earlier backups may be the only copy of what was lost, and new ones must not displace them.
+Digests decide which data is reused, so a backup is correct whatever happened to the store. Retention does depend on the
+lineage: after a rollback, earlier backups may be the only copy of the lost data, and new ones must not displace them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from raftfs.models import Bookmark
 
 
 def newest_heads(target: BackupDirectory) -> list[Head]:
-    """Return the head of the newest backup of each history, the newest first. Skips damaged ones. Blocks."""
+    """Return the header of each history's newest backup, newest first. Skips corrupt manifests. Blocks."""
     heads: dict[str, Head] = {}
     for name in reversed(target.names()):
         with suppress(CorruptData), target.open_manifest(name) as file:
@@ -26,7 +26,7 @@ def newest_heads(target: BackupDirectory) -> list[Head]:
 
 
 async def find_base(client: AsyncClient, heads: list[Head]) -> Head | None:
-    """Return the first of these backups that is part of the store's history; None if none is."""
+    """Return the header of the first backup that is part of the store's current history, or None."""
     for head in heads:
         revision, timeline = head.bookmark or (head.revision, None)
         with suppress(Diverged):

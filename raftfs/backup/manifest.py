@@ -1,5 +1,5 @@
-"""The manifest of a backup: a text file with a line of JSON for each directory and file, in path order.
-``docs/design/clients.md`` explains the format. Reader and writer need little memory, whatever the number of files."""
+"""The manifest of a backup: one line of JSON per directory and file, sorted by path. Reading and writing need little
+memory, regardless of the number of files. ``docs/design/clients.md`` describes the format."""
 
 from __future__ import annotations
 
@@ -21,28 +21,27 @@ _MISMATCH: Final = "does not match the preceding lines: some of them are corrupt
 
 
 class Chunk(NamedTuple):
-    """A part of a file. It is the object that is named by its digest, or lies with other small contents in one object,
-    a bundle."""
+    """A chunk of a file, stored either as its own object (named by its digest) or in a bundle of small chunks."""
 
     digest: str  # BLAKE3, hexadecimal
     length: int  # in bytes
-    bundle: str = ""  # name of the bundle; empty if the chunk is an object of its own
-    at: int = 0  # where the chunk begins in the bundle
+    bundle: str = ""  # digest of the bundle; empty if the chunk is stored as its own object
+    at: int = 0  # within the bundle
 
     @property
     def object(self) -> str:
-        """The name of the object that contains the chunk."""
+        """The digest of the object that contains the chunk."""
         return self.bundle or self.digest
 
 
 class _Line(msgspec.Struct, frozen=True, tag_field="type", omit_defaults=True):
-    """Base class of the lines."""
+    """Base class of all manifest lines."""
 
 
 class Head(_Line, frozen=True, tag="raftfs-backup"):
-    """The first line. ``format`` is the version of the manifest's format, and ``created_ms`` the time of the machine
-    that made the backup. ``history``: as in ``Info``. ``bookmark``: revision and timeline of the store just after
-    ``revision`` was chosen; older releases wrote none."""
+    """The first line of a manifest. ``created_ms`` is by the clock of the machine that ran the backup. For ``history``,
+    see ``Info``. ``bookmark`` is the store's revision and timeline just after ``revision`` was chosen; older releases
+    omit it."""
 
     format: int
     cluster_id: str
@@ -54,7 +53,7 @@ class Head(_Line, frozen=True, tag="raftfs-backup"):
 
 
 class Directory(_Line, frozen=True, tag="directory"):
-    """The line of a directory. That of the root comes first."""
+    """The manifest line of a directory. The root directory comes first."""
 
     path: str
     revision: int
@@ -64,7 +63,7 @@ class Directory(_Line, frozen=True, tag="directory"):
 
 
 class File(_Line, frozen=True, tag="file"):
-    """The line of a file. ``more``: the next line has further chunks of it."""
+    """The manifest line of a file. With ``more``, its chunk list continues on the next line."""
 
     path: str
     revision: int
@@ -78,14 +77,14 @@ class File(_Line, frozen=True, tag="file"):
 
 
 class More(_Line, frozen=True, tag="chunks"):
-    """Further chunks of the file above. ``more``: the next line has still others."""
+    """A continuation of the preceding file's chunk list. With ``more``, another such line follows."""
 
     chunks: list[Chunk]
     more: bool = False
 
 
 class Tail(_Line, frozen=True, tag="end"):
-    """The last line. ``size``: the bytes of all files. ``digest``: BLAKE3 of all bytes before this line."""
+    """The last line of a manifest. ``size`` is the total of all files, ``digest`` the BLAKE3 of all earlier lines."""
 
     files: int
     directories: int
@@ -98,7 +97,7 @@ Line: TypeAlias = Head | Directory | File | More | Tail
 
 
 class _Contents(msgspec.Struct):
-    """The fields of a line that tell where the bytes of files are. Decoding only these is faster."""
+    """The fields of a manifest line that locate file data. Decoding only these fields is faster."""
 
     path: str = ""
     chunks: list[Chunk] = []
@@ -110,13 +109,12 @@ _decode_contents: Final = msgspec.json.Decoder(_Contents).decode_lines
 
 
 def encode_line(line: Line) -> bytes:
-    """Return a line as it stands in the manifest."""
     return _encoder.encode(line) + b"\n"
 
 
 def path_key(path: str) -> str:
-    """Return the key by which paths are sorted: a directory, everything below it, then its next sibling, with names
-    compared as bytes. A NUL stands for the slash, as no name has a smaller character."""
+    """Return a sort key that orders a directory, then its descendants, then its next sibling, comparing names bytewise.
+    NUL replaces the slash because it sorts before every character of a name."""
     return path.replace("/", "\0")
 
 
@@ -145,7 +143,7 @@ def describe(name: str, head: Head, files: int, directories: int, size: int) -> 
 
 
 class Writer:
-    """Writes a manifest to an open file. Lines are collected until ``flush`` writes them. Raises OSError."""
+    """Writes a manifest to an open file, buffering lines until ``flush``. Methods raise OSError."""
 
     def __init__(self, file: BinaryIO, head: Head) -> None:
         self._file = file
@@ -154,12 +152,11 @@ class Writer:
         self.files = self.directories = self.size = 0
 
     def directory(self, line: Directory) -> None:
-        """Add a directory."""
         self.directories += 1
         self._lines.append(line)
 
     def file(self, line: File) -> None:
-        """Add a file with any number of chunks. ``more``: others follow with ``chunks``."""
+        """Add a file with any number of chunks. If ``line.more`` is set, ``add_chunks`` must add the rest."""
         self.files += 1
         self.size += line.size
         step = limits.MANIFEST_LINE_CHUNKS_MAX
@@ -170,37 +167,34 @@ class Writer:
             self.chunks(line.chunks[step:], more=line.more)
 
     def chunks(self, chunks: list[Chunk], *, more: bool) -> None:
-        """Add further chunks of the file that was added last."""
         step = limits.MANIFEST_LINE_CHUNKS_MAX
         for at in range(0, len(chunks), step):
             self._lines.append(More(chunks[at : at + step], more or at + step < len(chunks)))
 
     def flush(self) -> None:
-        """Write the collected lines."""
         data = _encoder.encode_lines(self._lines)
         self._lines.clear()
         self._hash.update(data)
         self._file.write(data)
 
     def end(self) -> None:
-        """Write the collected lines and the last one."""
+        """Write the buffered lines and the trailer."""
         self.flush()
         self._file.write(encode_line(Tail(self.files, self.directories, self.size, self._hash.hexdigest())))
 
 
 class Reader:
-    """Reads a manifest and checks all of it. Every method raises CorruptData, which names the wrong line, or
-    DataTooNew."""
+    """Reads and validates a manifest. Methods raise CorruptData, which names the invalid line, or DataTooNew."""
 
     def __init__(self, file: BinaryIO, name: str) -> None:
         self._file = file
         self._name = name
-        self._line = 0  # number of the line that was read last, from 1
+        self._line = 0  # of the most recently read line, starting at 1
         self._hash = blake3()
         self._files = self._directories = self._size = 0
-        self._above: list[str] = []  # the directory that the present path is in, from the root
-        self._last_key: str | None = None  # key of the path that was read last; the next one must be greater
-        self._missing = 0  # bytes of the present file whose chunks are still to come
+        self._above: list[str] = []  # path components of the current directory
+        self._last_key: str | None = None  # sort key of the previous path; the next key must be greater
+        self._missing = 0  # bytes of the current file whose chunks have not been read yet
         first = self._next()
         if not isinstance(first, Head):
             raise self._damage("is not a backup header")
@@ -214,12 +208,12 @@ class Reader:
         self.head = first
 
     def info(self) -> Info:
-        """Describe the backup. Call it when the manifest was read to its end."""
+        """Return the summary of the backup, once the whole manifest has been read."""
         head = self.head
         return describe(self._name, head, self._files, self._directories, self._size)
 
     def lines(self) -> Iterator[Directory | File | More]:
-        """Iterate over all lines between the first and the last. At the end, the last line is compared with them."""
+        """Yield all lines between the header and the trailer, then check the trailer against them."""
         more = False
         while not isinstance(line := self._next(), Tail):
             if isinstance(line, Head) or isinstance(line, More) != more:
@@ -233,10 +227,8 @@ class Reader:
             raise self._damage("should be the last line, but is not")
 
     def contents(self) -> Iterator[tuple[str, list[Chunk]]]:
-        """Iterate over the path and the chunks of each file; a file with many chunks comes several times.
-
-        Only for a manifest that ``is_whole``: the lines are not checked, which would take most of the time.
-        """
+        """Yield the path and the chunks of each file, repeatedly for a file with many chunks. Validation is skipped
+        because it would take most of the time, so the manifest must have passed ``is_intact``."""
         path = ""
         while block := _read_lines(self._file):
             for line in _decode_contents(block):
@@ -245,12 +237,12 @@ class Reader:
                     yield path, line.chunks
 
     def bundled(self) -> Iterator[Chunk]:
-        """Iterate over the chunks that are in bundles. Only for a manifest that ``is_whole``."""
+        """Yield the chunks that are stored in bundles. The manifest must have passed ``is_intact``."""
         for _, chunks in self.contents():
             yield from (chunk for chunk in chunks if chunk.bundle)
 
     def items(self) -> Iterator[Item]:
-        """Iterate over directories and files, each file with all its chunks."""
+        """Yield the directories and files, each file with its complete chunk list."""
         waiting: File | None = None
         for line in self.lines():
             if isinstance(line, More):
@@ -264,7 +256,6 @@ class Reader:
                 yield line
 
     def _next(self) -> Line:
-        """Read and decode the next line."""
         self._line += 1
         self._raw = self._file.readline(limits.MANIFEST_LINE_BYTES_MAX)
         if not self._raw.endswith(b"\n"):
@@ -278,7 +269,7 @@ class Reader:
         return line
 
     def _check(self, line: Directory | File | More) -> bool:
-        """Check a line against those before it. Returns True if further chunks of its file must follow."""
+        """Validate a line against the preceding ones. Return True if more chunks of its file must follow."""
         if isinstance(line, Directory | File):
             self._check_path(line)
         if isinstance(line, Directory):
@@ -299,7 +290,7 @@ class Reader:
         return line.more
 
     def _check_path(self, line: Item) -> None:
-        """Check that a path is valid, comes after the one before it, and has its directory in the manifest."""
+        """Check that a path is valid, sorts after the previous path, and has its parent directory in the manifest."""
         try:
             fits = paths.normalize(line.path) == line.path
         except InvalidPath:
@@ -315,23 +306,20 @@ class Reader:
         self._above = names if isinstance(line, Directory) else names[:-1]
 
     def _damage(self, what: str) -> CorruptData:
-        """Return the error for the present line."""
         return CorruptData(f"manifest of backup {self._name}: line {self._line} {what}")
 
 
 def is_digest(text: str) -> bool:
-    """Return True if a text has the form of a digest."""
     return len(text) == 64 and _HEX.issuperset(text)
 
 
 def _read_lines(file: BinaryIO) -> bytes:
-    """Return the next lines, about 1 MiB of them."""
+    """Read about 1 MiB of complete lines."""
     return file.read(limits.MANIFEST_LINE_BYTES_MAX) + file.readline(limits.MANIFEST_LINE_BYTES_MAX)
 
 
 def is_whole(file: BinaryIO) -> bool:
-    """Return True if the lines are those that were written, according to the digest in the last one. The file must be
-    at its beginning, and is there again afterwards."""
+    """Return True if the manifest matches the digest in its trailer. The file must be at offset 0, and is rewound."""
     digest, held = blake3(), b""
     while block := _read_lines(file):
         digest.update(held)
@@ -345,7 +333,7 @@ def is_whole(file: BinaryIO) -> bool:
 
 
 def quick_info(file: BinaryIO, name: str) -> Info:
-    """Describe a backup by the first and last line of its manifest, without reading the others. Raises CorruptData."""
+    """Return the summary of a backup, reading only its manifest's header and trailer. Raises CorruptData."""
     head = Reader(file, name).head
     size = file.seek(0, 2)
     file.seek(max(0, size - limits.MANIFEST_TAIL_BYTES_MAX))
@@ -357,7 +345,7 @@ def quick_info(file: BinaryIO, name: str) -> Info:
 
 
 def read_unfinished(file: BinaryIO) -> Iterator[Chunk]:
-    """Iterate over the chunks in bundles that an unfinished manifest names, up to its first incomplete line."""
+    """Yield the bundled chunks that an unfinished manifest lists, up to its first incomplete line."""
     while (raw := file.readline(limits.MANIFEST_LINE_BYTES_MAX)).endswith(b"\n"):
         try:
             line: Line = _decode(raw)

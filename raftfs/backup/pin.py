@@ -1,4 +1,4 @@
-"""Keeps a revision from being pruned while it is backed up or compared."""
+"""Protects a revision from pruning while it is backed up or compared."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ log = logging.getLogger(__name__)
 
 @asynccontextmanager
 async def pinned_revision(client: AsyncClient, revision: int | None = None) -> AsyncIterator[int]:
-    """Provide a revision (None: the present one), which is not pruned as long as the ``with`` block lasts.
+    """Yield a revision (by default the current one) that is protected from pruning during the ``with`` block.
 
-    A snapshot keeps it, which is renewed every third of ``HOLD_S``. If this process is killed, the snapshot expires
-    after ``HOLD_S``. Raises what ``snapshot_create`` raises.
+    The protection is a snapshot that is renewed every third of ``HOLD_S``, and expires after ``HOLD_S`` if this process
+    is killed. Raises the errors of ``snapshot_create``.
     """
     name = f"{HOLD_PREFIX}{uuid.uuid4().hex[:12]}"
     revision = (await client.snapshot_create(name, revision=revision, expires_s=limits.HOLD_S)).revision
@@ -38,11 +38,10 @@ async def pinned_revision(client: AsyncClient, revision: int | None = None) -> A
 
 
 async def _renew(client: AsyncClient, name: str, revision: int) -> None:
-    """Renew the snapshot until the task is cancelled."""
     while True:
         await asyncio.sleep(limits.HOLD_S / 3)
         try:
             await client.snapshot_create(name, revision=revision, expires_s=limits.HOLD_S)
         except RaftfsError as error:
-            # Two more attempts follow. If they fail, too, reading a pruned revision raises an error of its own.
+            # Two more attempts follow. If those also fail, reading the pruned revision raises its own error.
             log.warning("cannot protect revision %d from pruning yet: %s", revision, error.detail)

@@ -1,7 +1,7 @@
-"""Restores a backup: all of it into an empty cluster, or some paths into a running one.
+"""Restores a whole backup into an empty cluster, or selected paths into a running one.
 
-Before anything is written, everything that would be overwritten is looked for. Files that are already as in the backup
-count as done. So an interrupted restore can be repeated, and continues where it stopped.
+All conflicts with existing files are detected before the first write. Files that already match the backup count as
+restored, so an interrupted restore can be resumed by running it again.
 """
 
 from __future__ import annotations
@@ -52,8 +52,7 @@ class Restored:
 
 
 def check(source: Source, name: str | None) -> Info:
-    """Read the whole manifest of a backup, by default of the newest, and describe the backup. Blocks. Raises NotFound,
-    CorruptData."""
+    """Validate a manifest (default: the newest) and return its summary. Blocks. Raises NotFound, CorruptData."""
     names = source.names()
     if not names:
         raise NotFound("no completed backup was found")
@@ -120,20 +119,20 @@ async def restore_paths(
 
 
 class _Restore:
-    """One restore. ``whole``: everything in the backup, into a cluster that must have nothing else."""
+    """One restore operation. With ``whole``, it restores the entire backup into an otherwise empty cluster."""
 
     def __init__(self, client: AsyncClient, source: Source, info: Info, existing: Existing, *, whole: bool) -> None:
         self._client, self._source, self._info = client, source, info
         self._existing, self._whole = existing, whole
         self._contents = Contents(source)
-        self._files = self._size = 0  # number and bytes of the files to restore
+        self._files = self._size = 0  # count and total bytes of the files to restore
         self._written = self._same = self._skipped = 0
 
     async def run(self, places: list[tuple[str, str]], report: Report | None, concurrency: int) -> Restored:
-        """Restore ``places``, pairs of a path in the backup and one in the cluster."""
+        """Restore ``roots``, which are pairs of a source path in the backup and a target path in the cluster."""
         async with AsyncExitStack() as stack:
             kept = None
-            with suppress(Forbidden):  # a client without the right to read everything works without this protection
+            with suppress(Forbidden):  # without permission to read everything, continue without a pinned revision
                 kept = await stack.enter_async_context(pinned_revision(self._client))
             revisions = [await self._find_obstacles(top, target, kept) for top, target in places]
             tally = Tally(report, self._size, self._files)
@@ -144,11 +143,11 @@ class _Restore:
             reached = await self._compare(top, target)
         return Restored(self._info, reached, self._written, self._same, self._skipped, self._size)
 
-    # Looking first
+    # Checking for conflicts
 
     async def _find_obstacles(self, top: str, target: str, revision: int | None) -> int:
-        """Compare a path with the backup, and refuse the restore if something is in the way. Returns the revision of
-        the comparison. ``revision``: compare at this one; None: at the present one."""
+        """Reject the restore if existing entries at ``target`` conflict with the backup. Compare at ``revision`` (by
+        default the current one), and return the revision that was used."""
         present = ClusterTree(self._client, target, revision)
         wrong: list[str] = []
         count = 0
@@ -175,7 +174,7 @@ class _Restore:
         return present.revision
 
     async def _explain_obstacle(self, pair: Pair, present: ClusterTree) -> str | None:
-        """Return why an existing entry forbids the restore, or None if it does not."""
+        """Return the reason why an existing entry prevents the restore, or None."""
         item, there = pair.item, pair.present
         if there is None:
             return None
@@ -194,7 +193,6 @@ class _Restore:
     # Writing
 
     async def _write_tree(self, top: str, target: str, revision: int, tally: Tally, concurrency: int) -> None:
-        """Write everything that the backup has at ``top`` to ``target``."""
         async with aclosing(self._pairs(top, target, ClusterTree(self._client, target, revision))) as pairs:
             turn = asyncio.Lock()
 
@@ -213,7 +211,7 @@ class _Restore:
             await each(range(workers), work, workers)
 
     async def _write(self, pair: Pair, item: Item, revision: int) -> None:
-        """Write one file or directory, unless it is already as in the backup."""
+        """Write one file or directory, unless it already matches the backup."""
         if pair.present is not None and await is_same(self._client, pair, revision):
             self._same += 1
         elif isinstance(item, Directory):
@@ -225,7 +223,6 @@ class _Restore:
             self._written += 1
 
     async def _write_directory(self, pair: Pair, item: Directory) -> None:
-        """Create a directory, and give it its metadata."""
         there = pair.present
         if there is None:
             await self._client.mkdir(pair.path, parents=True, exist_ok=True)
@@ -238,7 +235,7 @@ class _Restore:
         self._written += 1
 
     async def _write_file(self, pair: Pair, item: File) -> None:
-        """Write a file. Raises Conflict if it was changed since it was compared."""
+        """Write a file. Raises Conflict if the file has changed since the comparison."""
         there = pair.present
         data: FileBody | bytes = FileBody(self._contents, item)
         if item.size <= limits.BUFFERED_BODY_BYTES_MAX:
@@ -255,10 +252,11 @@ class _Restore:
                 f"{pair.path} was changed by another client during the restore: {error.detail}", outcome="not_applied"
             ) from None
 
-    # Comparing afterwards
+    # Verification
 
     async def _compare(self, top: str, target: str) -> int:
-        """Compare everything with the backup again. Returns the revision at which it is equal. Raises Conflict."""
+        """Compare the restored subtree with the backup, and return the revision at which they match. Raises
+        Conflict."""
         present = ClusterTree(self._client, target)
         wrong: list[str] = []
         async with aclosing(self._pairs(top, target, present)) as pairs:
@@ -277,13 +275,12 @@ class _Restore:
         return present.revision
 
     def _may_differ(self, pair: Pair) -> bool:
-        """Return True for an entry that this restore leaves different from the backup."""
+        """Return True if this restore deliberately leaves the entry different from the backup."""
         if pair.present is None or self._existing == "replace":
             return False
         return self._existing == "skip" or (isinstance(pair.item, Directory) and bool(pair.present.metadata))
 
     async def _pairs(self, top: str, target: str, present: ClusterTree) -> AsyncGenerator[Pair, None]:
-        """Iterate over what the backup has at ``top`` and what the cluster has at ``target``, side by side."""
         with self._source.open_manifest(self._info.name) as file:
             items = select_below(manifest.Reader(file, self._info.name).items(), top, target)
             async with aclosing(pair_entries(items, present)) as pairs:
@@ -291,32 +288,27 @@ class _Restore:
                     yield pair
 
 
-# --- a backup beside a cluster ----------------------------------------------------------------------------------------
+# Comparing a backup with a cluster
 
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """A path of the cluster, with what the backup and the cluster have there."""
+    """A path in the cluster, with its entries in the backup and in the cluster. At least one of them exists."""
 
     path: str
-    item: Item | None  # in the backup
-    present: TreeEntry | None  # in the cluster; not both are None
+    item: Item | None
+    present: TreeEntry | None
 
 
 class ClusterTree:
-    """A path of the cluster and everything below it, at one revision.
-
-    ``revision``: read at this one; None: at the present one, which is then set with the first entry, or at the end if
-    there is none.
-    """
+    """A subtree of the cluster at one revision. If ``revision`` is None, ``entries`` sets it to the current one."""
 
     def __init__(self, client: AsyncClient, path: str, revision: int | None = None) -> None:
         self._client, self._path = client, path
         self.revision = revision
 
     async def entries(self) -> AsyncGenerator[TreeEntry, None]:
-        """Iterate over the entries in path order, each file with all its chunks. There are none if nothing is at the
-        path."""
+        """Yield the entries in path order, each file with its complete chunk list. Yield nothing for a missing path."""
         waiting: TreeEntry | None = None
         pages = self._client.export_pages(self._path, revision=self.revision)
         try:
@@ -337,8 +329,7 @@ class ClusterTree:
 
 
 async def pair_entries(items: Iterator[tuple[str, Item]], present: ClusterTree) -> AsyncGenerator[Pair, None]:
-    """Iterate over the entries of the backup and of the cluster, side by side. ``items``: those of the backup in path
-    order, each with its path in the cluster."""
+    """Pair up entries by path. ``items`` are the backup's entries in path order, each with its target path."""
     mine = next(items, None)
     async with aclosing(present.entries()) as entries:
         async for entry in entries:
@@ -357,8 +348,7 @@ async def pair_entries(items: Iterator[tuple[str, Item]], present: ClusterTree) 
 
 
 def select_below(items: Iterator[Item], top: str, target: str) -> Iterator[tuple[str, Item]]:
-    """Iterate over the items that are at or below ``top``, each with the path that it has if ``top`` becomes
-    ``target``."""
+    """Yield the entries at or below ``top``, each with its path after ``top`` is replaced by ``target``."""
     for item in items:
         if paths.is_inside(item.path, top):
             rest = paths.below(item.path, top)
@@ -366,9 +356,8 @@ def select_below(items: Iterator[Item], top: str, target: str) -> Iterator[tuple
 
 
 async def is_same(client: AsyncClient, pair: Pair, revision: int | None) -> bool:
-    """Return True if the cluster has the same as the backup: kind, content, content type and metadata. Contents are
-    compared by the digests of their chunks, or by reading the bytes if the cluster has divided them into other
-    chunks."""
+    """Return True if the cluster's entry has the same type, content, content type and metadata as the backup's. Content
+    is compared by chunk digests, or by reading the data if the chunk boundaries differ."""
     item, there = pair.item, pair.present
     if item is None or there is None or item.metadata != there.metadata:
         return False
@@ -382,7 +371,6 @@ async def is_same(client: AsyncClient, pair: Pair, revision: int | None) -> bool
 
 
 async def _has_bytes(client: AsyncClient, path: str, item: File, revision: int | None) -> bool:
-    """Read a file of the cluster, and return True if it has the content of the backup."""
     at = 0
     for chunk in item.chunks:
         data = await client.read(path, start=at, stop=at + chunk.length, revision=revision)
@@ -392,19 +380,16 @@ async def _has_bytes(client: AsyncClient, path: str, item: File, revision: int |
     return True
 
 
-# --- contents -------------------------------------------------------------------------------------------------------
-
-
 class Contents:
-    """Reads chunks of a backup, and keeps the bundles that were used last. Thread-safe."""
+    """Reads chunks from a backup and caches the most recently used bundles. Thread-safe."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
         self._read_bundle = lru_cache(limits.BACKUP_BUNDLES_HELD_MAX)(source.read_object)
-        self._lock = threading.Lock()  # so that threads that need the same bundle read it once
+        self._lock = threading.Lock()  # threads that need the same bundle read it only once
 
     def read(self, chunk: Chunk) -> bytes:
-        """Return the bytes of a chunk, which have its digest. Raises NotFound, CorruptData, OSError."""
+        """Return the data of a chunk, verified against its digest. Raises NotFound, CorruptData, OSError."""
         if not chunk.bundle:
             data = self._source.read_object(chunk.digest)
         else:
@@ -418,8 +403,7 @@ class Contents:
 
 
 class FileBody(Body):
-    """The content of a file in the backup, as the body of an upload. It can be read from its beginning any number of
-    times."""
+    """An upload body that streams a file from the backup, and can be restarted any number of times."""
 
     def __init__(self, contents: Contents, file: File) -> None:
         self._contents = contents

@@ -1,4 +1,4 @@
-"""Lists backups, chooses which ones to keep, and removes the others with the data that only they need."""
+"""Lists backups, applies a retention policy, and deletes expired backups and the data that only they reference."""
 
 from __future__ import annotations
 

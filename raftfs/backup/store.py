@@ -1,8 +1,7 @@
-"""A directory of backups: a manifest for each of them, and the objects (files with data, each named by its digest) that
-all backups share.
+"""A backup directory: one manifest per backup, and the objects (data files named by their digests) that all share.
 
-A file that has its name is complete: its bytes are written and synced under another name first. The manifest gets its
-name last. So an interrupted backup is none, and the next one finds the objects that it has left.
+Each file is written and fsynced under a temporary name, so a file with its final name is complete. The manifest is
+renamed last: an interrupted backup is never listed, and the next backup reuses its objects.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ SUFFIX: Final = ".jsonl"
 
 
 class DirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The content of the marker file: the format of the directory, and the cluster whose backups it contains."""
+    """The content of the file that identifies a backup directory: its format and the ID of the backed-up cluster."""
 
     raftfs_backups: int
     cluster_id: str
@@ -70,11 +69,11 @@ class Source(Protocol):
 
 @contextmanager
 def writing(path: Path) -> Iterator[None]:
-    """Wrap writes to a backup. If the disk is full, raises StorageFull, which says that it is this machine's disk."""
+    """Convert an out-of-space OSError in the block into a StorageFull error that names the local disk."""
     try:
         yield
     except OSError as error:
-        if isinstance(error, StorageFull) or not no_room(error):  # StorageFull says already which disk is full
+        if isinstance(error, StorageFull) or not no_room(error):  # StorageFull already names the full disk
             raise
         raise StorageFull(
             f"no space left on the local disk: {path}; free some space and run the backup again to resume it"
@@ -82,12 +81,12 @@ def writing(path: Path) -> Iterator[None]:
 
 
 def object_name(digest: str) -> str:
-    """Return the path of an object in the directory."""
+    """Return the path of an object, relative to the backup directory."""
     return f"{OBJECTS}/{digest[:2]}/{digest}"
 
 
 def parse_mark(data: bytes, where: str) -> DirectoryMarker:
-    """Return the content of the marker file. Raises CorruptData, DataTooNew."""
+    """Decode and validate the marker file of a backup directory. Raises CorruptData, DataTooNew."""
     try:
         mark = msgspec.json.decode(data, type=DirectoryMarker)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -100,11 +99,10 @@ def parse_mark(data: bytes, where: str) -> DirectoryMarker:
 
 
 class BackupDirectory:
-    """An existing directory of backups, which is locked as long as this is open: ``exclusive`` by one process that
-    changes it, otherwise by any number of readers."""
+    """An existing backup directory, locked while it is open: exclusively by one writer, or shared by readers."""
 
     def __init__(self, path: Path, *, exclusive: bool) -> None:
-        """Raises NotFound, InvalidRequest for a directory without backups, Conflict if it is locked, CorruptData."""
+        """Raises NotFound, InvalidRequest if ``path`` is not a backup directory, Conflict if locked, CorruptData."""
         self.path = path
         marker = path / MARKER
         if not path.exists():
@@ -123,8 +121,8 @@ class BackupDirectory:
 
     @classmethod
     def prepare(cls, path: Path, cluster_id: str) -> BackupDirectory:
-        """Open a directory for writing, and create it if it is missing. Raises InvalidRequest if it has other files,
-        Conflict if it has backups of another cluster or is locked, StorageFull."""
+        """Open a backup directory for writing, creating it if necessary. Raises InvalidRequest if it contains unrelated
+        files, Conflict if it is locked or holds backups of another cluster, StorageFull."""
         marker = path / MARKER
         with writing(path):
             fsync.make_directory(path)
@@ -167,7 +165,7 @@ class BackupDirectory:
         return path.open("rb")
 
     def infos(self) -> list[Info]:
-        """Describe all backups, the oldest first. Raises CorruptData."""
+        """Return the summaries of all backups, oldest first. Raises CorruptData."""
         found = []
         for name in self.names():
             with self.open_manifest(name) as file:
@@ -191,8 +189,7 @@ class BackupDirectory:
             raise NotFound(f"{path} is missing") from None
 
     def has_object(self, digest: str, length: int | None = None) -> bool:
-        """Return True if an object exists, with this length if one is given. Its bytes are not read; ``verify`` does
-        that."""
+        """Return True if an object exists and has ``length``, if given. Only ``verify`` checks the content."""
         with suppress(OSError):
             found = os.stat(f"{self.path}/{object_name(digest)}")  # creating a Path takes longer than this call
             return length is None or found.st_size == length
@@ -216,7 +213,6 @@ class BackupDirectory:
                 yield "a backup was interrupted: the next backup will reuse its data"
 
     def _folders(self) -> list[Path]:
-        """Return the directories that contain objects."""
         with suppress(FileNotFoundError):
             return [folder for folder in sorted((self.path / OBJECTS).iterdir()) if _is_folder(folder.name)]
         return []
@@ -224,7 +220,7 @@ class BackupDirectory:
     # Writing
 
     def put_object(self, digest: str, data: bytes) -> None:
-        """Write and sync an object. Its name is durable only after ``finish``. Raises StorageFull, OSError."""
+        """Write and fsync an object. Its name is durable only after ``finish``. Raises StorageFull, OSError."""
         target = self.path / object_name(digest)
         temporary = self.path / UNFINISHED / f"{digest}.part"
         with writing(self.path):
@@ -243,12 +239,11 @@ class BackupDirectory:
 
     @property
     def unfinished(self) -> Path:
-        """The path of the manifest of a backup that is being made, or was interrupted."""
+        """The path of the manifest of a running or interrupted backup."""
         return self.path / UNFINISHED / f"manifest{SUFFIX}"
 
     def finish(self, manifest: BinaryIO, name: str) -> None:
-        """Sync everything, and then give the manifest its name, which makes the backup a finished one. ``manifest``:
-        the open file at ``unfinished``."""
+        """Complete a backup: fsync everything, then rename ``manifest``, the open file at ``unfinished_manifest``."""
         with writing(self.path):
             manifest.flush()
             fsync.sync_data(manifest.fileno(), self.unfinished)
@@ -265,7 +260,6 @@ class BackupDirectory:
             left.unlink()
 
     def remove_backups(self, names: Iterable[str]) -> None:
-        """Delete the manifests of backups."""
         for name in names:
             (self.path / BACKUPS / (name + SUFFIX)).unlink()
         fsync.sync_directory(self.path / BACKUPS)
@@ -278,10 +272,9 @@ class BackupDirectory:
 
 
 def _is_folder(name: str) -> bool:
-    """Return True if a directory in ``objects`` has a valid name, the first two digits of digests."""
+    """Return True for a valid name of a subdirectory of ``objects``: the first two hex digits of a digest."""
     return len(name) == 2 and set(name) <= set("0123456789abcdef")
 
 
 def _is_object(folder: Path, name: str) -> bool:
-    """Return True if a file has the name of an object that belongs into this folder."""
     return is_digest(name) and name.startswith(folder.name)

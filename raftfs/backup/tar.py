@@ -1,7 +1,7 @@
-"""One backup as a tar file: writing the stream, and reading the file.
+"""Writes a single backup as a tar stream, and reads it from a tar file.
 
-Its members are the files of a directory of backups, with the manifest last. Unpacked, it is such a directory. Every
-header is written in the same form, so that any other byte in it is recognised as damage.
+The members are the files of a backup directory, with the manifest last, so extracting the archive yields a backup
+directory. Headers are written in one canonical form, so any altered header byte is detected as corruption.
 """
 
 from __future__ import annotations
@@ -25,7 +25,6 @@ _COPY_BYTES: Final = 1024 * 1024
 
 
 def _header(name: str, size: int) -> bytes:
-    """Return the header of a member."""
     info = tarfile.TarInfo(name)
     info.size = size
     info.mode = 0o600
@@ -33,31 +32,30 @@ def _header(name: str, size: int) -> bytes:
 
 
 def _padding(size: int) -> int:
-    """Return how many zero bytes fill the last block of a member."""
     return -size % _BLOCK
 
 
 class TarWriter:
-    """Writes one backup to a stream. Thread-safe. Without ``finish``, the stream has no manifest and is no backup."""
+    """Writes one backup to a tar stream. Thread-safe. The stream is a valid backup only after ``finish``."""
 
     def __init__(self, stream: IO[bytes], cluster_id: str, where: Path) -> None:
         self._stream = stream
         self._where = where
         self._lock = threading.Lock()
-        self._written = sqlite3.connect("", check_same_thread=False)  # a temporary database, on disk if it grows
+        self._written = sqlite3.connect("", check_same_thread=False)  # a temporary database that spills to disk
         self._written.execute("CREATE TABLE object (digest TEXT PRIMARY KEY, length INTEGER) WITHOUT ROWID")
-        # Collected here, as it is the last member of the tar file.
+        # Buffered in a temporary file, because the manifest is the last member of the archive.
         self.manifest = cast("BinaryIO", tempfile.TemporaryFile())  # noqa: SIM115 - closed by close()
         self._member(MARKER, io.BytesIO(DirectoryMarker(FORMAT, cluster_id).encode()))
 
     def has_object(self, digest: str, length: int | None = None) -> bool:
-        """Return True if the object was already written, with this length if one is given."""
+        """Return True if the object was already written and has ``length``, if given."""
         with self._lock:
             found = self._written.execute("SELECT length FROM object WHERE digest = ?", (digest,)).fetchone()
         return found is not None and length in (None, found[0])
 
     def put_object(self, digest: str, data: bytes) -> None:
-        """Write an object, unless the stream has it already. Raises StorageFull, OSError."""
+        """Write an object, unless the stream already contains it. Raises StorageFull, OSError."""
         with self._lock:
             known = self._written.execute("SELECT 1 FROM object WHERE digest = ?", (digest,)).fetchone()
             if known is None:
@@ -65,7 +63,7 @@ class TarWriter:
                 self._written.execute("INSERT INTO object VALUES (?, ?)", (digest, len(data)))
 
     def finish(self, name: str) -> None:
-        """Write the manifest and the end of the tar file. ``name``: that of the backup."""
+        """Write the manifest of the backup ``name``, and the end-of-archive blocks."""
         self._member(f"{BACKUPS}/{name}{SUFFIX}", self.manifest)
         with writing(self._where):
             self._stream.write(bytes(2 * _BLOCK))
@@ -76,7 +74,6 @@ class TarWriter:
         self.manifest.close()
 
     def _member(self, name: str, content: BinaryIO) -> None:
-        """Write a file into the tar stream."""
         size = content.seek(0, 2)
         content.seek(0)
         with writing(self._where):
@@ -87,7 +84,7 @@ class TarWriter:
 
 
 class TarSource:
-    """A tar file with one backup, for reading. Opening it reads all headers. Raises CorruptData, NotFound, OSError."""
+    """Reads a backup from a tar file. Opening it validates all headers, and raises CorruptData, NotFound or OSError."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -145,7 +142,7 @@ class TarSource:
         return iter(())
 
     def _find(self, name: str) -> tuple[int, int]:
-        """Return offset and size of a member. Raises NotFound."""
+        """Return the offset and size of a tar member. Raises NotFound."""
         with self._lock:
             row = self._index.execute("SELECT start, size FROM member WHERE name = ?", (name,)).fetchone()
         if row is None:
@@ -153,7 +150,7 @@ class TarSource:
         return row[0], row[1]
 
     def _scan(self) -> None:
-        """Read and check all headers, and note where each member is."""
+        """Validate all tar headers, and record the offset and size of each member."""
         at, length = 0, self._file.seek(0, 2)
         while True:
             self._file.seek(at)
@@ -182,7 +179,7 @@ class TarSource:
         self.mark = parse_mark(self._file.read(min(size, _COPY_BYTES)), f"{self.path}: {MARKER}")
 
     def _parse(self, head: bytes, at: int) -> tuple[str, int]:
-        """Return name and size of the member with this header, which is at byte ``at``. Raises CorruptData."""
+        """Return the member name and size in the tar header that was read at offset ``at``. Raises CorruptData."""
         try:
             info = tarfile.TarInfo.frombuf(head, "utf-8", "strict")
             same = _header(info.name, info.size) == head

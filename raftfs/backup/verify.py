@@ -1,4 +1,4 @@
-"""Verifies backups without a cluster: reads everything, and compares it with the digests by which it is named."""
+"""Verifies backups offline: reads all manifests and objects, and checks them against their digests."""
 
 from __future__ import annotations
 
@@ -47,8 +47,7 @@ class Report:
 
 
 class References:
-    """The objects to which manifests refer, with a path that needs each, and the contents in them. They are in a
-    temporary database, which stays in memory while it is small."""
+    """The objects and bundled chunks that manifests reference, in a temporary database that spills to disk."""
 
     def __init__(self) -> None:
         self._db = sqlite3.connect("")
@@ -61,7 +60,7 @@ class References:
         )
 
     def add_manifest(self, reader: manifest.Reader) -> None:
-        """Add everything that a manifest refers to. Reading it checks it."""
+        """Add all objects that a manifest references, validating the manifest while reading it."""
         path = ""
         for line in reader.lines():
             if not isinstance(line, manifest.Directory):
@@ -70,7 +69,6 @@ class References:
                     self._add_chunk(chunk, path)
 
     def _add_chunk(self, chunk: Chunk, path: str) -> None:
-        """Add a chunk that the file at ``path`` needs."""
         self._db.execute(
             "INSERT INTO object VALUES (?, ?, ?, 0) ON CONFLICT DO UPDATE SET end = max(end, excluded.end)",
             (chunk.object, chunk.at + chunk.length, path),
@@ -81,22 +79,20 @@ class References:
             )
 
     def mark_seen(self, digest: str) -> tuple[int, str] | None:
-        """Note that an object exists. Returns the size that it must have at least and a path that needs it, or None if
-        no manifest refers to it."""
+        """Record that an object exists. Return its minimum size and a path that needs it, or None if unreferenced."""
         row = self._db.execute("SELECT end, path FROM object WHERE digest = ?", (digest,)).fetchone()
         self._db.execute("UPDATE object SET seen = 1 WHERE digest = ?", (digest,))
         return None if row is None else (row[0], row[1])
 
     def parts(self, bundle: str) -> Iterator[tuple[int, int, str]]:
-        """Iterate over the contents in a bundle: (at, length, digest)."""
+        """Yield (offset, length, digest) for each referenced chunk in a bundle."""
         yield from self._db.execute("SELECT at, length, digest FROM part WHERE bundle = ?", (bundle,))
 
     def unseen(self) -> Iterator[tuple[str, str]]:
-        """Iterate over the objects that were not seen: (digest, path)."""
+        """Yield (digest, path) for each referenced object for which ``mark_seen`` was not called."""
         yield from self._db.execute("SELECT digest, path FROM object WHERE seen = 0")
 
     def has(self, digest: str) -> bool:
-        """Return True if a manifest refers to the object."""
         return self._db.execute("SELECT 1 FROM object WHERE digest = ?", (digest,)).fetchone() is not None
 
     def close(self) -> None:
@@ -125,7 +121,7 @@ def verify(source: Source, moved: Callable[[int], object] | None = None) -> Repo
 
 
 def _check_manifest(source: Source, name: str, references: References, report: Report) -> None:
-    """Check a manifest, and add the objects to which it refers."""
+    """Validate a manifest, and add the objects that it references to ``references``."""
     try:
         with source.open_manifest(name) as file:
             reader = manifest.Reader(file, name)
@@ -143,7 +139,6 @@ def _check_manifest(source: Source, name: str, references: References, report: R
 def _check_objects(
     source: Source, references: References, report: Report, moved: Callable[[int], object] | None
 ) -> None:
-    """Read and check all objects."""
     unused = 0
     for digest in source.objects():
         needed = references.mark_seen(digest)
@@ -161,7 +156,7 @@ def _check_objects(
 
 
 def _find_damage(source: Source, digest: str, end: int, references: References, report: Report) -> str | None:
-    """Return what is wrong with an object, or None. ``end``: the size that it must have at least."""
+    """Read an object and describe its corruption, or return None if it is intact. ``end`` is its minimum size."""
     try:
         data = source.read_object(digest)
     except (CorruptData, NotFound) as error:

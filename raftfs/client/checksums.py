@@ -1,4 +1,4 @@
-"""Metadata that were computed from a file's bytes, as S3 clients want to have them."""
+"""The metadata keys for S3 checksums, which are derived from a file's content."""
 
 from __future__ import annotations
 
@@ -10,6 +10,5 @@ SUMS, PARTS, PART_SUMS, UPLOAD = S3_SUMS
 
 
 def without_sums(metadata: Mapping[str, str]) -> dict[str, str]:
-    """Return the metadata without those that were computed from a file's bytes. A program that gives a file other bytes
-    and keeps its metadata has to leave these out."""
+    """Return the metadata without the S3 checksums, which become invalid when the file's content is replaced."""
     return {key: value for key, value in metadata.items() if key not in S3_SUMS}

@@ -1,8 +1,7 @@
-"""``raftfs doctor``: finds out what is wrong with a cluster and what to do about it, by asking every member at its own
-URL.
+"""``raftfs doctor``: diagnoses a cluster and suggests fixes, by querying every member at its own URL.
 
-``look`` asks the members. ``examine`` judges their answers and does nothing else, so that tests can give it answers
-that no healthy cluster gives. Each problem is a ``Finding``; a healthy cluster has none.
+``probe_members`` queries the members. ``find_problems`` only evaluates their responses, so tests can pass it responses
+that no healthy cluster returns. Each problem is a ``Finding``; a healthy cluster has none.
 """
 
 from __future__ import annotations
@@ -32,29 +31,26 @@ if TYPE_CHECKING:
 Severity = Literal["critical", "warning"]
 
 _JUDGED_CHECKS: Final = ("leader", "lag", "format", "disk", "whole", "members")
-"""Readiness checks of nodes that are not reported again, because ``examine`` judges the same with the answers of all
-members."""
+"""Readiness checks that are not reported, because ``find_problems`` covers them using all members' responses."""
 
 _PASSING: Final = frozenset(
     {"member", "endpoint", "peer", "leader", "quorum", "lag", "chunks", "slots", "ready", "states"}
 )
-"""Kinds of findings that may disappear by themselves a moment later."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One problem. ``critical``: the cluster does not serve, or data are in danger. ``warning``: it serves, but with
-    less to spare than it should have."""
+    """One problem. "critical": the cluster is unavailable or data is at risk. "warning": its safety margin is low."""
 
     severity: Severity
-    about: str  # kind of the problem, a stable word for programs
-    where: str  # id of a member, a URL, or ``cluster``
-    what: str  # the problem, in words
-    do: str  # what to do about it
+    about: str  # the kind of problem, a stable identifier for programs
+    where: str  # a member ID, a URL, or ``cluster``
+    what: str  # a description of the problem
+    do: str  # the recommended action
 
 
 class Kind(NamedTuple):
-    """A kind of finding: all of it but the place and the details."""
+    """A template for findings: all fields except the location and the description."""
 
     severity: Severity
     about: str
@@ -178,25 +174,23 @@ _CERTIFICATE: Final = Kind(
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """The answer of one member at its own URL."""
+    """The result of querying one member at its own URL."""
 
     id: str
     url: str
-    status: ClusterStatus | None  # None if there was no answer
-    error: str  # why there was none
-    asked_ms: float  # time of the request, by the clock of this machine
-    answered_ms: float  # time of the answer, by the same clock
-    peer_error: str = ""  # why its peer port took no connection from here; empty if it did
+    status: ClusterStatus | None  # None if the member did not respond
+    error: str  # the reason why it did not respond
+    asked_ms: float  # by the local clock
+    answered_ms: float  # by the local clock
+    peer_error: str = ""  # why connecting to the peer port from this machine failed; empty on success
 
     @property
     def report(self) -> NodeReport | None:
-        """The member's report about itself, or None if there is none."""
         return None if self.status is None else self.status.node
 
     @property
     def ahead_ms(self) -> tuple[float, float] | None:
-        """How far the member's clock is ahead of that of this machine: at least and at most, as the time that the
-        answer took is unknown."""
+        """The bounds of how far the member's clock is ahead of the local one, given the unknown one-way latency."""
         if self.report is None:
             return None
         return self.report.time_ms - self.answered_ms, self.report.time_ms + 1 - self.asked_ms
@@ -204,7 +198,7 @@ class View:
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """The findings, the most severe first, and the answers from which they were made."""
+    """The findings, most severe first, and the member probes on which they are based."""
 
     cluster_id: str
     findings: tuple[Finding, ...]
@@ -228,13 +222,11 @@ class Diagnosis:
 
 
 async def diagnose(client: AsyncClient, known: Sequence[Finding] = ()) -> Diagnosis:
-    """Examine the cluster to which a client is connected.
+    """Diagnose the client's cluster. ``extra`` are findings from other sources to include in the result.
 
-    Looks again a few times if a finding may disappear by itself. If members lack chunks and nothing else is wrong,
-    looks for longer, until they have the chunks that were referenced at the first look. ``known``: findings that were
-    made in other ways.
-
-    Raises Unavailable or DeadlineExceeded if none of the client's endpoints answers.
+    Repeat the diagnosis a few times if a finding may be transient. If the only transient finding is missing chunks,
+    wait longer, until the members have the chunks that were referenced during the first attempt. Raises Unavailable or
+    DeadlineExceeded if none of the client's endpoints responds.
     """
     begin, goal, looks = time.monotonic(), None, 0
     while True:
@@ -248,7 +240,7 @@ async def diagnose(client: AsyncClient, known: Sequence[Finding] = ()) -> Diagno
 
 
 async def _examine_once(client: AsyncClient, goal: int | None, known: Sequence[Finding]) -> tuple[Diagnosis, int]:
-    """Examine the cluster once. Returns the result, and the index up to which the members have applied the log."""
+    """Return one diagnosis, and the highest log index that a member has applied."""
     first = await client.cluster_status()
     views = await look(client, first.members)
     endpoints = await _check_endpoints(client) if len(client.options.endpoints) > 1 else []
@@ -260,10 +252,10 @@ async def _examine_once(client: AsyncClient, goal: int | None, known: Sequence[F
 
 
 async def _check_replication(client: AsyncClient) -> list[Finding]:
-    """Return a finding for each standby that no longer replicates, because its source has lost changes."""
+    """Return a finding for each standby whose replication has stopped because its source has lost changes."""
     try:
         status = await client._json(Request("GET", "/v1/follow", timeout_s=limits.DOCTOR_ASK_S_MAX), FollowStatus)
-    except RaftfsError:  # an older release, or a problem that has a finding of its own
+    except RaftfsError:  # an older release, or a problem that another finding reports
         return []
     return [
         _DIVERGED.at("cluster", f"replication to {one.target} has stopped, because {one.source} has lost changes")
@@ -273,7 +265,7 @@ async def _check_replication(client: AsyncClient) -> list[Finding]:
 
 
 async def look(client: AsyncClient, members: Iterable[Member]) -> list[View]:
-    """Ask every member at its own URL, and test its peer port, all at the same time."""
+    """Query every member at its own URL and test its peer port, all concurrently."""
     members = list(members)
     views = asyncio.gather(*(_ask(client, member.id, member.url) for member in members))
     peer_errors = await asyncio.gather(*(_test_port(member.peer) for member in members))
@@ -281,7 +273,7 @@ async def look(client: AsyncClient, members: Iterable[Member]) -> list[View]:
 
 
 async def _test_port(address: str) -> str:
-    """Return why a port takes no connection, or an empty text if it does."""
+    """Try to connect to an address. Return the error message, or an empty string on success."""
     try:
         host, port = split_address(address)
         _, writer = await RESOLVER.connect(host, lambda ip: asyncio.open_connection(ip, port), limits.DOCTOR_ASK_S_MAX)
@@ -294,11 +286,11 @@ async def _test_port(address: str) -> str:
 
 
 async def _ask(client: AsyncClient, name: str, url: str) -> View:
-    """Ask one server, and only this one, for the status of the cluster."""
+    """Request the cluster status from exactly one server, without failover."""
     seconds = min(limits.DOCTOR_ASK_S_MAX, client.options.deadline_s)
     options = replace(client.options, endpoints=(url,), deadline_s=seconds, attempt_s=seconds)
     with suppress(OSError, ValueError):  # the request fails with the same error
-        await RESOLVER.resolve(urlsplit(url).hostname or "")  # a slow name server is not a silent member
+        await RESOLVER.resolve(urlsplit(url).hostname or "")  # slow DNS must not look like an unresponsive member
     asked_ms = time.time() * 1000
     try:
         async with type(client).from_options(options) as own:
@@ -310,7 +302,7 @@ async def _ask(client: AsyncClient, name: str, url: str) -> View:
 
 
 async def _check_endpoints(client: AsyncClient) -> list[Finding]:
-    """Return a finding for each endpoint of the client that does not answer, frontends included."""
+    """Return a finding for each unresponsive endpoint of the client, including frontends."""
     views = await asyncio.gather(*(_ask(client, url, url) for url in client.options.endpoints))
     return [
         _ENDPOINT.at(one.url, f"this endpoint does not respond: {one.error}") for one in views if one.status is None
@@ -318,12 +310,9 @@ async def _check_endpoints(client: AsyncClient) -> list[Finding]:
 
 
 def examine(first: ClusterStatus, views: list[View], goal: int | None = None) -> list[Finding]:
-    """Return what is wrong according to these answers. ``first`` is the answer of the server that was asked first.
-
-    ``goal``: the index of the log up to which members must have every chunk; None: they must have all chunks that are
-    referenced now.
-    """
-    if outdated := list(_check_member_list(first.node)):  # the members that it lists are gone: nothing else is valid
+    """Return the problems that the probes reveal. ``first`` is the status from the first server queried. ``goal`` is
+    the log index up to which members must have every chunk; None means all currently referenced chunks."""
+    if outdated := list(_check_member_list(first.node)):  # the listed members are gone, so other checks are invalid
         return outdated
     findings = [*_check_reachable(first, views), *_check_leader(views), *_check_redundancy(first)]
     best = _choose_answer(first, views)
@@ -355,19 +344,18 @@ def examine(first: ClusterStatus, views: list[View], goal: int | None = None) ->
 
 
 def _choose_answer(first: ClusterStatus, views: list[View]) -> ClusterStatus:
-    """Return the leader's answer, which has the most information, or else the one of the newest term."""
+    """Return the leader's status, which is the most complete, or else the status with the highest term."""
     answers = [first, *(view.status for view in views if view.status is not None)]
     leading = [a for a in answers if a.leader is not None and a.node is not None and a.leader.id == a.node.id]
     return max(leading or answers, key=lambda answer: (answer.quorum, answer.term))
 
 
 def _voters(status: ClusterStatus) -> list[Member]:
-    """Return the members that vote."""
     return [member for member in status.members if member.role != "learner"]
 
 
 def _check_reachable(first: ClusterStatus, views: list[View]) -> Iterator[Finding]:
-    """Report members that do not answer, wrong addresses, and a lost quorum."""
+    """Report unresponsive members, wrong addresses and a lost quorum."""
     voters = {member.id for member in _voters(first)}
     up = {view.id for view in views if view.status is not None} & voters
     majority = len(voters) // 2 + 1
@@ -396,8 +384,7 @@ def _check_reachable(first: ClusterStatus, views: list[View]) -> Iterator[Findin
 
 
 def _describe_port(view: View) -> str:
-    """Say whether the machine of a silent member answers at all. A firewall may close the peer port to all but
-    members."""
+    """Describe whether an unresponsive member's peer port is reachable. A firewall may block it for non-members."""
     return (
         f"its peer port is also unreachable: {view.peer_error}"
         if view.peer_error
@@ -406,11 +393,8 @@ def _describe_port(view: View) -> str:
 
 
 def _check_leader(views: list[View]) -> Iterator[Finding]:
-    """Report a missing leader, two leaders, and members that do not hear the leader.
-
-    A member continues to name a leader that has fallen silent, so its ``quorum`` counts, which tells whether it has
-    heard from the leader recently.
-    """
+    """Report a missing leader, two leaders, and members that have no contact with the leader. A member keeps naming an
+    unresponsive leader, so the check relies on ``quorum``, which indicates recent contact."""
     claims = {
         (view.status.term, view.status.leader.id)
         for view in views
@@ -430,8 +414,7 @@ def _check_leader(views: list[View]) -> Iterator[Finding]:
 
 
 def _check_redundancy(first: ClusterStatus) -> Iterator[Finding]:
-    """Report a single member, which has the only copy of the data, and an even number of members, which survives no
-    more failures than one member less."""
+    """Report a single member (no replication) or an even number of voters (no gain in fault tolerance)."""
     count = len(_voters(first))
     if count == 1 and len(first.members) == 1:
         yield _ALONE.at("cluster", "the cluster has a single member, so the data is not replicated")
@@ -442,7 +425,7 @@ def _check_redundancy(first: ClusterStatus) -> Iterator[Finding]:
 
 
 def _unreached_by(views: list[View]) -> dict[str, list[str]]:
-    """Return for each member which others do not reach it."""
+    """Map each member ID to the IDs of the members that cannot reach it."""
     found: dict[str, list[str]] = {}
     for view in views:
         for member in () if view.status is None else view.status.members:
@@ -452,13 +435,13 @@ def _unreached_by(views: list[View]) -> dict[str, list[str]]:
 
 
 def _outages(views: list[View], target: str) -> list[str]:
-    """Return why the members that answer cannot connect to ``target``, as each of them reports it."""
+    """Return the errors that the responding members report for their connections to ``target``."""
     own = (member for view in views if view.status for member in view.status.members if member.id == view.id)
     return [f"{one.id}: {reason}" for one in own if (reason := (one.cannot_connect or {}).get(target))]
 
 
 def _check_members(best: ClusterStatus, views: list[View], goal: int | None) -> Iterator[Finding]:
-    """Report what the best answer says about single members."""
+    """Report the problems of individual members, according to the most complete status."""
     answering, unheard = {view.id for view in views if view.status is not None}, _unreached_by(views)
     for member in best.members:
         if member.id in answering and member.id in unheard and not member.refused:
@@ -496,16 +479,14 @@ def _check_members(best: ClusterStatus, views: list[View], goal: int | None) -> 
 
 
 def _has_chunks(member: Member, goal: int | None) -> bool:
-    """Return True if all chunks that a member lacks are newer than ``goal``: while clients write, some chunk is always
-    on its way. If the member has looked at everything that it has applied, no other member could give it the missing
-    chunks."""
+    """Return True if all chunks that a member lacks are newer than ``goal``. While clients write, some chunk is always
+    in transit. But a member that has checked all applied entries lacks chunks that no other member could provide."""
     if goal is None or member.complete_index is None or member.applied_index is None:
         return False
     return goal <= member.complete_index < member.applied_index
 
 
 def _check_clones(views: list[View]) -> Iterator[Finding]:
-    """Report each clone that some member rejects."""
     members = [member for view in views if view.status is not None for member in view.status.members]
     for name, host in sorted({(member.id, member.clone_host) for member in members if member.clone_host}):
         yield _CLONE.at(
@@ -514,14 +495,13 @@ def _check_clones(views: list[View]) -> Iterator[Finding]:
 
 
 def _check_member_list(report: NodeReport | None) -> Iterator[Finding]:
-    """Report a node that does not know the present members."""
     if report is not None:
         yield from (_OUTDATED.at(report.id, one.text) for one in report.checks if one.name == "members" and not one.ok)
 
 
 def _check_states(views: list[View]) -> Iterator[Finding]:
-    """Report members whose states differ. A member that differs from a majority notices that itself and rejoins, so a
-    difference that remains has no majority."""
+    """Report members whose state databases differ. A member that differs from a majority detects that itself and
+    rejoins, so a persistent difference means that there is no majority."""
     hashes: dict[int, dict[str, str]] = {}
     differing = {
         name
@@ -544,7 +524,7 @@ def _check_states(views: list[View]) -> Iterator[Finding]:
 
 
 def _check_formats(best: ClusterStatus) -> Iterator[Finding]:
-    """Report a cluster that is not formed yet, or whose upgrade is unfinished."""
+    """Report a cluster that is still bootstrapping or whose upgrade is unfinished."""
     understood = [member.formats for member in best.members if member.formats is not None]
     if not understood or best.format is None:
         return
@@ -564,7 +544,6 @@ def _check_formats(best: ClusterStatus) -> Iterator[Finding]:
 
 
 def _check_versions(views: list[View]) -> Iterator[Finding]:
-    """Report members that run different releases."""
     versions = {view.id: view.report.version for view in views if view.report is not None}
     if len(set(versions.values())) > 1:
         shown = ", ".join(f"{name} {version}" for name, version in versions.items())
@@ -572,8 +551,8 @@ def _check_versions(views: list[View]) -> Iterator[Finding]:
 
 
 def _check_clocks(views: list[View]) -> Iterator[Finding]:
-    """Report clocks that are wrong. Each is compared with the median of all clocks; with fewer than three members, that
-    of this machine is one of them. A difference that the duration of the answer can explain does not count."""
+    """Report clocks that deviate from the median of all clocks by more than the request latency can explain. With fewer
+    than three members, the local clock is included in the median."""
     spans = {view.id: span for view in views if (span := view.ahead_ms) is not None}
     middles, here_ms = [sum(span) / 2 for span in spans.values()], 0.0
     middle_ms = here_ms if len(middles) < 2 else median([*middles, here_ms] if len(middles) == 2 else middles)
@@ -587,7 +566,7 @@ def _check_clocks(views: list[View]) -> Iterator[Finding]:
 
 
 def _check_node(view: View) -> Iterator[Finding]:
-    """Report what a member says about its disk, its certificates and its readiness."""
+    """Report problems with a member's disk, certificates and readiness."""
     report = view.report
     if report is None:
         return
@@ -608,7 +587,7 @@ def _check_node(view: View) -> Iterator[Finding]:
 
 
 def _check_certificate(where: str, certificate: CertificateReport) -> Iterator[Finding]:
-    """Report a certificate that has expired or will soon, by the clock of this machine."""
+    """Report a certificate that has expired or expires soon, according to the local clock."""
     if certificate.expires_ms is None:
         return
     left_s = certificate.expires_ms / 1000 - time.time()

@@ -1,4 +1,4 @@
-"""The environment variables that configure a client, and the endpoint that it uses without them."""
+"""The environment variables that configure a client, and the default endpoint."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ CERT_VARIABLE: Final = "RAFTFS_CERT"
 KEY_VARIABLE: Final = "RAFTFS_KEY"
 TOKEN_VARIABLE: Final = "RAFTFS_TOKEN"
 LEASE_VARIABLE: Final = "RAFTFS_LEASE"
-"""Set by ``raftfs lease run``: every write of the client is made under this lease."""
+"""Set by ``raftfs lease run``: all writes of the client are conditional on holding this lease."""
 ENDPOINT_DEFAULT: Final = "http://127.0.0.1:7400"

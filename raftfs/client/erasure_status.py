@@ -1,4 +1,4 @@
-"""Decides from the cluster's status whether the bytes of forgotten versions have left all members."""
+"""Determines from the cluster status whether all members have erased the data of permanently deleted versions."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from raftfs.models import ClusterStatus
 
 
 class ErasureWatch:
-    """Follows the versions that were forgotten before it first sees all members. Later ones do not count, so that the
-    wait also ends in a cluster that forgets all the time."""
+    """Tracks the erasure of the versions that were permanently deleted before all members were first seen reachable.
+    Later deletions are ignored, so waiting also ends in a cluster that deletes versions continuously."""
 
     def __init__(self) -> None:
-        self._goal: int | None = None  # a log index
+        self._goal: int | None = None  # in the Raft log
 
     def unfinished(self, status: ClusterStatus) -> list[str]:
-        """Return a line for each member that is not finished. Raises UpgradeUnfinished if the cluster cannot erase."""
+        """Return a line for each member that is still erasing. Raises UpgradeUnfinished if the cluster cannot erase."""
         members = status.members
         if status.format and all(member.erased_index is None for member in members):
             raise UpgradeUnfinished(

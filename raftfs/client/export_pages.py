@@ -1,4 +1,4 @@
-"""Pages of an export as msgspec structs, which are decoded faster than the models of ``raftfs.models``."""
+"""The pages of a tree export as msgspec structs, which decode faster than the models in ``raftfs.models``."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class TreeEntry(msgspec.Struct):
-    """``raftfs.models.ExportEntry``, with ``data`` as bytes."""
+    """The msgspec equivalent of ``raftfs.models.ExportEntry``, with ``data`` as bytes."""
 
     path: str
     type: Literal["file", "directory"]
@@ -30,7 +30,7 @@ class TreeEntry(msgspec.Struct):
 
 
 class TreePage(msgspec.Struct):
-    """``raftfs.models.ExportPage``."""
+    """The msgspec equivalent of ``raftfs.models.ExportPage``."""
 
     entries: list[TreeEntry]
     next: str | None
@@ -46,13 +46,11 @@ _end: Final = msgspec.json.Decoder(_End)
 
 
 def next_cursor(body: bytes, url: str) -> str | None:
-    """Return the cursor for the following page. This takes a fraction of the time of decoding the entries. Raises
-    BadAnswer."""
+    """Return the cursor of the next page, which is much faster than decoding the entries. Raises BadAnswer."""
     return _decode(_end, body, url).next
 
 
 def decode_page(body: bytes, url: str) -> TreePage:
-    """Return a page. Raises BadAnswer."""
     return _decode(_page, body, url)
 
 

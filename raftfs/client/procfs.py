@@ -1,5 +1,4 @@
-"""Reads facts about the processes of this machine from /proc (proc(5)). macOS has none, so there ps(1) says what local
-clusters need."""
+"""Reads process information from /proc (see proc(5)). On macOS, ps(1) provides the subset that local clusters need."""
 
 from __future__ import annotations
 
@@ -16,8 +15,8 @@ _PROC = Path("/proc")
 
 
 class Stat(NamedTuple):
-    """One process, or one of its threads. ``state`` is a letter, such as ``R`` for running. ``started`` is in clock
-    ticks since the machine's start; on macOS, in seconds since the epoch."""
+    """The status of a process or thread. ``state`` is a letter, such as ``R`` for running. ``started`` is in clock
+    ticks since boot, or on macOS in seconds since the Unix epoch."""
 
     state: str
     parent: int
@@ -26,7 +25,7 @@ class Stat(NamedTuple):
 
     @classmethod
     def read(cls, pid: int) -> Self | None:
-        """Return the process with this pid; None if there is none."""
+        """Return the status of a process, or None if it does not exist."""
         if sys.platform == "darwin":
             state, parent, started = ask_ps(pid, "state=,ppid=,lstart=").split(maxsplit=2) or ("", "0", "")
             return cls(state[0], int(parent), 1, calendar.timegm(time.strptime(started))) if state else None
@@ -34,8 +33,7 @@ class Stat(NamedTuple):
 
     @classmethod
     def of_threads(cls, pid: int) -> list[Self]:
-        """Return all threads of a process; an empty list if the process has ended. On macOS, it
-        counts as one thread."""
+        """Return the status of each thread of a process (just one on macOS), or an empty list if it has exited."""
         if sys.platform == "darwin":
             return [stat for stat in [cls.read(pid)] if stat is not None]
         found = (cls._read(file) for file in _PROC.joinpath(str(pid), "task").glob("*/stat"))
@@ -43,7 +41,7 @@ class Stat(NamedTuple):
 
     @classmethod
     def of_all(cls) -> dict[int, Self]:
-        """Return all processes, by pid."""
+        """Return the status of all processes, keyed by PID."""
         found = {int(file.parent.name): cls._read(file) for file in _PROC.glob("[0-9]*/stat")}
         return {pid: stat for pid, stat in found.items() if stat is not None}
 
@@ -53,21 +51,20 @@ class Stat(NamedTuple):
             text = file.read_text(encoding="utf-8", errors="replace")
         except (FileNotFoundError, ProcessLookupError):
             return None
-        # The second field, the program's name in parentheses, may contain any characters, so count from its end.
+        # The second field, the program name in parentheses, may contain any character, so split after its end.
         fields = text[text.rindex(")") + 2 :].split()
         return cls(state=fields[0], parent=int(fields[1]), threads=int(fields[17]), started=int(fields[19]))
 
 
 def ask_ps(pid: int, columns: str) -> str:
-    """Return these columns of a process as ps(1) prints them, with times in UTC; empty if there is no such process."""
+    """Return the output of ps(1) for these columns of a process, with times in UTC; empty if it does not exist."""
     environment = {"PATH": os.defpath, "LC_ALL": "C", "TZ": "UTC0"}
     command = ["ps", "-o", columns, "-p", str(pid)]
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False).stdout.strip()
 
 
 def holder_of(port: int) -> int | None:
-    """Return the pid of a process that has a socket at this local port; None if there is none, or if it belongs to
-    another user."""
+    """Return the PID of a process with a socket on this local port, or None if no visible process has one."""
     sockets = set()
     for table in ("tcp", "tcp6"):
         with suppress(FileNotFoundError):  # a machine without IPv6
@@ -81,14 +78,14 @@ def holder_of(port: int) -> int | None:
 
 
 def command_of(pid: int) -> str:
-    """Return the command line of a process; empty if it has ended."""
+    """Return the command line of a process, or an empty string if it has exited."""
     with suppress(OSError):
         return _PROC.joinpath(str(pid), "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace").strip()
     return ""
 
 
 def directory_of(pid: int) -> Path | None:
-    """Return the working directory of a process; None if it cannot be read."""
+    """Return the working directory of a process, or None if it cannot be read."""
     with suppress(OSError):
         return _PROC.joinpath(str(pid), "cwd").readlink()
     return None

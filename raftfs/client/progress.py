@@ -1,4 +1,4 @@
-"""The progress of transfers, for a callback or a bar on the terminal."""
+"""Progress reporting for transfers, to a callback or a terminal progress bar."""
 
 from __future__ import annotations
 
@@ -28,25 +28,24 @@ class Progress:
 
 
 Report: TypeAlias = Callable[[Progress], object]
-"""A callback for progress. The client's event loop calls it often (in ``Client`` on a thread of its own), so it should
-return at once."""
+"""Called frequently on the client's event loop (a separate thread for ``Client``), so it should return quickly."""
 
 
 class Tally:
-    """Adds up the progress of the files of one transfer, and reports the sum."""
+    """Sums the progress of all files of a transfer, and reports the total to a callback."""
 
     def __init__(self, report: Report | None, total_bytes: int | None, total_files: int) -> None:
         self._report = report
         self._now = Progress("", 0, total_bytes, 0, total_files)
 
     def announce(self, total_bytes: int) -> None:
-        """Set the size of a single file, which is known only when its download has begun."""
+        """Set the total size for a single-file download, which is known only once the download has started."""
         if self._now.total_bytes is None:
             self._now = replace(self._now, total_bytes=total_bytes)
 
     def file(self, path: str) -> Callable[[int], None]:
-        """Return a callback for one file, to be called with the bytes of it that have moved so far. If a file starts
-        again from its beginning, that number falls, and the sum with it."""
+        """Return a callback that takes the number of bytes of this file transferred so far. If the file's transfer
+        restarts, that number decreases, and so does the total."""
         before = 0
 
         def moved(done: int) -> None:
@@ -57,12 +56,11 @@ class Tally:
         return moved
 
     def resume(self, found_bytes: int) -> None:
-        """Note that the store already has ``found_bytes`` of a file that is sent."""
+        """Record that the store already has ``found_bytes`` of a file that is being uploaded."""
         self._now = replace(self._now, resumed_bytes=self._now.resumed_bytes + found_bytes)
 
     def add(self, path: str, step_bytes: int, step_files: int) -> None:
-        """Note that ``step_bytes`` more bytes have moved and ``step_files`` more files are complete. ``path``: the file
-        that they belong to."""
+        """Add transferred bytes and completed files to the total, and report it with ``path`` as the current file."""
         now = self._now
         done_files = now.done_files + step_files
         self._now = replace(now, path=path, done_bytes=now.done_bytes + step_bytes, done_files=done_files)
@@ -72,8 +70,7 @@ class Tally:
 
 @contextmanager
 def reporting(progress: bool | Report | None, title: str) -> Iterator[Report | None]:
-    """Provide the callback for the argument ``progress`` of a call: the caller's own, or for True a bar if standard
-    error is a terminal."""
+    """Yield the callback for a ``progress`` argument: the caller's function, or for True a bar if stderr is a TTY."""
     if callable(progress):
         yield progress
     elif progress and sys.stderr.isatty():
@@ -85,9 +82,8 @@ def reporting(progress: bool | Report | None, title: str) -> Iterator[Report | N
 
 @contextmanager
 def bar(name: Callable[[str], str], *, redirect_stdout: bool = True) -> Iterator[Report]:
-    """Show a bar on the terminal, and provide the callback that moves it. ``name`` returns the text to show for the
-    path that moved last. ``redirect_stdout``: print the program's other output above the bar, even if standard output
-    is no terminal."""
+    """Show a progress bar on the terminal, and yield the callback that updates it. ``name`` returns the label for the
+    current path. With ``redirect_stdout``, other output is printed above the bar, even if stdout is not a terminal."""
     from rich.console import Console
     from rich.markup import escape
     from rich.progress import BarColumn, DownloadColumn, TextColumn, TimeRemainingColumn, TransferSpeedColumn

@@ -1,5 +1,4 @@
-"""Functions that are made from other functions, with the same signature and docstring, for readers, type checkers and
-frameworks that inspect functions."""
+"""Helpers that give wrapper functions the signature and docstring of the original, for users and for introspection."""
 
 from __future__ import annotations
 
@@ -14,8 +13,8 @@ T = TypeVar("T")
 
 
 def look_like(made: Callable[..., Any], call: Callable[..., Any], returns: Any = None) -> None:
-    """Give ``made`` the signature and docstring of ``call``. ``returns``: another return type."""
-    signature = inspect.signature(call, eval_str=True)  # the module of ``made`` may not know the names of the types
+    """Copy the signature and docstring of ``call`` to ``wrapper``. ``returns`` overrides the return type."""
+    signature = inspect.signature(call, eval_str=True)  # the wrapper's module may not import the annotated types
     if returns is not None:
         signature = signature.replace(return_annotation=returns)
     types = {name: parameter.annotation for name, parameter in signature.parameters.items() if name != "self"}
@@ -25,7 +24,7 @@ def look_like(made: Callable[..., Any], call: Callable[..., Any], returns: Any =
 
 
 def started(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Return what a call returns. If its arguments do not fit, the error has the names of those that do."""
+    """Call a function. If the arguments do not match its signature, add the valid parameter names to the TypeError."""
     try:
         return call(*args, **kwargs)
     except TypeError as error:
@@ -38,8 +37,8 @@ def started(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
 
 
 def one_by_one(groups: Callable[P, AsyncIterator[list[T]]]) -> Callable[P, AsyncIterator[T]]:
-    """Return an iterator function that yields single items, from one that yields groups of them. ``inspect.unwrap``
-    returns the original, which the blocking client uses."""
+    """Wrap an async generator function that yields lists in one that yields their items. ``inspect.unwrap`` returns the
+    original function, which the blocking client uses."""
 
     @functools.wraps(groups)
     async def items(*args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:

@@ -23,19 +23,19 @@ _CLOCK: Final = re.compile(r"(?:(today|yesterday)\s+(?:at\s+)?)?(\d{1,2}:\d\d(?:
 
 
 def to_datetime(moment: Moment, now: datetime) -> datetime:
-    """Return the moment with its time zone. ``now`` has the time zone of this machine. Raises InvalidRequest for a text
-    that is not a time, and for a moment in the future."""
+    """Convert a moment to a timezone-aware datetime. ``now`` must be in the local time zone. Raises InvalidRequest for
+    an invalid string or a time in the future."""
     found = _read(moment, now) if isinstance(moment, str) else moment
     if found is None:
         raise InvalidRequest(f"{moment!r} is not a valid time: use one such as {TIME_EXAMPLES}", outcome="not_applied")
-    found = found.astimezone()  # takes a time without a zone for one of this machine
+    found = found.astimezone()  # a naive datetime is interpreted as local time
     if found > now:
         raise InvalidRequest(f"{found:%Y-%m-%d %H:%M:%S} is in the future", outcome="not_applied")
     return found
 
 
 def is_time(text: str) -> bool:
-    """Return True if a text is a time, in the past or in the future."""
+    """Return True if a string parses as a time, whether in the past or in the future."""
     return _read(text, datetime.now().astimezone()) is not None
 
 
@@ -50,7 +50,7 @@ def _read(text: str, now: datetime) -> datetime | None:
         if clock := _CLOCK.fullmatch(text):
             day, shown = clock[1], datetime.strptime(clock[2], "%H:%M:%S" if clock[2].count(":") == 2 else "%H:%M")
             today = datetime.combine(now.date(), shown.time()).astimezone()
-            if day == "today" or (day is None and today <= now):  # without a day: the last time that clocks showed it
+            if day == "today" or (day is None and today <= now):  # without a day, use the most recent occurrence
                 return today
             return datetime.combine(now.date() - timedelta(days=1), shown.time())
         return datetime.fromisoformat(text.upper())

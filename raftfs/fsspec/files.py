@@ -1,8 +1,7 @@
-"""Open files of the filesystem, on top of fsspec's buffered files.
+"""File objects for ``RaftfsFileSystem``, built on fsspec's buffered files.
 
-A file is read at one revision of the store, also in another process that has unpickled it. A written file becomes
-visible when it is closed. If an exception leaves its ``with`` block, or if it is deleted without ``close``, its data is
-discarded.
+A file is read at one revision, even after it is unpickled in another process. Written data becomes visible on
+``close``, and is discarded if the ``with`` block raises an exception or the file is garbage-collected while open.
 """
 
 from __future__ import annotations
@@ -27,8 +26,7 @@ if TYPE_CHECKING:
 
 
 class Discarding:
-    """Base class of open files, which adds to fsspec's own: if an exception leaves the ``with`` block, ``discard`` is
-    called and nothing becomes visible."""
+    """Calls ``discard`` if the ``with`` block raises an exception, so that no written data becomes visible."""
 
     def __exit__(self: Any, kind: type[BaseException] | None, *rest: object) -> None:
         if kind is not None:
@@ -106,7 +104,7 @@ class RaftfsFile(Discarding, AbstractBufferedFile):
         if writer is None or writer.closed:
             return
         self.closed = True
-        post(self.fs.loop, writer.abort)  # not waited for, as the garbage collector may call this on any thread
+        post(self.fs.loop, writer.abort)  # not awaited, because the garbage collector may call this on any thread
         warnings.warn(
             f"{self.path} was never closed, so the data written to it is discarded",
             ResourceWarning,
@@ -116,8 +114,7 @@ class RaftfsFile(Discarding, AbstractBufferedFile):
 
 
 class CompressedFile(Discarding, io.BufferedIOBase):
-    """A compressor and the file to which it writes. Closing it closes both, as most compressors leave their file
-    open."""
+    """A compressor and its underlying file. ``close`` closes both, because most compressors leave their file open."""
 
     def __init__(self, compressor: Any, file: RaftfsFile) -> None:
         self._compressor = compressor
@@ -127,7 +124,7 @@ class CompressedFile(Discarding, io.BufferedIOBase):
         return True
 
     def tell(self) -> int:
-        """Return the position in the file, which counts compressed bytes."""
+        """Return the position in the underlying file, in compressed bytes."""
         return self._file.tell()
 
     def write(self, data: Any) -> int:
@@ -145,7 +142,7 @@ class CompressedFile(Discarding, io.BufferedIOBase):
 
     def discard(self) -> None:
         self._file.discard()
-        with contextlib.suppress(Exception):  # it tries to write its last bytes to the discarded file
+        with contextlib.suppress(Exception):  # the compressor tries to flush to the discarded file
             self._compressor.close()
         super().close()
 
@@ -168,11 +165,10 @@ class TextFile(Discarding, io.TextIOWrapper):
         self._file.discard()
 
     def __del__(self) -> None:
-        """Do nothing: the file below discards its data itself."""
+        """Do nothing: the underlying file discards its own data."""
 
 
 def post(loop: asyncio.AbstractEventLoop | None, work: Callable[[], Coroutine[Any, Any, object]]) -> None:
-    """Start a coroutine on the event loop of another thread, without waiting for it. Does nothing if the loop has
-    ended."""
+    """Start a coroutine on another thread's event loop without waiting. Do nothing if the loop has stopped."""
     if loop is not None and loop.is_running():
         asyncio.run_coroutine_threadsafe(work(), loop)

@@ -1,4 +1,4 @@
-"""``RaftfsFileSystem``, whose methods are those of fsspec. Each makes one or a few calls of the client."""
+"""``RaftfsFileSystem``, which implements each fsspec method with one or a few ``AsyncClient`` calls."""
 
 from __future__ import annotations
 
@@ -62,22 +62,21 @@ _VARIABLES: Final = (
 _FSSPEC_OPTIONS: Final = frozenset(
     ("asynchronous", "loop", "batch_size", "use_listings_cache", "listings_expiry_time", "max_paths")
 )
-"""Storage options that fsspec has for every filesystem."""
+"""Storage options that fsspec accepts for every filesystem."""
 _CLIENT_OPTIONS: Final = frozenset(field.name for field in dataclasses.fields(Options)) - {"endpoints"}
 """Storage options that are arguments of ``raftfs.connect``."""
 
 
 class _Environment:
-    """The present values of the environment variables. fsspec reuses a filesystem that was created with equal
-    arguments, and the variables count as arguments, too."""
+    """A descriptor that returns the current values of the client's environment variables. fsspec caches filesystem
+    instances by their arguments, and these values must be part of the cache key."""
 
     def __get__(self, instance: object, owner: type) -> tuple[str | None, ...]:
         return tuple(map(os.environ.get, _VARIABLES))
 
 
 class _Instances(type(AsyncFileSystem)):  # type: ignore[misc]
-    """Keeps filesystems with ``at`` out of fsspec's instance cache: "1h" or the name of a snapshot may mean a different
-    revision the next time."""
+    """Keeps filesystems with ``at`` out of fsspec's cache: "1h" or a snapshot name may later mean another revision."""
 
     def __call__(cls, *arguments: Any, **options: Any) -> Any:
         if options.get("at") is not None:
@@ -124,8 +123,8 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         _reject_both(revision, at)
         if isinstance(at, datetime) or (at is not None and is_time(at)):
             at = to_datetime(at, datetime.now().astimezone())  # "1h" counts from now, not from the first read
-        self._past = at if revision is None else revision  # None: the filesystem shows the current state
-        self._revision = revision  # that of ``_past``, from the first read on
+        self._past = at if revision is None else revision  # None for the current state
+        self._revision = revision  # ``_point_in_time`` as a revision, resolved by the first read
         if host is not None:
             if endpoints is not None:
                 raise ConfigError(
@@ -138,7 +137,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         weakref.finalize(self, self.client.let_go)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Pickle the settings from the environment, too, which may be another one where this is unpickled."""
+        """Also pickle the settings taken from the environment, which may differ in the unpickling process."""
         found = self.client.options
         known: dict[str, Any] = {"ca": found.ca, "cert": found.cert, "key": found.key, "token": found.token}
         if self.host is None:
@@ -150,25 +149,24 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
 
     @property
     def _fs_token(self) -> str:
-        """A text that is the same for equal filesystems, in any process."""
+        """A token that is equal for equal filesystems, in any process."""
         past = [] if self._past is None else [self._past]
         return tokenize(self.client.options, self.client.options.token, self.asynchronous, *past)
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop | None:
-        """The event loop of fsspec, on a thread of its own. A forked child process has another one, and opens its own
-        connections."""
+        """fsspec's event loop, which runs in its own thread. A forked child gets a new loop and new connections."""
         if self._pid != os.getpid():
             self._pid = os.getpid()
             self._loop = None if self.asynchronous else get_loop()
         return self._loop
 
-    # Transactions: fsspec has one flag for the filesystem; here a transaction belongs to the thread that began it
+    # Transactions: fsspec has one flag per filesystem, but here a transaction belongs to the thread that started it
 
     @property
     def transaction(self) -> RaftfsTransaction:
-        """``with fs.transaction:`` makes all changes of the block in one step when it ends, or none if it ends by an
-        exception. Reading within the block does not show them yet."""
+        """``with fs.transaction:`` applies all changes of the block atomically when it ends, or none if it raises an
+        exception. Reads within the block do not see the pending changes."""
         return RaftfsTransaction.of(self) or RaftfsTransaction(self)
 
     def start_transaction(self) -> RaftfsTransaction:
@@ -185,7 +183,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         pass
 
     async def _change(self, call: str, *arguments: Any, **options: Any) -> None:
-        """Make a change with a call of the client: at once, or as part of the running transaction."""
+        """Call the client's write method named ``call``, or add the operation to the current transaction."""
         self._require_writable()
         running = RaftfsTransaction.of(self)
         if running is not None:
@@ -193,7 +191,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         else:
             await getattr(self.client, call)(*arguments, **options)
 
-    # Past states
+    # Point-in-time reads
 
     async def find_revision(self, revision: int | None = None, at: Moment | None = None) -> int | None:
         """Return the revision at which a call with these arguments reads, or None for the current state. Without
@@ -237,7 +235,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
     def unstrip_protocol(self, name: str) -> str:
         return f"{SCHEME}{self.host or ''}{self._strip_protocol(name)}"
 
-    # Looking
+    # Metadata and listings
 
     async def _info(self, path: str, revision: int | None = None, at: Moment | None = None, **_: Any) -> dict[str, Any]:
         revision = await self.find_revision(revision, at)
@@ -254,8 +252,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         return await self._find_type(path) == "directory"
 
     async def _find_type(self, path: str, **options: Any) -> str | None:
-        """Return the type of an entry, or None if nothing is there. Raises an error if no server answers, where fsspec
-        would return that nothing is there."""
+        """Return the type of an entry, or None if it does not exist. Unlike fsspec, raise if no server responds."""
         try:
             found: str = (await self._info(path, **options))["type"]
         except _MISSING:
@@ -277,8 +274,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         self, path: str, maxdepth: int | None = None, topdown: bool = True, on_error: Any = "omit",
         revision: int | None = None, detail: bool = False, at: Moment | None = None, **_: Any,
     ) -> AsyncIterator[Any]:  # fmt: skip
-        """As in fsspec, but all of one revision. A directory that does not exist may be left out; other errors are
-        raised."""
+        """Walk the tree at one revision. Unlike in fsspec, only "not found" errors may be suppressed."""
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
         if (revision := await self.find_revision(revision, at)) is None:
@@ -293,7 +289,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
                 raise
         folders: dict[str, Any] = {}
         files: dict[str, Any] = {}
-        for info in found:  # a file is the only thing in itself, and has no name there
+        for info in found:  # walking a file yields the file itself, with an empty name
             name = "" if info["name"] == path else info["name"].rpartition("/")[2]
             (folders if info["type"] == "directory" else files)[name] = info
         step: Any = (path, folders, files) if detail else (path, list(folders), list(files))
@@ -301,7 +297,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
             yield step
         if maxdepth is None or maxdepth > 1:
             below = None if maxdepth is None else maxdepth - 1
-            for name in step[1]:  # without those that the caller has removed
+            for name in step[1]:  # the caller may have removed names from this list
                 inner = f"{path.rstrip('/')}/{name}"
                 async for deeper in self._walk(inner, below, topdown, on_error, revision, detail):
                     yield deeper
@@ -311,7 +307,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
     def walk(
         self, path: str, maxdepth: int | None = None, topdown: bool = True, on_error: Any = "omit", **options: Any
     ) -> Iterator[Any]:
-        """``_walk`` for programs without an event loop. That of fsspec leaves out what cannot be read."""
+        """The blocking version of ``_walk``. fsspec's own version silently skips unreadable directories."""
         steps = self._walk(path, maxdepth, topdown, on_error, **options)
         with contextlib.suppress(StopAsyncIteration):
             while True:
@@ -321,8 +317,8 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         self, path: str, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, prefix: str = "",
         revision: int | None = None, matching: str | None = None, at: Moment | None = None, **_: Any,
     ) -> dict[str, Any] | list[str]:  # fmt: skip
-        """As in fsspec, but with few requests, however many directories there are, and all of one revision.
-        ``matching``: a pattern of whole paths; entries that do not match it may be left out."""
+        """Find entries as fsspec does, but at one revision and with few requests, regardless of the number of
+        directories. Entries whose full paths do not match the pattern ``matching`` may be omitted."""
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
         path, revision = self._strip_protocol(path), await self.find_revision(revision, at)
@@ -349,7 +345,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         return sum(sizes.values()) if total else sizes
 
     async def _list_below(self, path: str, globs: Iterable[str | None], revision: int | None) -> AsyncIterator[Entry]:
-        """Iterate over the entries that match one of the patterns, all of the same revision."""
+        """Yield the entries below ``path`` that match one of the patterns, all at the same revision."""
         for glob in globs:
             async for page in pages(self.client, path, recursive=True, glob=glob, revision=revision):
                 for entry in page.entries:
@@ -374,7 +370,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
             return await self.client.read(
                 path, start=first, stop=None if end is None else max(first, end), revision=revision
             )
-        except RangeNotSatisfiable:  # as for a slice, bytes behind the end are none
+        except RangeNotSatisfiable:  # as with a slice, a range past the end is empty
             return b""
 
     async def _get_file(
@@ -383,7 +379,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
     ) -> None:  # fmt: skip
         path, revision = self._strip_protocol(rpath), await self.find_revision(revision, at)
         if isinstance(lpath, (str, os.PathLike)):
-            if os.path.basename(lpath) == (name := paths.split(path)[1]):  # not one that the caller has chosen
+            if os.path.basename(lpath) == (name := paths.split(path)[1]):  # not a name chosen by the caller
                 local_path(Path(), name)
             os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
         try:
@@ -438,8 +434,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         maxdepth: int | None = None,
         **_: Any,
     ) -> None:
-        """Remove each path in one step, with everything below it. With ``maxdepth``, remove what is within that depth,
-        one by one."""
+        """Remove each path atomically, including its contents. With ``maxdepth``, remove entries one at a time."""
         self._require_writable()
         _reject_empty_components(path)
         found = await self._expand_path(path, recursive=recursive and maxdepth is not None, maxdepth=maxdepth)
@@ -469,8 +464,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
             await self._change("copy", source, target, replace=True, parents=True)
 
     async def _mv(self, path1: str | list[str], path2: str | list[str], **_: Any) -> None:
-        """Move each file or directory in one step, and replace what is at its target; into ``path2`` if that is a
-        directory."""
+        """Move each file or directory atomically, replacing its target. If ``path2`` is a directory, move into it."""
         _reject_empty_components(path1)
         if isinstance(path1, str) and isinstance(path2, str) and await self.is_name(path1):
             await self._rename(path1, path2)
@@ -533,7 +527,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
             return await self.client.open_reader(path, revision=await self.find_revision(revision, at))
         self._require_writable()
         running = RaftfsTransaction.of(self)
-        if running is not None and kind == "w":  # not checked now, as the path may change until the transaction ends
+        if running is not None and kind == "w":  # not checked now, because the path may change before the commit
             return SpooledFile(running, path, kind, 0)
         writer = await self.client.open_writer(path, kind, parents=True)
         return writer if running is None else SpooledFile(running, path, kind, writer.tell())
@@ -541,11 +535,11 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
     # Versions
 
     def checksum(self, path: str) -> int:
-        """Return the revision at which the file got its present bytes: the same number means the same bytes."""
+        """Return the revision at which the file's content last changed. An equal number means equal content."""
         return int(self.info(path)["contents_revision"])
 
     def ukey(self, path: str) -> str:
-        """Return a text that is the same as long as the bytes of the file are."""
+        """Return a string that stays the same as long as the file's content does."""
         return f"r{self.checksum(path)}"
 
     def created(self, path: str) -> datetime:
@@ -566,15 +560,15 @@ def _without_host(path: Any) -> str:
 
 
 def _reject_empty_components(given: Any) -> None:
-    """Raise InvalidPath for paths to remove or move that would cover more once their slashes are stripped: with an
-    empty name, ``/users/{name}/`` would be all users, and ``/{name}/*`` everything."""
+    """Raise InvalidPath if a path to remove or move would cover more once its slashes are stripped: with an empty name,
+    ``/users/{name}/`` would mean all users, and ``/{name}/*`` everything."""
     for text in map(_without_host, [given] if isinstance(given, (str, os.PathLike)) else given):
         if text.endswith("//") or ("//" in text and has_magic(text)):
             raise InvalidPath(f"path {text!r} has an empty component (two slashes in a row)")
 
 
 def _as_info(entry: Entry) -> dict[str, Any]:
-    """Return an entry as a dictionary of fsspec. Times are in seconds since 1970, as for local files."""
+    """Convert an entry to an fsspec info dictionary. Times are in seconds since the Unix epoch, as for local files."""
     return {
         "name": entry.path,
         "size": entry.size,
@@ -589,7 +583,7 @@ def _as_info(entry: Entry) -> dict[str, Any]:
 
 
 def _outermost(found: Iterable[str]) -> list[str]:
-    """Return the paths that are not below another one."""
+    """Return the paths that are not below any of the others."""
     tops: list[str] = []
     for path in sorted(found, key=paths.components):
         if not tops or not paths.is_inside(path, tops[-1]):
@@ -599,7 +593,6 @@ def _outermost(found: Iterable[str]) -> list[str]:
 
 @contextlib.contextmanager
 def _invalid_is_missing() -> Iterator[None]:
-    """Raise NotFound for a path that the store does not allow, such as one with two slashes in a row."""
     try:
         yield
     except InvalidPath as error:
@@ -607,7 +600,7 @@ def _invalid_is_missing() -> Iterator[None]:
 
 
 def _reporting(callback: Callback) -> Callable[[Progress], None]:
-    """Return a callback of the client that reports to a callback of fsspec."""
+    """Return a progress callback for the client that updates an fsspec callback."""
 
     def report(now: Progress) -> None:
         if callback.size != now.total_bytes:
@@ -618,6 +611,6 @@ def _reporting(callback: Callback) -> Callable[[Progress], None]:
 
 
 def _endpoint(scheme: str, host: str) -> str:
-    """Return the URL of a server in ``raftfs://host:port``."""
+    """Return the URL for the ``host:port`` part of a ``raftfs://`` URL, where the port is optional."""
     port = "" if re.search(r":\d+$", host) else f":{PORT_DEFAULT}"
     return f"{scheme}://{host}{port}"

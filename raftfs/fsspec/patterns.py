@@ -1,7 +1,7 @@
-"""Tells names from patterns in the paths that fsspec gets.
+"""Distinguishes literal paths from glob patterns in the arguments of fsspec methods.
 
-fsspec takes every name with ``*``, ``?`` or ``[`` for a pattern, and would remove ``d1.csv`` if it is told to remove
-``d[1].csv``. Here a text is a pattern only if no file has it as its path, in the store or on this machine.
+fsspec treats every path with ``*``, ``?`` or ``[`` as a pattern, so removing ``d[1].csv`` would remove ``d1.csv``. Here
+a string is a pattern only if no file has that path, in the store or locally.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ _SET: Final = re.compile(r"\[!?\]?[^]]*\]|\[")
 
 
 class NamesFirst(AsyncFileSystem):
-    """Base class of the filesystem with all methods that accept patterns: ``glob``, and those that take many files."""
+    """Overrides the fsspec methods that accept glob patterns, so that an existing path is taken literally."""
 
     async def is_name(self, path: str) -> bool:
-        """Return True if the text is one path, not a pattern."""
+        """Return True if the string is a literal path, not a pattern."""
         return not has_magic(path) or await self._exists(path)
 
     async def _expand_path(
@@ -35,7 +35,7 @@ class NamesFirst(AsyncFileSystem):
         maxdepth: int | None = None,
         assume_literal: bool = False,
     ) -> list[str]:
-        """As in fsspec, but each text that names an existing file stands for this file alone."""
+        """Expand patterns as fsspec does, but take the path of an existing entry literally."""
         found: set[str] = set()
         for one in map(self._strip_protocol, [path] if isinstance(path, (str, os.PathLike)) else path):
             if has_magic(one) and (assume_literal or await self._exists(one)):
@@ -48,8 +48,8 @@ class NamesFirst(AsyncFileSystem):
         return sorted(found)
 
     async def _glob(self, path: str, maxdepth: int | None = None, **options: Any) -> Any:
-        """A ``*`` is always a wildcard, as otherwise a file named ``*`` would hide all others. A name with ``?`` or
-        ``[`` stands for itself if such a file exists; so do the directories before the first wildcard."""
+        """Expand a pattern. ``*`` is always a wildcard, because a file named ``*`` would otherwise hide all others.
+        Before the first wildcard, a component with ``?`` or ``[`` is taken literally if such an entry exists."""
         name = self._strip_protocol(path)
         # A pattern that ends with a slash matches only directories.
         parts = (f"{name}/" if path.endswith("/") and name != "/" else name).split("/")
@@ -83,7 +83,7 @@ class NamesFirst(AsyncFileSystem):
         return await super()._get(rpath, lpath, recursive, callback, maxdepth, **options)
 
     async def _is_misleading_name(self, path: Any) -> bool:
-        """Return True for a path that exists and looks like a pattern. fsspec would treat it as one."""
+        """Return True for an existing path that fsspec would mistake for a pattern."""
         return isinstance(path, str) and has_magic(path) and await self._exists(path)
 
     async def _expand_name(self, path: str, recursive: bool, maxdepth: int | None) -> list[str]:
@@ -112,13 +112,12 @@ class NamesFirst(AsyncFileSystem):
 
 
 def _loosen(pattern: str) -> str:
-    """Return a pattern that matches the same paths or more, for the store, whose rules for sets of characters may
-    differ."""
+    """Return a pattern that matches a superset, without character classes, for which the store's rules may differ."""
     return "/".join(_SET.sub("?", part) for part in pattern.rstrip("/").split("/"))
 
 
 def _escape_existing(pattern: str | os.PathLike[str]) -> str:
-    """Escape the beginning of a local pattern that is an existing path."""
+    """Escape the longest prefix of a local pattern that is an existing path."""
     parts: list[str] = make_path_posix(pattern).split("/")
     known = len(parts)
     while known and not os.path.lexists("/".join(parts[:known])):
@@ -127,7 +126,7 @@ def _escape_existing(pattern: str | os.PathLike[str]) -> str:
 
 
 def _find_targets(source: str, found: list[str], target: str, is_directory: bool) -> list[str]:
-    """Return the target of each path that was found under ``source``. They go into ``target`` if that is a directory,
-    unless ``source`` ends with a slash."""
+    """Return the target of each path found under ``source``, which goes into ``target`` if that is a directory, unless
+    ``source`` ends with a slash."""
     into = (is_directory or trailing_sep(target)) and not trailing_sep(source)
     return other_paths(found, target, exists=into) if found else []

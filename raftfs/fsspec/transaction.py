@@ -1,8 +1,8 @@
-"""``with fs.transaction:`` as one transaction of the store.
+"""Implements ``with fs.transaction:`` as one transaction in the store.
 
-In fsspec's own transactions, files appear one after the other, and all threads that share the filesystem share the
-transaction. This one is made in one step or not at all, contains every change made through the filesystem, and belongs
-to the thread or task that began it. Changes by others are made at once.
+In fsspec's own transactions, files appear one at a time, and all threads that share a filesystem share its transaction.
+This transaction is atomic, covers every kind of change, and belongs to the thread or task that started it. Changes from
+other threads and tasks are applied immediately.
 """
 
 from __future__ import annotations
@@ -24,39 +24,35 @@ if TYPE_CHECKING:
     from raftfs.fsspec.filesystem import RaftfsFileSystem
 
 _running: Final[ContextVar[tuple[RaftfsTransaction, ...]]] = ContextVar("raftfs_fsspec_transactions", default=())
-"""The transactions that the present thread or task has begun. A coroutine on fsspec's event loop sees those of the
-thread for which it runs."""
+"""The open transactions of the current thread or task. A coroutine on fsspec's event loop sees those of its caller."""
 
 
 class RaftfsTransaction:
-    """The result of ``fs.transaction``. One that begins within another is a part of it; all changes are made when the
-    outermost ends."""
+    """The value of ``fs.transaction``. Nested transactions join the outermost one, which commits all changes."""
 
     def __init__(self, fs: RaftfsFileSystem) -> None:
         self.fs = fs
-        # How many ``with`` blocks are open, one within the other, and whether one of them ended by an exception.
+        # The number of nested ``with`` blocks, and whether any of them raised an exception.
         self._depth, self._has_failed = 0, False
-        self.changes = Transaction()  # the changes, in order
+        self.changes = Transaction()
         self.files: list[object] = []  # fsspec adds each file that is opened for writing
         self.spooled_files: list[SpooledFile] = []  # the data of these files
 
     @staticmethod
     def of(fs: RaftfsFileSystem) -> RaftfsTransaction | None:
-        """Return the transaction of the present thread or task on this filesystem, or None."""
+        """Return the current thread's or task's transaction on this filesystem, or None."""
         return next((one for one in _running.get() if one.fs is fs), None)
 
     def start(self) -> None:
-        """Begin the transaction, or a part of it."""
+        """Start the transaction, or enter a nested one."""
         if not self._depth:
             _running.set((*_running.get(), self))
         self._depth += 1
 
     def complete(self, commit: bool = True) -> None:
-        """End the transaction, or a part of it. With the last part, make all changes, or none.
-
-        Raises what ``transaction`` of the client raises. Raises ValueError if a file is still open, or if a part was
-        given up: otherwise only some of the changes would be made.
-        """
+        """Leave one level of nesting; at the outermost, commit or discard all changes. Raises the errors of the
+        client's ``transaction``, and ValueError instead of a partial commit if a file is open or a nested block was
+        aborted."""
         self._depth -= 1
         self._has_failed |= not commit
         if self._depth:
@@ -84,8 +80,7 @@ class RaftfsTransaction:
 
 
 class SpooledFile:
-    """A file that is written in a transaction. Its data stays on this machine until the transaction ends. It has the
-    methods of ``AsyncWriter``."""
+    """A file written in a transaction, buffered locally until the commit. It has the methods of ``AsyncWriter``."""
 
     entry: Entry | None = None
     closed = False
@@ -119,6 +114,5 @@ class SpooledFile:
         self.drop()
 
     def drop(self) -> None:
-        """Delete the data."""
         self.closed = True
         self._file.close()

@@ -1,4 +1,4 @@
-"""The class for ``UPath("raftfs:///...")`` of universal-pathlib, which loads it from here."""
+"""The universal-pathlib class for ``UPath("raftfs:///...")``, loaded through an entry point."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ class RaftfsPath(UPath):
     __slots__ = ()
 
     def unlink(self, missing_ok: bool = False) -> None:
-        """Remove this file, even if its name looks like a pattern, and no other one."""
+        """Remove exactly this file, even if its name looks like a glob pattern."""
         try:
             self.fs.rm_file(self.path)
         except FileNotFoundError:

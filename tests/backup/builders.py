@@ -1,4 +1,4 @@
-"""Backups of a real (in-process) cluster, and of trees that differ in everything that a backup has to keep."""
+"""Builds and reads file trees that cover every attribute that a backup must preserve."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ CHUNK = 4 * 1024 * 1024
 
 
 async def plant(client: AsyncClient, seed: int = 1) -> None:
-    """A small tree: empty directories, metadata, odd names, small, empty and large files, and equal contents."""
+    """Write a tree with empty directories, metadata, unusual names, duplicates, and empty, small and large files."""
     dice = random.Random(seed)
     await client.mkdir("/empty/inner", parents=True)
     await client.set_metadata("/empty", {"owner": "Jürgen"})
@@ -31,7 +31,7 @@ async def plant(client: AsyncClient, seed: int = 1) -> None:
 
 
 async def tree(client: AsyncClient, top: str = "/", revision: int | None = None) -> dict[str, Any]:
-    """All that a restore has to bring back, read through the ordinary calls."""
+    """Return everything that a restore must reproduce, read with ordinary client calls."""
     found: dict[str, Any] = {}
     root = await client.stat(top, revision=revision)
     entries: list[Entry] = [root]

@@ -18,7 +18,7 @@ async def client(tmp_path: Path) -> AsyncIterator[AsyncClient]:
 
 @pytest.fixture
 async def other(tmp_path: Path) -> AsyncIterator[AsyncClient]:
-    """Of a second, empty cluster."""
+    """A client of a second, empty cluster."""
     async with _client_of_a_cluster(tmp_path / "other") as client:
         yield client
 

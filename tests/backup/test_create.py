@@ -1,4 +1,4 @@
-"""Making backups: what they hold, that only new chunks are fetched, and that nothing unfinished looks like one."""
+"""Creating and pruning backups: their contents, incremental downloads, and interrupted runs."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Interrupted(Exception):
 
 
 class Interfered(AsyncClient):
-    """A client whose reads of chunks can be counted, changed or broken."""
+    """A client whose reads are counted, and can be altered or made to fail."""
 
     meddle: Callable[[str, bytes], Awaitable[bytes]] | None = None
     reads = 0
@@ -81,7 +81,7 @@ async def test_what_is_there_is_not_fetched_again(tmp_path: Path, client: AsyncC
 
 
 async def test_small_contents_are_known_by_their_bundles(tmp_path: Path, client: AsyncClient) -> None:
-    """The disk is asked once for each bundle, however many files it has and however they are mixed."""
+    """This holds regardless of how many files a bundle has and how the bundles are interleaved."""
     for part in range(2):
         async with client.transaction() as tx:
             for number in range(part, 40, 2):
@@ -113,7 +113,7 @@ async def test_small_contents_are_known_wherever_they_have_gone(tmp_path: Path, 
         known.read_up_to("/04", digests, more=False)
         assert known.find(digests[3], 2) == places[digests[3]]
         known.read_up_to("/09", digests, more=False)
-        for digest in (digests[7], digests[0], digests[19]):  # in its place, from further up, from further down
+        for digest in (digests[7], digests[0], digests[19]):  # from the current, an earlier and a later path
             assert known.find(digest, 2) == places[digest]
         assert known.find(hash_chunk(b"new").hex(), 3) is None
 
@@ -207,7 +207,7 @@ async def test_where_a_backup_may_go(tmp_path: Path, client: AsyncClient) -> Non
     await backup.create_tar_file(client, tmp_path / "one.tar")
     with pytest.raises(errors.AlreadyExists):
         await backup.create_tar_file(client, tmp_path / "one.tar")
-    # Interrupted between making the directory and marking it: it is still empty.
+    # A directory whose initialization was interrupted still counts as empty.
     (tmp_path / "begun").mkdir()
     (tmp_path / "begun" / "raftfs-backups.json.new").write_text("")
     await backup.create(client, tmp_path / "begun")
@@ -313,7 +313,7 @@ async def test_prune_removes_nothing_if_it_cannot_know_what_is_needed(tmp_path: 
 
 
 async def test_a_damaged_manifest_misleads_no_later_backup(tmp_path: Path, client: AsyncClient) -> None:
-    """One digit of where a small file lies in its bundle."""
+    """The corruption is one digit of a small file's offset in its bundle."""
     await client.write("/a", b"alpha")
     await client.write("/b", b"beta!")
     first = await backup.create(client, tmp_path / "b")
@@ -322,11 +322,11 @@ async def test_a_damaged_manifest_misleads_no_later_backup(tmp_path: Path, clien
     bad = good.replace(b",5]", b",4]")
     assert bad != good
     path.write_bytes(bad)
-    await client.mkdir("/c")  # for a revision, and so a name, of its own
+    await client.mkdir("/c")  # gives the next backup a new revision, and thus a new name
     await backup.create(client, tmp_path / "b")
     path.unlink()
     assert whole(tmp_path / "b")
-    # As if that one had been interrupted, and then damaged.
+    # Simulate a backup that was interrupted and whose manifest was then corrupted.
     (tmp_path / "b" / UNFINISHED / "manifest.jsonl").write_bytes(bad)
     (tmp_path / "b" / BACKUPS / f"{names(tmp_path / 'b')[0]}.jsonl").unlink()
     await backup.create(client, tmp_path / "b")

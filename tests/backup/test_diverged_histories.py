@@ -68,7 +68,7 @@ async def test_a_store_that_is_replaced_during_a_backup(
     client: AsyncClient, other: AsyncClient, tmp_path: Path
 ) -> None:
     class Redirected(AsyncClient):
-        """Reaches the other cluster from the export on, as through a load balancer that is switched."""
+        """Switches to the other cluster when the export starts, as if a load balancer had been reconfigured."""
 
         async def export_pages(self, *args: Any, **options: Any) -> AsyncGenerator[TreePage, None]:
             self._transport = other._transport

@@ -1,4 +1,4 @@
-"""The manifest: what is written is read again, and no line that is wrong, missing, doubled or moved passes."""
+"""The manifest format: round trips, and the rejection of invalid, missing, duplicated and reordered lines."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def read(data: bytes) -> list[Item]:
 
 
 def sealed(lines: list[bytes]) -> bytes:
-    """Lines with a tail that fits them: as if they had been written so."""
+    """Join the lines and append a trailer whose digest and counts match them."""
     body = b"".join(lines)
     files = sum(line.startswith(b'{"type":"file"') for line in lines)
     directories = sum(line.startswith(b'{"type":"directory"') for line in lines)

@@ -1,4 +1,4 @@
-"""What raftfs writes by itself is for its owner alone, in directories that are open to all, too."""
+"""Files that raftfs creates are accessible only to their owner, even in world-readable directories."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def usual_umask() -> Iterator[None]:
 
 
 def open_to_others(top: Path) -> list[str]:
-    """Files below it that others can reach and read."""
+    """Return the files below ``top`` that other users can reach and read."""
     found = [str(one.relative_to(top)) for one in top.iterdir() if one.is_file() and one.stat().st_mode & 0o044]
     below = [one for one in top.iterdir() if one.is_dir() and one.stat().st_mode & 0o011]
     return found + [f"{one.name}/{name}" for one in below for name in open_to_others(one)]
@@ -37,7 +37,7 @@ async def test_a_cluster_and_its_backups(tmp_path: Path) -> None:
             await fs.write("/salaries", b"1", parents=True)
             await create(fs, tmp_path / "backups")
             await create_tar_file(fs, tmp_path / "all.tar")
-    told = {"cluster/cluster.json", "cluster/lock", "cluster/n1/pid", "cluster/n1/raftfs.toml"}  # of the machine alone
+    told = {"cluster/cluster.json", "cluster/lock", "cluster/n1/pid", "cluster/n1/raftfs.toml"}  # contain no user data
     assert set(open_to_others(tmp_path)) - told == set()
 
 

@@ -1,4 +1,4 @@
-"""Restoring: a new cluster is what the backup holds, paths come back, nothing is overwritten, damage goes nowhere."""
+"""Full and selective restores: nothing is overwritten unless requested, and corrupt data is never restored."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ async def test_damage_is_never_restored(saved: Path, other: AsyncClient) -> None
     data = bytearray(largest.read_bytes())
     data[len(data) // 2] ^= 1
     largest.write_bytes(data)
-    with opened(saved) as source:  # one file at a time: a write that is broken off may still arrive after the next look
+    with opened(saved) as source:  # one file at a time: an aborted write could otherwise land after the next check
         with pytest.raises(errors.CorruptData, match=largest.name):
             await backup.restore(other, source, concurrency=1)
         assert not await other.exists("/large")

@@ -1,4 +1,4 @@
-"""Every part of a backup that is damaged, missing or foreign is noticed, in a directory and in a tar file."""
+"""``verify`` detects every corrupt, missing or extra part of a backup directory or tar file."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Check = Callable[[Path], backup.Report]
 
 
 def verify(path: Path) -> backup.Report:
-    """As the command does it: what cannot even be opened is damage."""
+    """Verify a backup as the CLI does: a backup that cannot be opened counts as corrupt."""
     try:
         with closing(backup.open_source(path)) as source:
             return backup.verify(source)
@@ -29,19 +29,19 @@ def verify(path: Path) -> backup.Report:
 
 
 def blind(path: Path) -> backup.Report:
-    """A check that looks at names and manifests alone, and believes the rest."""
+    """A deliberately faulty check that ignores the content of objects."""
     report = verify(path)
     return backup.Report([one for one in report.findings if not one.what.startswith(OBJECTS) or one.kind == "missing"])
 
 
 def deaf(path: Path) -> backup.Report:
-    """A check that reads objects and believes the manifests."""
+    """A deliberately faulty check that ignores everything except objects."""
     return backup.Report([one for one in verify(path).findings if one.what.startswith(OBJECTS)])
 
 
 @pytest.fixture
 async def whole(tmp_path: Path, client: AsyncClient) -> Path:
-    """A folder with a directory of two backups and a tar file of one."""
+    """A directory that contains a backup directory with two backups, and a tar file with one."""
     await plant(client)
     await backup.create(client, tmp_path / "made" / "dir")
     await client.write("/more", b"x" * 40_000)
@@ -51,8 +51,8 @@ async def whole(tmp_path: Path, client: AsyncClient) -> Path:
 
 
 def spots(file: Path) -> list[int]:
-    """Offsets that stand for all bytes of a file: of a tar file each header, content, padding and the end; otherwise
-    every byte if they are few, or both ends and what lies between them in steps."""
+    """Return representative offsets: for a tar file, in each header, content and padding and in the end blocks; for
+    other files, evenly spaced offsets that include both ends."""
     size = file.stat().st_size
     if file.suffix != ".tar":
         step = max(1, size // 60)
@@ -76,7 +76,7 @@ def damaged(path: Path, at: int) -> None:
 
 
 def unnoticed(check: Check, target: Path, file: Path) -> list[str]:
-    """Damages of one file that a check does not see."""
+    """Corrupt ``file`` in many ways, and return those that ``check`` does not detect."""
     missed = []
     data = file.read_bytes()
     for at in spots(file):
@@ -94,13 +94,13 @@ def unnoticed(check: Check, target: Path, file: Path) -> list[str]:
     file.unlink()
     others = list(target.glob(f"{BACKUPS}/*")) if target.is_dir() else []
     if not check(target).findings and not (file.parent.name == BACKUPS and others):
-        missed.append(f"delete {file.name}")  # of several backups, one that is removed whole is no damage
+        missed.append(f"delete {file.name}")  # deleting one of several backups entirely is not corruption
     file.write_bytes(data)
     return missed
 
 
 def in_directory(folder: Path) -> list[Path]:
-    """One file of each kind: all are read in the same way."""
+    """Return one file of each kind from a backup directory. All files of a kind are read in the same way."""
     objects = sorted((folder / OBJECTS).rglob("*"), key=lambda path: path.stat().st_size if path.is_file() else 0)
     objects = [path for path in objects if path.is_file()]
     return [folder / MARKER, *sorted((folder / BACKUPS).iterdir()), objects[0], objects[-1]]

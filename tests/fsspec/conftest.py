@@ -1,4 +1,4 @@
-"""The filesystem over a real cluster, and a folder of its own for each test."""
+"""Fixtures: the fsspec filesystem on a real cluster, and a separate directory for each test."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _numbers = itertools.count(1)
 
 @pytest.fixture(scope="session")
 def raftfs_cluster_options() -> dict[str, Any]:
-    """How many nodes agree makes no difference here, and one is quicker."""
+    """Replication is irrelevant to these tests, and a single node is faster."""
     return {"nodes": 1}
 
 

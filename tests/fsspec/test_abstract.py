@@ -1,4 +1,4 @@
-"""The tests that fsspec has for its implementations, all of them, against a real cluster."""
+"""Runs fsspec's complete conformance suite against a real cluster."""
 
 from __future__ import annotations
 
@@ -39,6 +39,6 @@ class TestPut(Fixtures, abstract.AbstractPutTests):
 
 
 def test_there_is_nothing_else_in_the_suite() -> None:
-    """A later fsspec may test more."""
+    """A later fsspec release may add test classes."""
     suite = {name for name in dir(abstract) if name.endswith("Tests")}
     assert suite == {f"Abstract{name}Tests" for name in ("Copy", "Get", "Open", "Pipe", "Put")}

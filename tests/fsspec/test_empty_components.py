@@ -1,4 +1,4 @@
-"""A path that was built from an empty variable does not remove or move the directory above it."""
+"""A path built from an empty variable must not remove or move its parent directory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What raftfs:// promises beyond fsspec's own tests."""
+"""The guarantees of raftfs:// that fsspec's conformance suite does not cover."""
 
 from __future__ import annotations
 
@@ -26,7 +26,6 @@ TREE = ("a.csv", "b.txt", "x/c.csv", "x/y/d.csv", "x/y/z/e.txt", "x-1/f.csv", "o
 
 
 def grow(fs: fsspec.AbstractFileSystem, top: str) -> None:
-    """The same tree on any filesystem."""
     for path in TREE:
         fs.makedirs(os.path.dirname(f"{top}/{path}"), exist_ok=True)
         fs.pipe_file(f"{top}/{path}", path.encode())
@@ -34,7 +33,6 @@ def grow(fs: fsspec.AbstractFileSystem, top: str) -> None:
 
 
 def revision(fs: RaftfsFileSystem) -> int:
-    """How many changes the store has seen."""
     return int(sync(fs.loop, fs.client.list_page, "/", limit=1).revision)
 
 
@@ -147,7 +145,7 @@ def test_local_names_are_no_patterns_either(
 
 
 def test_directories_above_a_pattern_have_any_names(fs: RaftfsFileSystem, folder: str, tmp_path: Path) -> None:
-    """What dask and duckdb read, they ask ``glob`` for."""
+    """dask and duckdb pass the paths that they read to ``glob``."""
     for path in ("d [1]/a.csv", "d [1]/b.txt", "d 1/a.csv", "x[1].csv", "x1.csv", "*", "y"):
         fs.pipe_file(f"{folder}/{path}", path.encode())
     assert fs.glob(f"{folder}/d [1]/*.csv") == [f"{folder}/d [1]/a.csv"]
@@ -199,7 +197,7 @@ def test_a_transaction_is_one_change(fs: RaftfsFileSystem, folder: str) -> None:
         with fs.open(f"{folder}/log", "a") as text:
             text.write("two")
         fs.mv(f"{folder}/log", f"{folder}/deep/log")
-        with ThreadPoolExecutor(1) as elsewhere:  # a thread that has nothing to do with it
+        with ThreadPoolExecutor(1) as elsewhere:  # another thread is not part of the transaction
             elsewhere.submit(fs.pipe_file, f"{folder}/aside", b"at once").result()
         assert fs.find(folder) == [f"{folder}/aside", f"{folder}/log"]
     at = fs.checksum(f"{folder}/big")
@@ -277,7 +275,7 @@ def test_removing(fs: RaftfsFileSystem, folder: str) -> None:
     fs.rm([f"{folder}/x", f"{folder}/x/y/d.csv", f"{folder}/x-1/f.csv"], recursive=True)
     assert fs.ls(f"{folder}/x-1") == []
     fs.rmdir(f"{folder}/x-1")
-    fs.rm(f"{folder}/one", recursive=True, maxdepth=2)  # one/two holds something deeper
+    fs.rm(f"{folder}/one", recursive=True, maxdepth=2)  # one/two has deeper entries
     assert fs.find(folder) == [f"{folder}/a.csv", f"{folder}/b.txt", f"{folder}/one/two/three/g.csv"]
     with pytest.raises(FileNotFoundError):
         fs.rm(f"{folder}/x", recursive=True)

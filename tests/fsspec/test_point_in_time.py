@@ -19,7 +19,7 @@ from raftfs.fsspec import RaftfsFileSystem
 
 @pytest.fixture(params=["snapshot", "datetime", "text", "revision"])
 def past(request: pytest.FixtureRequest, fs: RaftfsFileSystem, folder: str) -> Iterator[dict[str, Any]]:
-    """Options that select the state in which the folder had ``a`` and ``sub/b``. It has changed since."""
+    """Options that select an earlier state, in which the test directory had ``a`` and ``sub/b``."""
     fs.pipe({f"{folder}/a": b"old", f"{folder}/sub/b": b"deleted"})
     snapshot = sync(fs.loop, fs.client.snapshot_create, "before")
     time.sleep(0.05)

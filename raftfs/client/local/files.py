@@ -1,12 +1,12 @@
-"""Local files as source and target of transfers: opening them, and replacing them by a download.
+"""Local files as sources and targets of transfers.
 
-Some paths name a file that this process has open: /dev/stdin, /dev/stdout, and /dev/fd/63, which a shell makes of
-``<(...)``. Then that open file is used. To open the path again would fail for a socket, and would truncate the file
-behind ``>> log``.
+Some paths name a file descriptor of this process: /dev/stdin, /dev/stdout, or /dev/fd/63 for a shell's ``<(...)``. The
+descriptor is used directly, because reopening the path would fail for a socket and would truncate the file in ``>>
+log``.
 
-A download replaces a regular file in one step, when it is complete, and the new file gets the rights of the old one. A
-file that cannot be renamed over, such as one that is a mount point, is overwritten when the download is complete.
-Pipes, devices and the like get the bytes as they arrive.
+A completed download replaces a regular file atomically and preserves its permissions. A file that cannot be replaced by
+a rename, such as a mount point, is overwritten once the download is complete. Pipes and devices receive data as it
+arrives.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from raftfs.limits import CLIENT_BLOCK_BYTES
 
 _LINKS_MAX: Final = 40
 _NO_RENAME: Final = frozenset((errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.EXDEV, errno.ENOENT))
-_CAPABILITIES: Final = "security.capability"  # rights of a program must not pass to another program
+_CAPABILITIES: Final = "security.capability"  # a program's capabilities must not pass to its replacement
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,13 +40,13 @@ class DownloadTarget:
     """The open file that a download is written to."""
 
     target: Path
-    file: IO[bytes]  # takes the bytes
-    temporary: Path | None = None  # path of ``file`` until ``finish`` renames it to ``target``; None: it is the target
-    changed_ns: int | None = None  # modification time that the file gets; None: the present time
-    mode: int | None = None  # mode that the file gets in ``finish``; None: it has it already
+    file: IO[bytes]  # receives the data
+    temporary: Path | None = None  # the path of ``file`` until ``finish`` renames it; None if ``file`` is the target
+    changed_ns: int | None = None  # the modification time to set; None for the current time
+    mode: int | None = None  # the mode to set in ``finish``; None if it is already set
 
     def finish(self) -> None:
-        """Put the file in its place. Call this when all bytes are written and ``file`` is closed. Raises OSError."""
+        """Move the file into place. Call this after all data is written and ``file`` is closed. Raises OSError."""
         if self.temporary is None:
             return
         if self.changed_ns is not None:
@@ -64,18 +64,18 @@ class DownloadTarget:
             self.temporary.unlink()
 
     def discard(self) -> None:
-        """Close and delete the unfinished file. A regular file at the target stays as it was."""
+        """Close and delete the unfinished file. A regular file at the target is left unchanged."""
         self.file.close()
         if self.temporary is not None:
             self.temporary.unlink(missing_ok=True)
 
 
 class TargetOpener:
-    """Opens the target of a download in a worker thread, within a ``with`` block. If an exception leaves the block, the
-    unfinished file is deleted, also if the thread is still about to create it."""
+    """A context manager that opens a download target in a worker thread. If the block raises an exception, the
+    unfinished file is deleted, even if the thread has not created it yet."""
 
     def __init__(self, local: Path, *, is_executable: bool = False, changed_ns: int | None = None) -> None:
-        """``is_executable``: make the file executable if it is new."""
+        """With ``is_executable``, a newly created file is made executable."""
         self._changed_ns = changed_ns
         self._local, self._mode = local, 0o777 if is_executable else 0o666
         self._lock = threading.Lock()
@@ -93,7 +93,7 @@ class TargetOpener:
             error.filename = str(self._local)  # the error of a failed write names no file
 
     def run(self) -> DownloadTarget:
-        """Open the target. Blocks. Raises OSError."""
+        """Open the download target. Blocks. Raises OSError."""
         found = replace(find_target(self._local, self._mode), changed_ns=self._changed_ns)
         with self._lock:
             self._found = found
@@ -102,7 +102,7 @@ class TargetOpener:
         return found
 
     def discard(self) -> None:
-        """Delete the unfinished file, as soon as there is one."""
+        """Delete the unfinished file, either now or as soon as it is created."""
         with self._lock:
             self._is_discarded = True
             if self._found is not None:
@@ -110,11 +110,8 @@ class TargetOpener:
 
 
 def find_target(local: Path, mode: int = 0o666) -> DownloadTarget:
-    """Open the file to which a download to ``local`` is written. Blocks for a named pipe until another process reads
-    it. Raises OSError.
-
-    ``mode``: of a new file, from which the umask is subtracted.
-    """
+    """Open the file that a download to ``local`` is written to. A new file gets ``mode`` minus the umask. For a named
+    pipe, block until another process opens it for reading. Raises OSError."""
     if descriptor(str(local)) is not None:
         return DownloadTarget(local, open_local(str(local), "wb"))
     try:
@@ -123,22 +120,22 @@ def find_target(local: Path, mode: int = 0o666) -> DownloadTarget:
         made = Path(os.path.realpath(local)) if local.is_symlink() else local
         return _new_file(made, made.parent, mode)
     target = Path(os.path.realpath(local))
-    if not stat_flags.S_ISREG(old.st_mode) or not target.exists():  # the second: an open file that was deleted
+    if not stat_flags.S_ISREG(old.st_mode) or not target.exists():  # the latter: an open file that was deleted
         return DownloadTarget(local, open_local(str(local), "wb"))
     try:
         place = _new_file(target, target.parent, 0o600)
     except OSError as error:
         if error.errno not in _NO_RENAME:
             raise
-        os.close(os.open(target, os.O_WRONLY))  # fails now, not after the download, if it cannot be overwritten either
+        os.close(os.open(target, os.O_WRONLY))  # fail before the download if overwriting is impossible as well
         return _new_file(target, Path(tempfile.gettempdir()), 0o600)
     keep_rights(place.file.fileno(), target, old)
     return replace(place, mode=None)
 
 
 def _new_file(target: Path, folder: Path, mode: int) -> DownloadTarget:
-    """Create the temporary file for a download in ``folder``. Only its owner can read it until it is complete."""
-    # A name has at most 255 bytes, and a character up to 4 of them.
+    """Create the temporary file for a download. Only its owner can read the file until it is complete."""
+    # A name is limited to 255 bytes, and a character takes up to 4.
     temporary = folder / f".{target.name[:50]}.{secrets.token_hex(6)}.part"
     try:
         file = open(temporary, "xb", opener=lambda path, flags: os.open(path, flags, mode))  # noqa: SIM115 - see finish
@@ -152,8 +149,7 @@ def _new_file(target: Path, folder: Path, mode: int) -> DownloadTarget:
 
 
 def default_mode(target: Path) -> int:
-    """Return the mode that a new file beside the target gets from the umask, or from an access list of the directory.
-    Raises OSError."""
+    """Return the mode that the umask or default ACL gives a new file in the target's directory. Raises OSError."""
     probe = _new_file(target, target.parent, 0o666)
     probe.discard()
     assert probe.mode is not None
@@ -161,9 +157,9 @@ def default_mode(target: Path) -> int:
 
 
 def keep_rights(new: int, target: Path, old: os.stat_result) -> None:
-    """Give a new file the owner, group, mode and access lists of the old one, as far as this process may. The new file
-    is never readable for a user who could not read the old one."""
-    if sys.platform == "win32":  # the new file has the rights of its directory
+    """Copy the old file's owner, group, mode and ACLs to the descriptor ``new``, as far as this process is permitted.
+    The new file is never readable by a user who could not read the old one."""
+    if sys.platform == "win32":  # the new file inherits the permissions of its directory
         return
     rights = old.st_mode & 0o777
     try:
@@ -171,21 +167,18 @@ def keep_rights(new: int, target: Path, old: os.stat_result) -> None:
     except OSError:
         try:
             os.fchown(new, -1, old.st_gid)
-        except OSError:  # the group is another one: it gets the rights of all other users
+        except OSError:  # the group differs, so it gets the permissions of "others"
             rights = rights & 0o707 | (rights & 0o007) << 3
     if sys.platform == "linux":
         with suppress(OSError):
             for name in set(os.listxattr(target)) - {_CAPABILITIES}:
                 with suppress(OSError):  # only root may set some of them
                     os.setxattr(new, name, os.getxattr(target, name))
-    portability.set_mode(
-        new, rights
-    )  # last, as without the access list, the mode would give its rights to the whole group
+    portability.set_mode(new, rights)  # last, or the group would get the ACL's permissions
 
 
 def open_local(path: str, mode: Literal["rb", "wb"]) -> io.FileIO:
-    """Open an existing path, unbuffered. For writing, blocks for a named pipe until another process reads it. Raises
-    OSError."""
+    """Open an existing path unbuffered. Opening a named pipe for writing blocks until it is read. Raises OSError."""
     number = descriptor(path)
     if number is not None:
         return open(os.dup(number), mode, buffering=0)
@@ -193,19 +186,18 @@ def open_local(path: str, mode: Literal["rb", "wb"]) -> io.FileIO:
 
 
 def _open(path: str, flags: int) -> int:
-    # With O_CREAT, Linux refuses to open an existing file of another user in a directory such as /tmp.
-    """Open a path for Python's ``open``, without creating it."""
+    # With O_CREAT, Linux rejects opening another user's existing file in a directory such as /tmp.
     flags &= ~os.O_CREAT
     if sys.platform == "win32" or flags & os.O_WRONLY or not stat_flags.S_ISFIFO(os.stat(path).st_mode):
         return os.open(path, flags)
-    # Opening a pipe for reading does not wait for its writer here: reading does, and that can be cancelled.
+    # Wait for the pipe's writer in the first read, which can be cancelled, instead of here.
     number = os.open(path, flags | os.O_NONBLOCK)
     os.set_blocking(number, True)
     return number
 
 
 def descriptor(path: str) -> int | None:
-    """Return the number of the open file of this process that a path names, or None if it names none."""
+    """Return this process's file descriptor that a path such as /dev/stdin refers to, or None."""
     for _ in range(_LINKS_MAX):
         folder, name = os.path.split(path)
         if name.isdecimal() and os.path.realpath(folder) in (f"/proc/{os.getpid()}/fd", "/dev/fd"):  # Linux, macOS

@@ -1,4 +1,4 @@
-"""Patterns for the files that ``sync`` leaves out, with the rules of rsync."""
+"""Exclude patterns for ``raftfs sync``, with the semantics of rsync."""
 
 from __future__ import annotations
 
@@ -12,20 +12,17 @@ from raftfs.errors import InvalidRequest
 
 
 class Excluded:
-    """The files and directories that no side of a sync shows to the other one.
-
-    A pattern leaves out what fits it. One that begins with ``+`` and a space takes it in, and the first that fits
-    decides. Nothing below a directory that is left out is looked at.
-    """
+    """The patterns that exclude paths from both sides of a sync. A pattern that starts with ``+`` and a space includes
+    instead, and the first match wins. The contents of an excluded directory are never examined."""
 
     def __init__(self, patterns: Iterable[str] = ()) -> None:
-        """Raises InvalidRequest for a pattern that fits nothing."""
+        """Raises InvalidRequest for a pattern that cannot match anything."""
         if isinstance(patterns, str):
             raise TypeError(f"exclude must be a list of patterns, such as [{patterns!r}], not a str")
         self._rules = [_parse(pattern) for pattern in patterns]
 
     def after(self, patterns: Iterable[str]) -> Excluded:
-        """Return these rules preceded by other patterns, which no rule can override."""
+        """Return these rules with ``patterns`` prepended, so that no existing rule can override them."""
         combined = Excluded(patterns)
         combined._rules += self._rules
         return combined
@@ -34,20 +31,20 @@ class Excluded:
         return bool(self._rules)
 
     def has(self, name: str, *, is_directory: bool) -> bool:
-        """Return True if the entry with this path, relative to the directory of the sync, is left out itself."""
+        """Return True if the rules exclude this path (relative to the sync root), ignoring its parent directories."""
         shown = f"/{name}/" if is_directory else f"/{name}"
         return next((leaves_out for fits, leaves_out in self._rules if fits.fullmatch(shown)), False)
 
     def has_local(self, path: Path, top: Path) -> bool:
-        """Return True if a local file or directory below ``top`` is left out itself. Links count as their targets."""
+        """Like ``excludes``, for a local path below ``top``. A symbolic link has the type of its target."""
         return self.has(path.relative_to(top).as_posix(), is_directory=path.is_dir())
 
     def find(self, entries: Mapping[str, bool]) -> set[str]:
-        """Return the paths that are left out, and those below them. ``entries`` says of each path whether it is a
-        directory, and has each directory."""
+        """Return the excluded paths and their descendants. ``entries`` maps every path in a tree to "is a
+        directory"."""
         found: set[str] = set()
         if self:
-            for name in sorted(entries):  # a directory comes before what is in it
+            for name in sorted(entries):  # a directory sorts before its entries
                 above = name.rpartition("/")[0]
                 if above in found or self.has(name, is_directory=entries[name]):
                     found.add(name)
@@ -55,15 +52,15 @@ class Excluded:
 
 
 def read_patterns(data: bytes, source: str) -> list[str]:
-    """Return the patterns of a file with one on each line. Blank lines, lines that start with ``#`` or ``;``, and
-    spaces around a pattern are ignored. Raises InvalidRequest, which names ``source`` and the line."""
+    """Parse a file with one pattern per line, ignoring blank lines, lines that start with ``#`` or ``;``, and
+    surrounding whitespace. Raises InvalidRequest, which names ``source`` and the line."""
     try:
         lines = text_files.decode(data).split("\n")
     except text_files.NotText as error:
         raise InvalidRequest(f"cannot read the patterns in {source}: {error}", outcome="not_applied") from None
     patterns = []
     for number, line in enumerate(lines, 1):
-        pattern = line.lstrip("\ufeff").strip()  # files that were concatenated have a byte order mark in the middle
+        pattern = line.lstrip("\ufeff").strip()  # concatenated files can have a byte order mark in the middle
         if not pattern or pattern[0] in "#;":
             continue
         try:
@@ -81,16 +78,16 @@ def read_patterns(data: bytes, source: str) -> list[str]:
 
 
 def _parse(pattern: str) -> tuple[re.Pattern[str], bool]:
-    """Return the regular expression for a pattern, and whether paths that fit it are left out. Paths begin with a
-    slash, and those of directories end with one."""
+    """Return the regular expression for a pattern, and whether a match excludes the path. The expression expects paths
+    to start with a slash, and directory paths to end with one."""
     sign, glob = (pattern[0], pattern[2:]) if pattern[:2] in ("+ ", "- ") else ("-", pattern)
     if not glob.strip("/"):
         raise InvalidRequest(f"the pattern {pattern!r} cannot match any name", outcome="not_applied")
     if not re.search(r"[*?\[]", glob):
-        glob = glob.replace("\\", r"\\")  # without a wildcard, a backslash stands for itself
+        glob = glob.replace("\\", r"\\")  # without a wildcard, a backslash is literal
     if glob.startswith("/"):
         start, glob = "/", glob[1:]
-    else:  # it fits the end of a path
+    else:  # an unanchored pattern matches the end of a path
         start = "" if glob.startswith("**") else ".*/"
     if glob.endswith("/***"):
         glob, end = glob[:-4], "/.*"
@@ -106,7 +103,7 @@ _PARTS: Final = re.compile(r"(\*\*+)|(\*)|(\?)|\[([!^]?)(\](?:\\.|[^\]\\])*|(?:\
 
 
 def _translate(found: re.Match[str]) -> str:
-    """Return the regular expression for a part of a pattern. Only ``**`` fits a slash."""
+    """Return the regular expression for one token of a glob pattern. Only ``**`` matches a slash."""
     everything, some, one, negated, listed, text = found.groups()
     if listed is not None:
         plain = re.sub(r"\\(.)|([^\w-])", lambda each: re.escape(each[1] or each[2]), listed, flags=re.DOTALL)

@@ -1,5 +1,5 @@
-"""The local paths for paths of the store. Some names cannot exist on this machine, and some directories take two names
-for one, as those of macOS and Windows usually do for ``README`` and ``readme``."""
+"""Maps paths in the store to local paths. Some names are invalid on Windows, and some file systems treat different
+names as the same file, as macOS and Windows usually do for ``README`` and ``readme``."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from raftfs.errors import InvalidPath
 _NOT_ON_WINDOWS: Final = re.compile(
     r'[\x00-\x1f<>:"\\|?*]|[. ]$|^(con|prn|aux|nul|conin\$|conout\$|(com|lpt)[0-9\xb9\xb2\xb3]) *(\.|$)', re.IGNORECASE
 )
-"""Characters that Windows does not allow or gives a meaning, ends that it drops, and names of devices."""
+"""Matches what Windows forbids or reinterprets: reserved characters, a trailing dot or space, and device names."""
 
 
 def local_path(top: Path, below: str) -> Path:
-    """Return the local path, below ``top``, of a path of the store. Raises InvalidPath for one that would lead out of
-    ``top``, or that Windows would understand in another way."""
+    """Return the local path below ``top`` for a relative path in the store. Raises InvalidPath if the path would escape
+    from ``top`` or would be misinterpreted on Windows."""
     names = paths.components(paths.normalize(below))
     if sys.platform == "win32":
         for name in names:
@@ -35,19 +35,18 @@ def local_path(top: Path, below: str) -> Path:
 
 
 def parents_of(name: str) -> list[str]:
-    """Return the directories above a path: ``["a/b", "a"]`` for ``a/b/c``."""
+    """Return the ancestors of a path: ``["a/b", "a"]`` for ``a/b/c``."""
     parts = name.split("/")
     return ["/".join(parts[:length]) for length in range(len(parts) - 1, 0, -1)]
 
 
 def folded(name: str) -> str:
-    """Return a text that is the same for all names that a directory may take for one."""
+    """Return a key that is equal for all names that a file system may treat as the same."""
     return unicodedata.normalize("NFD", unicodedata.normalize("NFD", name).casefold())
 
 
 def check(top: Path, names: Iterable[str]) -> None:
-    """Check that the files and directories with these names, relative to ``top``, can all be there at the same time.
-    Blocks for a moment. Raises InvalidPath if not, and OSError."""
+    """Raise InvalidPath unless all these relative paths can coexist below ``top``. Blocks briefly. Raises OSError."""
     seen: dict[str, str] = {}
     for name in names:
         if sys.platform == "win32":
@@ -61,7 +60,7 @@ def check(top: Path, names: Iterable[str]) -> None:
 
 
 def _are_one(top: Path, *names: str) -> bool:
-    """Return True if ``top``, or the nearest directory above it that exists, takes two names for one."""
+    """Return True if the file system at ``top`` (or its nearest existing ancestor) treats two names as the same."""
     one, other = next(pair for pair in zip(*(name.split("/") for name in names), strict=True) if len({*pair}) == 2)
     nearest = next(folder for folder in (top, *top.absolute().parents) if folder.is_dir())
     with tempfile.TemporaryDirectory(prefix=".raftfs-", dir=nearest) as trial:

@@ -1,5 +1,5 @@
-"""Symbolic links in a local directory in which a sync deletes files. A link can lead anywhere, so writing or
-deleting through it would change files that the user did not name."""
+"""Detects symbolic links in a local directory in which a sync deletes files. A link can point anywhere, so writing or
+deleting through it would change files that the user did not specify."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ def is_link(path: Path) -> bool:
 
 
 def is_behind_link(top: Path, name: str) -> bool:
-    """Return True if one of the directories between ``top`` and the relative path ``name`` is a link."""
+    """Return True if a directory between ``top`` and the relative path ``name`` is a symbolic link."""
     return any(is_link(top / above) for above in parents_of(name))
 
 
 def find_links(top: Path, names: Iterable[str]) -> dict[str, str]:
-    """Return the names that are links below ``top`` or lie behind one, each with the first link on its path. ``names``
-    must include the directories above each name."""
+    """Map each name that is a symbolic link or lies below one to the first link on its path. ``names`` are relative to
+    ``top``, and must include all parent directories."""
     found: dict[str, str] = {}
     for name in sorted(names) if top.is_dir() else ():  # a directory comes before its entries
         if (above := name.rpartition("/")[0]) in found:

@@ -1,5 +1,4 @@
-"""The files and directories that raftfs itself creates inside a local tree. No sync uploads them, and those that a
-killed process left behind are removed by the next run."""
+"""Temporary files that raftfs creates in a local tree. A sync never uploads them, and cleans up abandoned ones."""
 
 from __future__ import annotations
 
@@ -14,21 +13,21 @@ from typing import Final
 from raftfs.disk import portability
 
 STAGED: Final = ".raftfs-sync-"
-"""The prefix of the directories into which ``sync_both`` downloads files."""
+"""The name prefix of the staging directories into which ``sync_both`` downloads files."""
 
 TRASH: Final = ".raftfs-trash"
-"""The name of the trash of ``sync_both`` on a file system other than that of the user's state directory."""
+"""The trash directory of ``sync_both`` on file systems that do not hold the user's state directory."""
 
 PARTIAL_PATTERNS: Final = (f".*.{'[0-9a-f]' * 12}.part", ".*.sync.part")
-"""Exclude patterns for unfinished downloads (``localfiles`` and ``partial``)."""
+"""Exclude patterns for the unfinished downloads of ``files`` and ``delta_download``."""
 
 _PARTIAL: Final = re.compile(r"\..*\.([0-9a-f]{12}|sync)\.part", re.DOTALL)
 
 
 def private_patterns(top: Path) -> list[str]:
-    """Return exclude patterns for the trash, the staging directories and the state of raftfs inside ``top``."""
+    """Return exclude patterns for the trash, the staging directories and raftfs's state directory inside ``top``."""
     patterns = [f"{STAGED}*", TRASH]
-    with suppress(RuntimeError, ValueError):  # there is no state directory, or it is somewhere else
+    with suppress(RuntimeError, ValueError):  # there is no state directory, or it is outside ``top``
         state = Path(os.path.realpath(portability.state_folder() / "raftfs")).relative_to(os.path.realpath(top))
         if state.parts:
             patterns.append("/" + re.sub(r"[*?\[\\]", r"\\\g<0>", state.as_posix()) + "/***")
@@ -36,16 +35,15 @@ def private_patterns(top: Path) -> list[str]:
 
 
 def is_partial(name: str) -> bool:
-    """Return True if the last component of a path is the name of an unfinished download."""
     return _PARTIAL.fullmatch(name.rpartition("/")[2]) is not None
 
 
 def mark_in_use(file: int) -> None:
     """Protect an unfinished download from ``remove_abandoned`` for as long as it is open."""
-    if sys.platform != "win32":  # where an open file cannot be deleted anyway
+    if sys.platform != "win32":  # on Windows, an open file cannot be deleted anyway
         import fcntl
 
-        with suppress(OSError):  # a file system without locks: no such file counts as abandoned there
+        with suppress(OSError):  # on a file system without locks, no download is ever considered abandoned
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
@@ -59,8 +57,8 @@ def find_abandoned(directories: Iterable[Path]) -> list[Path]:
 
 
 def remove_abandoned(found: Iterable[Path]) -> None:
-    """Delete what ``find_abandoned`` returned at the start of a run. A live download is unlocked for a moment before
-    its rename, but not at both times."""
+    """Delete the files that ``find_abandoned`` returned at the start of a run, if they are still unlocked. An active
+    download is briefly unlocked before its rename, but cannot be caught in that state twice."""
     for path in found:
         if not _is_in_use(path):
             with suppress(OSError):

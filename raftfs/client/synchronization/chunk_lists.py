@@ -1,4 +1,4 @@
-"""The chunks of a file, of which the store tells digest and length."""
+"""Helpers for a file's chunk list, which the store reports as pairs of digest and length."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class Chunk(NamedTuple):
-    """A chunk and its place in the file: ``start`` is the offset of its first byte."""
+    """A chunk together with ``start``, its offset in the file."""
 
     start: int
     digest: str
@@ -21,14 +21,13 @@ class Chunk(NamedTuple):
 
 
 def locate_chunks(chunks: Iterable[tuple[str, int]]) -> list[Chunk]:
-    """Return the chunks, each with the offset at which it begins."""
     chunks = list(chunks)
     ends = accumulate(length for _, length in chunks)
     return [Chunk(end - length, digest, length) for end, (digest, length) in zip(ends, chunks, strict=True)]
 
 
 async def digest_of(body: SeekableBody) -> str:
-    """Return the digest of a body as the store writes it: BLAKE3, hexadecimal."""
+    """Return the digest of a body in the store's format: hexadecimal BLAKE3."""
     hashed = blake3()
     async for block in body.chunks():
         hashed.update(block)

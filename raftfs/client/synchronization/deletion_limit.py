@@ -1,5 +1,4 @@
-"""Stops a sync before it deletes most of a directory: the limit on mass deletion, and what an unmounted disk looks
-like."""
+"""Guards against accidental mass deletion by a sync: the percentage limit, and the detection of unmounted disks."""
 
 from __future__ import annotations
 
@@ -22,17 +21,15 @@ _CLUTTER: Final = re.compile(
 
 
 def without_clutter(names: Iterable[str]) -> set[str]:
-    """Return the paths without those that operating systems and file managers create in any directory."""
+    """Return the paths without unfinished downloads and the files that operating systems and file managers create."""
     return {name for name in names if not _CLUTTER.search(name) and not is_partial(name)}
 
 
 def are_hidden(names: Iterable[str]) -> bool:
-    """Return True if ``ls`` would show none of these paths."""
     return all(name.startswith(".") for name in names)
 
 
 def check_percentage(max_delete: float | None) -> None:
-    """Raise InvalidRequest for a limit that is not a percentage."""
     if max_delete is not None and (isinstance(max_delete, bool) or not 0 <= max_delete <= UNLIMITED):
         raise InvalidRequest(
             f"max_delete must be a percentage from 0 to 100, not {max_delete!r}", outcome="not_applied"
@@ -40,7 +37,7 @@ def check_percentage(max_delete: float | None) -> None:
 
 
 def excess(deleted: int, total: int, max_delete: float | None, place: str) -> str | None:
-    """Return why ``deleted`` of the ``total`` files in ``place`` must not be deleted, or None if they may."""
+    """Return an error message if deleting ``deleted`` of ``total`` files exceeds the limit, otherwise None."""
     if max_delete is None and deleted <= SYNC_FREELY_DELETED_FILES_MAX and not 1 < deleted == total:
         return None
     limit = SYNC_DELETED_PERCENTS_DEFAULT if max_delete is None else max_delete
@@ -50,8 +47,8 @@ def excess(deleted: int, total: int, max_delete: float | None, place: str) -> st
 
 
 def looks_unmounted(source: Collection[str], target: Collection[str]) -> bool:
-    """Return True if the files of a source look like stray files in an empty mount point: the target has none of them,
-    and they are all hidden, or very few compared with the target."""
+    """Return True if the source looks like an empty mount point with stray files: the target has none of its files, and
+    they are all hidden or very few compared with the target's."""
     ours, theirs = without_clutter(source), without_clutter(target)
     are_few = 100 * len(ours) <= SYNC_STRAY_PERCENTS_MAX * len(theirs)
     return bool(theirs) and ours.isdisjoint(theirs) and (are_hidden(ours) or are_few)

@@ -1,8 +1,7 @@
-"""Downloads of large files that replace an older local version: only the chunks that differ are fetched.
+"""Delta downloads: updates a large local file by downloading only the chunks that differ.
 
-The new version is put together in a file beside its target, which has the same name each time. So a download continues
-after this process was killed. A chunk that this file or the old version has at the same place is used if its digest is
-right.
+The new version is assembled next to the target in a file with a fixed name, so a download can resume after the process
+is killed. A chunk is reused if that file or the old version has data with the right digest at the same offset.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from raftfs.client.api import transfer
 from raftfs.client.local.files import DownloadTarget, default_mode, keep_rights
 from raftfs.client.synchronization.chunk_lists import Chunk, locate_chunks
 
-assert sys.platform != "win32"  # which cannot replace a file that is open
+assert sys.platform != "win32"  # Windows cannot replace an open file
 
 if TYPE_CHECKING:
     from raftfs.client.async_client import AsyncClient
@@ -37,11 +36,8 @@ _CHUNKS_AT_ONCE: Final = 4
 async def fetch(
     client: AsyncClient, entry: TreeEntry, local: Path, revision: int, moved: Callable[[int], None], changed_ns: int
 ) -> bool:
-    """Make the local file equal to ``entry``, as it was at ``revision``.
-
-    Returns False, and has changed nothing, if another process is downloading the same file, or if no file can be
-    created beside it. Raises OSError, and what ``AsyncClient.read`` raises.
-    """
+    """Update the local file to match ``entry`` at ``revision``. Return False, with nothing changed, if another process
+    is downloading it or the partial file cannot be created. Raises OSError and the errors of ``AsyncClient.read``."""
     target = Path(os.path.realpath(local))
     with ExitStack() as stack:
         made = await _in_thread(_open_files, target, stack)
@@ -65,8 +61,7 @@ async def fetch(
 
 
 async def _in_thread(call: Callable[P, T], *args: P.args, **options: P.kwargs) -> T:
-    """Run a call in a thread. If this task is cancelled, still wait for the end of the call, as the files that it uses
-    are closed then."""
+    """Run a function in a thread. On cancellation, wait for it to finish, because its files are closed afterwards."""
     running = asyncio.create_task(asyncio.to_thread(call, *args, **options))
     try:
         return await asyncio.shield(running)
@@ -76,8 +71,8 @@ async def _in_thread(call: Callable[P, T], *args: P.args, **options: P.kwargs) -
 
 
 def _open_files(target: Path, stack: ExitStack) -> tuple[Path, int, int | None] | None:
-    """Open and lock the unfinished file beside the target, and open the old version. Returns the path of the first and
-    both file descriptors, or None if another process has the lock or a file cannot be opened."""
+    """Open and lock the partial file, and open the old version. Return the partial file's path and both descriptors, or
+    None if another process holds the lock or a file cannot be opened."""
     partial = target.with_name(f".{target.name[:50]}.sync.part")
     try:
         new = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
@@ -95,7 +90,7 @@ def _open_files(target: Path, stack: ExitStack) -> tuple[Path, int, int | None] 
 
 
 def _reuse_chunk(new: int, old: int | None, start: int, digest: str, length: int) -> bool:
-    """Return True if the new file has a chunk already, or after copying it from the old version."""
+    """Return True if the new file already has the chunk, or if it could be copied from the old version."""
     if blake3(os.pread(new, length, start)).hexdigest() == digest:
         return True
     data = b"" if old is None else os.pread(old, length, start)
@@ -113,8 +108,7 @@ def _write(file: int, data: bytes, start: int) -> None:
 
 
 def _finish(target: Path, partial: Path, new: int, size: int, changed_ns: int) -> None:
-    """Cut the new file to its size, give it the mode and owner of the old one, and put it in the place of the
-    target."""
+    """Truncate the new file to ``size``, give it the old file's mode and owner, and rename it over the target."""
     os.ftruncate(new, size)
     try:
         keep_rights(new, target, os.stat(target))

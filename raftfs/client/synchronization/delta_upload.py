@@ -1,4 +1,4 @@
-"""Uploads of large local files of which the store has another version: only the chunks that differ are sent."""
+"""Delta uploads: replaces a large file in the store by uploading only the chunks that differ."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from raftfs.client.async_client import AsyncClient
 
 _CANNOT_COMPOSE: Final = (NotFound, Pruned, Conflict, ChangedMeanwhile, NoSuchRoute, UpgradeUnfinished)
-"""Errors that mean that the file cannot be composed from chunks of the stored version; it is sent as a whole then."""
+"""Errors that mean the file cannot be composed from the stored version's chunks, and must be uploaded in full."""
 
 
 class _FileSlice(SeekableBody):
-    """A part of a local file: ``size`` bytes from ``start`` on."""
+    """An upload body for a byte range of a local file."""
 
     def __init__(self, file: PathBody, start: int, size: int) -> None:
         self._file, self._start, self.size = file, start, size
@@ -36,8 +36,8 @@ class _FileSlice(SeekableBody):
                 block = (await anext(blocks))[:left]
                 left -= len(block)
                 yield block
-        # All chunks were compared before any byte was sent. If the file was touched since, the sent bytes and the equal
-        # chunks may not belong to one version of it.
+        # All chunks were compared before the upload started. If the file has been modified since, the uploaded data and
+        # the reused chunks may belong to different versions.
         if self._file.identity() != self._file.first_identity:
             raise ChangedMeanwhile("the file was modified during the upload", outcome="not_applied")
 
@@ -52,12 +52,12 @@ async def put_changes(
     if_absent: bool = False,
     **options: Any,
 ) -> Entry | None:
-    """Replace the file at ``path`` by a large local file, sending only what differs. ``found`` is called with the
-    number of bytes that do not.
+    """Replace the file at ``path`` with a large local file, uploading only the differences. ``on_reused`` is called
+    with the number of unchanged bytes.
 
-    Returns None, and has changed nothing, if all of the file has to be sent. Raises what ``compose`` raises.
+    Return None without changing anything if the file must be uploaded in full. Raises the errors of ``compose``.
     """
-    if checksum or if_absent:  # the digest of a whole file cannot be sent for one that is composed
+    if checksum or if_absent:  # a whole-file digest cannot be sent with a composed file
         return None
     try:
         parts = await _find_parts(client, path, file)
@@ -70,8 +70,8 @@ async def put_changes(
 
 
 async def _has_lost_chunks(client: AsyncClient) -> bool:
-    """Return True if the store may refer to chunks that no member has, as after a recovery. Writing a file again is the
-    way to repair it, so its unchanged chunks must be sent too."""
+    """Return True if the store may reference chunks that no member has, as after a recovery. Uploading a file again is
+    how it is repaired, so unchanged chunks must then be uploaded too."""
     members = (await client.cluster_status()).members
     return any(one.lost_chunks or (one.role == "leader" and not one.complete_index) for one in members)
 
@@ -79,7 +79,7 @@ async def _has_lost_chunks(client: AsyncClient) -> bool:
 def _report_progress(
     parts: Sequence[Slice | _FileSlice], moved: Callable[[int], None], found: Callable[[int], None]
 ) -> None:
-    """Report the progress of all parts as that of one file: ``moved`` is called with the sum."""
+    """Report the combined progress of all parts to ``on_bytes``, as if they were one file."""
     done = {number: part.length or 0 for number, part in enumerate(parts) if isinstance(part, Slice)}
     found(sum(done.values()))
 
@@ -95,11 +95,10 @@ def _report_progress(
 
 
 async def _find_parts(client: AsyncClient, path: str, file: PathBody) -> list[Slice | _FileSlice] | None:
-    """Return the parts of which the store can compose the local file: unchanged chunks of the version at ``path``, and
-    the bytes between them, which have to be sent.
+    """Split the local file into parts for ``compose``: unchanged chunks of the stored version, and ranges to upload.
 
-    Returns None if a sample of chunks, taken all over the file, has no unchanged one. Then the others have probably
-    changed, too, and to compare them would take as long as to send them.
+    Return None if no chunk in an evenly spread sample is unchanged. The other chunks have then probably changed too,
+    and comparing them would take as long as uploading them.
     """
     chunks, revision = await _list_chunks(client, path)
     known = {chunk.start: chunk for chunk in locate_chunks(chunks) if chunk.start + chunk.length <= file.size}
@@ -128,7 +127,7 @@ async def _find_parts(client: AsyncClient, path: str, file: PathBody) -> list[Sl
 
 
 async def _list_chunks(client: AsyncClient, path: str) -> tuple[list[tuple[str, int]], int]:
-    """Return digest and length of each chunk of a file, and its revision. A directory has no chunks."""
+    """Return the digest and length of each chunk of a file, and the file's revision. A directory has no chunks."""
     chunks, cursor = list[tuple[str, int]](), None
     while True:
         page = await client.export_page(path, cursor=cursor, limit=1)

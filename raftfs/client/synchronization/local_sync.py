@@ -1,10 +1,10 @@
-"""``sync_put`` and ``sync_get``: make a tree on this machine and one in the store equal.
+"""``sync_put`` and ``sync_get``: one-way sync between a local directory and a directory in the store.
 
-Files are equal if their bytes are. The store knows the digest of each chunk, and local files are read and hashed in the
-same chunks. So nothing has to be remembered between two runs, and an interrupted one can be repeated.
+Files are compared by content: the store knows the digest of each chunk, and local files are hashed with the same chunk
+boundaries. No state is needed between runs, and an interrupted run can be repeated.
 
-What only the target has is removed last, and only if the source could be read completely. It is listed before anything
-is transferred, and stays if it was changed since then.
+Extra files in the target are deleted last, and only if the whole source was readable. They are listed before the
+transfer starts, and are not deleted if they have changed since.
 """
 
 from __future__ import annotations
@@ -49,10 +49,10 @@ if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
 
 Stored: TypeAlias = dict[str, "TreeEntry"]
-"""The entries below a directory of the store, by their path relative to it."""
+"""The entries below a directory in the store, keyed by relative path."""
 
 _CHANGED_SINCE: Final = (PreconditionFailed, NotFound, IsADirectory, NotADirectory, DirectoryNotEmpty)
-"""Errors of a removal that mean that the entry has changed since it was listed."""
+"""Errors from a deletion that mean the entry has changed since it was listed."""
 
 
 class SyncOptions(NamedTuple):
@@ -64,26 +64,25 @@ class SyncOptions(NamedTuple):
     progress: bool | Report | None
     concurrency: int
     excluded: Excluded = Excluded()
-    revision: int | None = None  # of the source; None: as it is now
+    revision: int | None = None  # of the source; None for the current revision
     max_delete: float | None = None  # percentage of the target's files
 
 
 @dataclass
 class Plan:
-    """The differences between source and target. All paths are relative to the two directories."""
+    """The differences between the source and the target of a one-way sync. Paths are relative to the sync roots."""
 
     in_the_way: list[str]  # a file on one side, a directory on the other
-    extra: list[str]  # only the target has it; a directory comes before what is in it
-    added: list[str] = field(default_factory=list)  # files that only the source has
+    extra: list[str]  # only in the target; directories precede their entries
+    added: list[str] = field(default_factory=list)  # files that exist only in the source
     changed: list[str] = field(default_factory=list)  # files that differ and will be replaced
-    newer: list[str] = field(default_factory=list)  # files that differ and were modified later in the target
-    kept: list[str] = field(default_factory=list)  # would be in ``extra``, if the source were not empty
-    unchanged: int = 0  # number of equal files
-    refusal: str | None = None  # why a real run would stop; only in a dry run
+    newer: list[str] = field(default_factory=list)  # files that differ and are newer in the target
+    kept: list[str] = field(default_factory=list)  # extra paths that the deletion guard protects; only in a dry run
+    unchanged: int = 0  # number of identical files
+    refusal: str | None = None  # why a real run would be rejected; only in a dry run
 
     def add_file(self, name: str, options: SyncOptions, *, is_there: bool, is_same: bool, is_newer: bool) -> None:
-        """Add the result of comparing one file. ``is_there``: whether the target has it; ``is_newer``: whether it was
-        modified later there."""
+        """Record the comparison result of one file. ``exists`` and ``is_newer`` describe the file in the target."""
         if is_same:
             self.unchanged += 1
             return
@@ -96,9 +95,8 @@ class Plan:
         self, options: SyncOptions, source: Mapping[str, bool], target_files: Collection[str], *,
         is_readable: bool = True,
     ) -> None:  # fmt: skip
-        """Reject a plan before anything is changed. ``source`` says of each path whether it is a directory. Raises
-        Conflict if a file would replace a directory or the reverse without ``delete``, and InvalidRequest if ``delete``
-        would remove too much."""
+        """Reject an unsafe plan before anything changes. ``source`` maps each path to whether it is a directory. Raises
+        Conflict for a type conflict without ``delete``, and InvalidRequest if ``delete`` would remove too much."""
         deletion_limit.check_percentage(options.max_delete)
         if self.in_the_way and not (options.delete and is_readable):
             raise Conflict(
@@ -112,7 +110,7 @@ class Plan:
             self.kept, self.extra = self.extra, []
 
     def _find_excess(self, limit: float | None, source: Mapping[str, bool], target: Collection[str]) -> str | None:
-        """Return why the deletions of this plan look like an accident, or None."""
+        """Return the reason why the planned deletions look accidental, or None."""
         if limit == deletion_limit.UNLIMITED or not (self.extra or self.in_the_way):
             return None
         if not source:
@@ -128,8 +126,7 @@ class Plan:
         return None if limit is None else deletion_limit.excess(len(deleted), len(target), limit, "the target")
 
     def summary(self, sizes: Mapping[str, int], removed: Iterable[str], kept: Iterable[str] = ()) -> SyncSummary:
-        """Return the result of the run. ``sizes``: the sizes of the files that were transferred, by path; ``added`` and
-        ``changed`` list only these."""
+        """Return the result of the run. Only the files in ``sizes`` (those transferred) count as added or changed."""
         added, changed = ([name for name in sorted(names) if name in sizes] for names in (self.added, self.changed))
         size = sum(sizes[name] for name in (*added, *changed))
         return SyncSummary(
@@ -141,11 +138,11 @@ class Plan:
 def make_plan(
     source: Mapping[str, bool], target: Mapping[str, bool], refused: Container[str] = (), hidden: Collection[str] = ()
 ) -> Plan:
-    """Compare the names of two trees. ``source`` and ``target`` say of each path whether it is a directory.
+    """Start a plan by comparing the paths of two trees, each given as a map from path to whether it is a directory.
 
-    ``refused``: paths of the source of which nothing but the name is known, such as an unreadable directory. What the
-    target has there is not extra. ``hidden``: paths of the target that are left out. They stay, and so do the
-    directories above them; Conflict if a file has to replace one of these.
+    Target entries at or below the ``unreadable`` source paths are not considered extra. ``hidden`` are the excluded
+    paths of the target, which are preserved with their parent directories. Raises Conflict if a file would replace such
+    a directory.
     """
     above_hidden = {above for name in hidden for above in parents_of(name)}
     target = {name: is_directory for name, is_directory in target.items() if name not in hidden}
@@ -168,8 +165,7 @@ async def list_stored(
     client: AsyncClient, top: str, *, may_lack: bool = False, revision: int | None = None,
     excluded: Excluded | None = None,
 ) -> tuple[Stored, int]:  # fmt: skip
-    """Return everything below a directory that is not ``excluded``, now or at a revision, and the revision of the list.
-    Raises NotADirectory, and NotFound unless the directory ``may_lack``."""
+    """Return the non-excluded entries below ``top`` and the listing's revision. Raises NotADirectory, NotFound."""
     found: Stored = {}
     shown = 0
     try:
@@ -178,7 +174,7 @@ async def list_stored(
                 shown = page.revision
                 for entry in page.entries:
                     name = paths.below(entry.path, top)
-                    if entry.offset:  # further chunks of a file that began on the page before
+                    if entry.offset:  # more chunks of a file that started on the previous page
                         found[name].chunks += entry.chunks
                     else:
                         found[name] = entry
@@ -194,29 +190,26 @@ async def list_stored(
 
 
 def are_directories(stored: Stored) -> dict[str, bool]:
-    """Return for each path whether it is a directory."""
     return {name: entry.type == "directory" for name, entry in stored.items()}
 
 
 def files_of(stored: Stored, hidden: Container[str]) -> list[str]:
-    """Return the paths of the files that are not ``hidden``."""
     return [name for name, entry in stored.items() if entry.type == "file" and name not in hidden]
 
 
 def changed_ns(entry: TreeEntry) -> int:
-    """Return when a file was modified: the time that was kept of its original, or else the time of its last change in
-    the store."""
+    """Return a file's modification time: the one preserved in its metadata, or else its last change in the store."""
     kept = read_attributes(entry.metadata).mtime_ns
     return entry.modified_ms * 10**6 if kept is None else kept
 
 
-# From this machine to the store
+# Uploading
 
 
 async def put(
     client: AsyncClient, local: Path, top: str, options: SyncOptions, on_error: OnError | None
 ) -> SyncSummary:
-    """Implements ``AsyncClient.sync_put``."""
+    """Implement ``AsyncClient.sync_put``."""
     unread: list[Path] = []
 
     def refuse(path: Path, error: Exception) -> None:
@@ -270,8 +263,8 @@ async def put(
 async def _compare_local_files(
     plan: Plan, files: Mapping[str, transfer.LocalFile], stored: Stored, options: SyncOptions
 ) -> tuple[dict[str, dict[str, str | None]], set[str]]:
-    """Add the files of a local source to the plan. Returns the changes of metadata that set or clear the executable bit
-    where a write would not, and the files that differ in nothing else."""
+    """Compare the local files with the store and add them to the plan. Return the metadata changes needed where a write
+    would not update the executable bit, and the files that differ only in that bit."""
     modes: dict[str, dict[str, str | None]] = {}
     same_bytes: set[str] = set()
 
@@ -279,7 +272,7 @@ async def _compare_local_files(
         entry, (path, _, size) = stored.get(name), files[name]
         is_same = is_newer = False
         if entry is not None:
-            with suppress(OSError):  # reported when the file is sent
+            with suppress(OSError):  # the upload reports the error
                 found = os.stat(path)
                 is_file, executable = entry.type == "file", bool(found.st_mode & stat_flags.S_IXUSR)
                 is_same = is_file and entry.size == size and await asyncio.to_thread(has_chunks, path, entry.chunks)
@@ -310,13 +303,12 @@ def has_chunks(path: Path, chunks: Iterable[tuple[str, int]]) -> bool:
 
 
 async def remove_stored(client: AsyncClient, entries: list[TreeEntry], top: str) -> list[str]:
-    """Remove entries that were not changed since they were listed, many in one transaction. Returns the removed paths,
-    relative to ``top``."""
+    """Delete the entries that are unchanged since the listing, in batches. Return their paths relative to ``top``."""
     gone: list[str] = []
     step = limits.CLIENT_BUNDLE_FILES_MAX
     waiting = [entries[at : at + step] for at in range(0, len(entries), step)]
     while waiting:
-        group = waiting.pop()  # entries follow their directory in the list, so remove them from its end
+        group = waiting.pop()  # entries follow their directory in the list, so delete from the end
         asked = Transaction()
         for entry in reversed(group):
             if entry.type == "directory":
@@ -333,11 +325,11 @@ async def remove_stored(client: AsyncClient, entries: list[TreeEntry], top: str)
     return gone
 
 
-# From the store to this machine
+# Downloading
 
 
 async def get(client: AsyncClient, top: str, local: Path, options: SyncOptions) -> SyncSummary:
-    """Implements ``AsyncClient.sync_get``."""
+    """Implement ``AsyncClient.sync_get``."""
     excluded = options.excluded.after(temporary_files.private_patterns(local))
     stored, revision = await list_stored(client, top, revision=options.revision, excluded=excluded)
     here: dict[str, os.stat_result] = {}
@@ -400,8 +392,8 @@ async def get(client: AsyncClient, top: str, local: Path, options: SyncOptions) 
 def _replace_links(
     plan: Plan, local: Path, linked: Mapping[str, str], stored: Stored, here: Container[str]
 ) -> list[str]:
-    """Change a plan so that it writes through none of the links of ``linked``. Returns the links that a file replaces.
-    A link to a directory is replaced by a real one."""
+    """Adjust a plan so that it never writes through the symbolic links in ``linked``, and return the links that files
+    will replace. A link to a directory is replaced with a real directory."""
     missing = [name for name, entry in stored.items() if entry.type == "directory" and name not in here]
     touched = {linked[name] for name in (*plan.added, *plan.changed, *plan.in_the_way, *missing) if name in linked}
     directories = {link for link in touched if stored[link].type == "directory"}
@@ -419,7 +411,7 @@ async def _fetch(
     client: AsyncClient, top: str, files: Stored, place: Callable[[str], Path], tally: Tally, concurrency: int,
     revision: int, *, together: bool,
 ) -> None:  # fmt: skip
-    """Download files: large ones one after the other, each in many parts at a time, and then all others."""
+    """Download the large files one at a time, each in concurrent chunks, and then all other files."""
     sizes = {entry.path: entry.size for entry in files.values()}
     for entry in files.values():
         if sys.platform != "win32" and entry.size >= limits.CLIENT_COMPARED_BYTES_MIN:
@@ -436,21 +428,20 @@ async def _fetch(
 
 
 class _LocalEntry(NamedTuple):
-    """A local file or directory that the store does not have, as it was when it was found."""
+    """A local file or directory that is not in the store, with its state at the time of the scan."""
 
     path: Path
-    identity: tuple[int, int, int] | None  # see _identity; None for a directory
+    identity: tuple[int, int, int] | None  # None for a directory
 
 
 def _find_extra_files(
     top: Path, stored: Collection[str], excluded: Excluded | None = None
 ) -> tuple[dict[str, _LocalEntry], set[str]]:
-    """Return the local files and directories below ``top`` that are not in the store, by relative path, directories
-    first; and the paths that are ``excluded``. Symbolic links are not followed. Where ``a`` and ``A`` are the same
-    file, they are that here, too.
+    """Return the local entries below ``top`` that are not in the store (by relative path, parents first), and the
+    excluded paths. Symbolic links are not followed. Names that the local file system treats as equal count as equal.
 
-    Sockets, broken links and other things that the store cannot hold are left out: they were never sent, so they may
-    exist only here. Raises OSError.
+    Sockets, broken links and other entries that the store cannot hold are omitted: they were never uploaded, so they
+    may exist only locally. Raises OSError.
     """
     found: dict[str, _LocalEntry] = {}
     listed: set[str] = set()
@@ -485,21 +476,19 @@ def _find_extra_files(
 
 
 def _are_one(path: Path, other: Path | None) -> bool:
-    """Return True if two paths name the same existing file or directory."""
     with suppress(FileNotFoundError, NotADirectoryError):
         return other is not None and os.path.samestat(os.lstat(path), os.lstat(other))
     return False
 
 
 def _identity(path: str | Path) -> tuple[int, int, int]:
-    """Return inode, size and modification time, by which a changed file is recognised."""
+    """Return the inode, size and modification time, which are used to detect that a file has changed."""
     found = os.lstat(path)
     return found.st_ino, found.st_size, found.st_mtime_ns
 
 
 def _remove_local_files(found: Mapping[str, _LocalEntry]) -> list[str]:
-    """Remove local files and directories, except files that have changed since they were found and directories that are
-    not empty. Returns the removed paths. Raises OSError."""
+    """Delete local entries, except changed files and non-empty directories, and return their paths. Raises OSError."""
     gone = []
     for name, (path, identity) in reversed([*found.items()]):
         with suppress(FileNotFoundError, NotADirectoryError):
@@ -516,8 +505,8 @@ def _remove_local_files(found: Mapping[str, _LocalEntry]) -> list[str]:
 
 
 def _make_room(path: Path) -> None:
-    """Remove the file or directory at a path, which has to make room. What the store cannot hold is not removed, so a
-    directory that contains such things raises OSError."""
+    """Delete the file or directory at a path that is about to be replaced. Entries that the store cannot hold are never
+    deleted, so a directory that contains any raises OSError."""
     if symlinks.is_link(path) or not path.is_dir():
         path.unlink()
         return
@@ -526,7 +515,7 @@ def _make_room(path: Path) -> None:
 
 
 def _make_executable(files: Iterable[Path]) -> None:
-    """Make files executable for all users that may read them."""
+    """Make files executable for all users who can read them."""
     for path in files:
         mode = stat_flags.S_IMODE(path.stat().st_mode)
         if not mode & stat_flags.S_IXUSR:

@@ -1,5 +1,5 @@
-"""``sync_copy``: makes one directory of a store equal to another one in the same store or in a second one. Within one
-store, no file contents are transferred; between two, they pass through this process."""
+"""``sync_copy``: one-way sync between two directories in the same store or in two stores. Within one store, no file
+content is transferred; between two stores, content passes through this process."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 
 class _StoredBody(SeekableBody):
-    """A part of a file in another store, as it was at a revision: ``size`` bytes from ``start`` on."""
+    """An upload body that reads a byte range of a file from another store, at a fixed revision."""
 
     def __init__(self, client: AsyncClient, path: str, revision: int, start: int, size: int) -> None:
         self._client, self._path, self._revision, self._start, self.size = client, path, revision, start, size
@@ -55,7 +55,7 @@ class _StoredBody(SeekableBody):
 async def copy(
     client: AsyncClient, source: str, to: Configured | None, target: str, options: SyncOptions
 ) -> SyncSummary:
-    """Implements ``AsyncClient.sync_copy``."""
+    """Implement ``AsyncClient.sync_copy``."""
     overlap = paths.is_inside(source, target) or paths.is_inside(target, source)
     if to is None or to.options == client.options:
         if overlap:
@@ -68,8 +68,7 @@ async def copy(
 
 
 async def compare(client: AsyncClient, path: str, revision: int) -> SyncSummary:
-    """Return the files and directories that were added, changed or removed in a directory since a revision. The
-    directory may be missing now, or have been missing then."""
+    """Return the entries added, changed or removed below ``path`` since a revision. ``path`` need not exist."""
     options = SyncOptions(
         delete=True, update=False, dry_run=True, progress=None, concurrency=limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
     )
@@ -84,12 +83,11 @@ async def compare(client: AsyncClient, path: str, revision: int) -> SyncSummary:
 
 
 async def find_cluster_id(client: AsyncClient) -> str:
-    """Return the id of the cluster to which a client is connected."""
     return (await _identify(client)).cluster_id
 
 
 async def _is_one_cluster(client: AsyncClient, other: AsyncClient) -> bool:
-    """Return True unless the names or the identities of their clusters differ."""
+    """Return True unless the two clients' clusters differ in name or identity."""
     one, two = await _identify(client), await _identify(other)
     return one.cluster_id == two.cluster_id and len({one.identity, two.identity} - {None}) < 2
 
@@ -99,17 +97,17 @@ async def _identify(client: AsyncClient) -> LeaderStatus:
 
 
 def _labels(entry: TreeEntry) -> dict[str, str]:
-    """Return the metadata of a file without its times, which do not count in a comparison."""
+    """Return a file's metadata without the timestamps, which comparisons ignore."""
     return {key: value for key, value in entry.metadata.items() if key not in TIMES}
 
 
 def _metadata(entry: TreeEntry) -> dict[str, str]:
-    """Return the metadata of a copy: that of the file, and the time at which it was modified."""
+    """Return the metadata to give a copy: the source file's metadata plus its modification time."""
     return entry.metadata | {MTIME: time_text(changed_ns(entry))}
 
 
 class _Copying:
-    """One run of ``sync_copy``. ``since``: compare with the target as it was at this revision; None: as it is now."""
+    """One run of ``sync_copy``. If ``since`` is given, the target is compared as it was at that revision."""
 
     def __init__(
         self, client: AsyncClient, source: str, other: AsyncClient, target: str, options: SyncOptions, *,
@@ -117,12 +115,12 @@ class _Copying:
     ) -> None:  # fmt: skip
         self._since = since
         self._client, self._source, self._other, self._target, self._options = client, source, other, target, options
-        self._source_entries: Stored = {}  # the source, as it was at _revision
-        self._target_entries: Stored = {}  # the target
+        self._source_entries: Stored = {}  # as of _revision
+        self._target_entries: Stored = {}
         self._revision = 0
 
     async def run(self) -> SyncSummary:
-        """Compare both directories, and make the target equal unless this is a dry run."""
+        """Compare both directories, and update the target unless this is a dry run."""
         is_compared = self._since is not None
         self._source_entries, self._revision = await list_stored(
             self._client,
@@ -172,22 +170,22 @@ class _Copying:
         return plan.summary(sizes, plan.in_the_way + await remove_stored(self._other, extra, self._target))
 
     async def _is_same(self, entry: TreeEntry, known: TreeEntry) -> bool:
-        """Return True if two files have the same content, content type and metadata, times excepted."""
+        """Return True if two files have the same content, content type and metadata, ignoring timestamps."""
         if (entry.size, entry.content_type, _labels(entry)) != (known.size, known.content_type, _labels(known)):
             return False
         if known.type == "directory" or entry.chunks == known.chunks:
             return known.type == "file"
         if [length for _, length in entry.chunks] == [length for _, length in known.chunks]:
             return False
-        # A composed file may have the same bytes in other chunks.
+        # A composed file may have the same content with different chunk boundaries.
         for start, digest, length in locate_chunks(known.chunks):
             if await digest_of(_StoredBody(self._client, entry.path, self._revision, start, length)) != digest:
                 return False
         return True
 
     async def _send_together(self, entries: list[TreeEntry], tally: Tally) -> bool:
-        """Copy small files in one transaction. Returns False if the store refuses it: copied one by one, only the file
-        at fault is refused."""
+        """Copy small files in one transaction. Return False if the store rejects it; the caller then copies the files
+        individually, so that only the offending file fails."""
         asked = Transaction()
         contents: list[bytes] = []
         if self._other is not self._client:
@@ -215,12 +213,11 @@ class _Copying:
         return True
 
     def _find_inherited(self, entry: TreeEntry) -> dict[str, str | None]:
-        """Return the change of metadata that removes the mode and owner which a copy inherits from the old target."""
+        """Return the metadata changes that remove the mode and owner that a copy inherits from the file it replaces."""
         known = self._target_entries.get(paths.below(entry.path, self._source))
         return exact_changes(_metadata(entry), known.metadata if known else {})
 
     async def _send(self, name: str, entry: TreeEntry, tally: Tally) -> None:
-        """Copy one file."""
         path = paths.join(self._target, name)
         moved = tally.file(path)
         parts: list[Slice | _StoredBody]
@@ -239,8 +236,7 @@ class _Copying:
             await self._other.set_metadata(path, changes, if_match=written.revision)
 
     def _find_parts(self, entry: TreeEntry, known: TreeEntry | None) -> list[Slice | _StoredBody]:
-        """Return the parts of which the other store can compose a file: chunks that it has at the same place, and bytes
-        that have to be sent."""
+        """Split a file into parts for ``compose``: chunks the target has at the same offset, and ranges to send."""
         if known is None or known.type == "directory" or entry.size < limits.CLIENT_COMPARED_BYTES_MIN:
             return [_StoredBody(self._client, entry.path, self._revision, 0, entry.size)]
         held = set(locate_chunks(known.chunks))

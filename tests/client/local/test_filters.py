@@ -1,4 +1,4 @@
-"""Patterns leave out the same files as in rsync."""
+"""Exclude patterns select the same files as in rsync."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ENDS = ["", "", "", "/", "/***", "/**"]
 
 
 def make_tree(top: Path, rng: random.Random) -> dict[str, bool]:
-    """Make random files and directories. Returns for each path whether it is a directory."""
+    """Create random files and directories, and return a map from each path to whether it is a directory."""
     top.mkdir(parents=True)
     for _ in range(15):
         path = top.joinpath(*(rng.choice(NAMES) for _ in range(rng.randint(1, 3))))

@@ -1,4 +1,4 @@
-"""What people have on their machines besides plain files that stand still: pipes, devices, links, logs that grow."""
+"""Transfers from and to special or changing local files: pipes, devices, symbolic links and growing logs."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ BIG = os.urandom(3_500_000)
 
 
 def feeding(pipe: Path, data: bytes) -> threading.Thread:
-    """Write to a named pipe that another program will read."""
+    """Create a named pipe, and start a thread that writes ``data`` to it."""
     os.mkfifo(pipe)
     thread = threading.Thread(target=pipe.write_bytes, args=(data,))
     thread.start()
@@ -89,7 +89,7 @@ async def test_much_that_says_it_is_nothing(tmp_path: Path) -> None:
 
 
 class NothingYet(io.FileIO):
-    """A pipe that does not wait, and has its first bytes after it was asked for them."""
+    """A non-blocking pipe that receives its data only after the first read."""
 
     def __init__(self) -> None:
         reading, self.writing = os.pipe()
@@ -134,7 +134,7 @@ def replace(path: Path) -> None:
 async def test_a_file_that_changes_meanwhile(
     fs: AsyncClient, folder: str, tmp_path: Path, happens: Callable[[Path], None], is_sent: bool
 ) -> None:
-    """What the store has are the file's bytes at one instant, or it has none of them."""
+    """The store gets the file's content as of one instant, or nothing."""
     local = tmp_path / "log"
     local.write_bytes(BIG)
     reports: list[Progress] = []
@@ -155,7 +155,7 @@ async def test_a_file_that_changes_meanwhile(
 
 
 async def test_the_last_block_comes_bit_by_bit_while_a_large_file_is_compared(tmp_path: Path) -> None:
-    """A server gives up a body that brings nothing for long."""
+    """The server aborts a request whose body stalls for too long."""
     local = tmp_path / "log"
     local.touch()
     os.truncate(local, size := 130 * 1024 * 1024)
@@ -182,12 +182,12 @@ async def test_what_another_process_sent_is_only_gone_on_with_if_nothing_changed
     body.close()
 
 
-# Where downloads go
+# Download targets
 
 
 async def test_a_link_stays_and_what_it_leads_to_is_written(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     await fs.write(f"{folder}/f", b"new", parents=True)
-    await fs.write(f"{folder}/g", b"")  # small files of a tree come together
+    await fs.write(f"{folder}/g", b"")  # small files of a tree are downloaded in a batch
     (tmp_path / "there").mkdir()
     (tmp_path / "there" / "real").write_bytes(b"old")
     (tmp_path / "link").symlink_to("there/real")
@@ -232,7 +232,7 @@ async def test_a_private_file_stays_private(fs: AsyncClient, folder: str, tmp_pa
     key.chmod(0o600)
     if os.getuid() == 0:
         os.chown(key, 12, 34)
-    with suppress(OSError):  # not every file system has them
+    with suppress(OSError):  # not every file system supports extended attributes
         os.setxattr(key, "user.from", b"here")
     before, attributes = key.stat(), os.listxattr(key)
     seen: list[int] = []
@@ -267,7 +267,7 @@ with raftfs.connect(sys.argv[1]) as fs:
 
 
 def test_a_file_that_is_a_mount_of_its_own(blocking: Client, server_url: str, folder: str, tmp_path: Path) -> None:
-    """As containers have them."""
+    """Such files are common in containers."""
     apart = ["unshare", "--user", "--map-root-user", "--mount"]
     if subprocess.run([*apart, "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("no mounts can be made here")
@@ -283,7 +283,7 @@ def test_a_file_that_is_a_mount_of_its_own(blocking: Client, server_url: str, fo
 
 
 def test_a_search_for_a_place_that_is_given_up_leaves_nothing(tmp_path: Path) -> None:
-    """Whenever that is: a worker thread may open the file just after the download was cancelled."""
+    """The order must not matter: a worker thread may open the file just after the download is cancelled."""
     for before in (True, False):
         opener = TargetOpener(tmp_path / "f")
         if before:

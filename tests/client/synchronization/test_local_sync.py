@@ -1,4 +1,4 @@
-"""One tree made like another: what moves, what stays, and when nothing may be removed."""
+"""One-way sync: which files are transferred, which are preserved, and when nothing may be deleted."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def other(other_url: str) -> AsyncIterator[AsyncClient]:
 
 @pytest.fixture
 def tree(tmp_path: Path) -> Path:
-    """Empty files and directories, odd names, an executable, a link, and more than one chunk."""
+    """A tree with empty entries, unusual names, an executable, a symbolic link and a multi-chunk file."""
     top = tmp_path / "tree"
     (top / "a b" / "größe").mkdir(parents=True)
     (top / "empty").mkdir()
@@ -87,7 +87,7 @@ async def test_what_is_excluded_stays_as_it_is_on_both_sides(fs: AsyncClient, fo
         for name in names_here:
             (top / name).parent.mkdir(parents=True, exist_ok=True)
             (top / name).write_text(name)
-    (here / "broken.tmp").symlink_to("nothing")  # what is left out cannot be wrong
+    (here / "broken.tmp").symlink_to("nothing")  # an excluded broken link is not an error
     await fs.sync_put(there, folder)
 
     done = await fs.sync_put(here, folder, delete=True, exclude=exclude)
@@ -123,7 +123,7 @@ async def test_no_file_replaces_a_directory_with_excluded_files(fs: AsyncClient,
 
 
 async def test_of_a_file_in_two_trees_the_newer_one_stays(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
-    """Long after both were changed, whichever run is first, and whether or not all runs were told so."""
+    """This holds long after both edits, in any order of runs, and even if some runs do not pass ``update``."""
     one, two = tmp_path / "one", tmp_path / "two"
     for place, changed_s in ((one, 1_000_000_000.25), (two, 1_000_000_100.5)):
         place.mkdir()
@@ -330,7 +330,7 @@ def test_blocking_clients_copy_to_each_other(blocking: Client, other_url: str, f
 
 
 def random_tree(top: Path, rng: random.Random) -> Path:
-    """Few names and few contents, so that two of these have much in common, and files where others have directories."""
+    """Create a tree from few names and contents, so that two trees overlap and have file/directory conflicts."""
     top.mkdir()
     for name in rng.sample(["a", "a b", "a.txt", "b", "ä", "[x]"], rng.randint(1, 4)):
         if len(top.parts) < 9 and rng.random() < 0.45:

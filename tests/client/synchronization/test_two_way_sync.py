@@ -1,4 +1,4 @@
-"""Two places in step: no change is lost, and nothing that was removed comes back."""
+"""Two-way sync: no change is lost, and no deleted file reappears."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ async def test_what_changes_during_a_run_is_left_to_the_next_one(
     await fs.write(f"{folder}/fetched", b"changed there")
 
     def meanwhile(_: object) -> None:
-        """Others write during the download: after the comparison, and before the first file is replaced or sent."""
+        """Write during the download: after the comparison, and before the first file is replaced or uploaded."""
         if (here / "gone").exists():
             (here / "fetched").write_text("a program")
             (here / "gone").unlink()
@@ -120,7 +120,7 @@ async def test_what_changes_during_a_run_is_left_to_the_next_one(
 async def test_nothing_below_an_unreadable_directory_counts_as_removed(
     fs: AsyncClient, folder: str, tmp_path: Path
 ) -> None:
-    """A link in a circle cannot be read, as a directory without permissions cannot."""
+    """A symbolic link loop stands in for a directory without read permission."""
     here, refused = tmp_path / "here", []
     (here / "sub" / "empty").mkdir(parents=True)
     (here / "sub" / "a").write_text("a")
@@ -174,8 +174,8 @@ def test_what_was_changed_on_one_side_alone_wins() -> None:
 async def test_two_machines_and_the_store_come_to_the_same(
     seed: int, fs: AsyncClient, folder: str, tmp_path: Path
 ) -> None:
-    """Random changes on two machines. Each text is written once, and is alive until a machine that has it replaces or
-    removes it. In the end, all three have the texts that are alive, and no others."""
+    """Each text is written once, and is live until a machine that has it overwrites or deletes it. In the end, both
+    machines and the store must have all live texts, and any other text only in a conflict copy."""
     rng = random.Random(seed)
     machines = [tmp_path / "one", tmp_path / "two"]
     alive, numbers = set[str](), itertools.count()
@@ -201,7 +201,7 @@ async def test_two_machines_and_the_store_come_to_the_same(
     assert one == two
     texts = {text for text in one.values() if text not in (None, "same")}
     assert alive <= texts
-    # A file that made way for another one is a new file, which the removal of the old one does not concern.
+    # A conflict copy is a new file, so deleting the original does not affect it.
     assert {one[name] for name in one if "(" in name} >= texts - alive
     await fs.get_tree(folder, tmp_path / "store")
     assert read(tmp_path / "store") == one

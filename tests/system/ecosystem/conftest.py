@@ -1,3 +1,3 @@
-"""What the tests of S3's clients begin with."""
+"""Reuses the fixtures of the S3 client tests."""
 
 from tests.s3.conftest import endpoint as endpoint

@@ -1,7 +1,5 @@
-"""The libraries that people read and write data with, through raftfs://, against one real cluster.
-
-They are heavy, so they have an environment of their own: ``scripts/deep.sh data``.
-"""
+"""Popular data libraries reading and writing through raftfs://, against a real cluster. The libraries are large, so
+they have their own environment: ``scripts/deep.sh data``."""
 
 from __future__ import annotations
 
@@ -22,7 +20,7 @@ FRAME = pandas.DataFrame({"region": ["north", "south", "north"], "sales": [12, 7
 
 @pytest.fixture(autouse=True)
 def store(raftfs_client: Client) -> Client:
-    """``raftfs:///`` leads to an empty store."""
+    """Point ``raftfs:///`` at an empty store."""
     return raftfs_client
 
 
@@ -133,6 +131,6 @@ def test_the_page_about_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     names: dict[str, Any] = {}
     for block in blocks(page.read_text(encoding="utf-8")):
         if block.language == "python" and block.not_run is None:
-            # Empty lines before it make the line numbers of a traceback those of the page.
+            # Leading blank lines make the line numbers in a traceback match the page.
             exec(compile("\n" * (block.line - 1) + block.text, page.name, "exec"), names)
     assert names

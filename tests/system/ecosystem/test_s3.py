@@ -1,4 +1,4 @@
-"""The same libraries through S3: s3fs, which most of them call, and pyarrow's own client."""
+"""Data libraries on the S3 gateway, through s3fs (which most of them use) and pyarrow's native S3 client."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ FRAME = pandas.DataFrame({"region": ["north", "south", "north"], "sales": [12, 7
 
 @pytest.fixture
 def options(endpoint: Endpoint, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    """``storage_options``, after which s3://frames is there and empty."""
-    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")  # pyarrow would ask Amazon's machines where it runs
+    """The ``storage_options`` for the gateway, on which the bucket s3://frames exists and is empty."""
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")  # pyarrow would query the EC2 metadata service
     options = {
         "key": endpoint.key, "secret": endpoint.secret, "endpoint_url": endpoint.url,
         "client_kwargs": {"region_name": "us-east-1"},
@@ -73,7 +73,7 @@ def test_pyarrow(options: dict[str, Any], endpoint: Endpoint) -> None:
 
 
 def test_duckdb(options: dict[str, Any]) -> None:
-    """Through s3fs: duckdb would have to download its own client."""
+    """Uses s3fs, because duckdb would have to download its own S3 extension."""
     import duckdb
 
     with duckdb.connect() as db:

@@ -1,11 +1,10 @@
-"""``sync_both``: two-way synchronization of a local folder and a directory of the store.
+"""``sync_both``: bidirectional sync between a local directory and a directory in the store.
 
-A ``record`` on this machine lists the files as both sides had them after the last run. A file that differs from it on
-one side was changed there, and one that is missing was deleted there. The record is used only as far as the store's
-history confirms it (``rollback``). ``plan`` compares both sides with it, ``guards`` stop a plan that looks like an
-accident, and ``run`` applies it. Local files that it replaces or deletes are moved to the ``trash``.
+A local ``record`` lists the files as of the last run, which shows which side has changed or deleted a file.
+``rollback`` validates the record against the store's history, ``plan`` compares both sides with it, ``guards`` rejects
+plans that look accidental, and ``trash`` retains replaced and deleted local files. Start reading at ``run``.
 
-Nothing is replaced or deleted that has changed since it was compared, and nothing is written through a symbolic link.
+Must never happen: a file that changed after the comparison is replaced or deleted, or a write follows a symbolic link.
 """
 
 from raftfs.client.local.temporary_files import STAGED

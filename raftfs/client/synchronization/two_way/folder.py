@@ -1,4 +1,4 @@
-"""The local side of a run: its files with their digests, its links and its mount points."""
+"""The local side of a two-way sync: its files and their digests, its symbolic links and its mount points."""
 
 from __future__ import annotations
 
@@ -21,28 +21,28 @@ from raftfs.client.local.filters import Excluded
 from raftfs.client.synchronization.local_sync import parents_of
 from raftfs.client.synchronization.two_way.record import Known, Volume
 
-_TICK_NS: Final = 20_000_000  # two changes of a file within this time may leave the same timestamps
+_TICK_NS: Final = 20_000_000  # two changes within this time may produce the same timestamps
 
 
 class Folder:
-    """A local folder as one run sees it. Names are paths relative to ``path``; the folder itself is ``""``."""
+    """The state of the local directory during one run. Names are relative to ``path``; the root is ``""``."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.sizes: dict[str, int] = {}  # of all files
-        self.identities: dict[str, tuple[int, ...]] = {}  # of the files, when they were compared
-        self.contents: dict[str, str] = {}  # see ``content_of``
+        self.identities: dict[str, tuple[int, ...]] = {}  # of the files, at the time of the comparison
+        self.contents: dict[str, str] = {}  # see ``hash_content``
         self.directories: set[str] = set()
-        self.unreadable: set[str] = set()  # paths of which only the name is known
+        self.unreadable: set[str] = set()  # paths for which only the name is known
         self.vanished: set[str] = set()  # files that were listed, but could not be opened
-        self.links: dict[str, str] = {}  # directories that are links or lie behind one, with the first such link
+        self.links: dict[str, str] = {}  # maps directories at or below a symbolic link to the first such link
         self.volumes: dict[str, Volume] = {}
 
     async def read(
         self, top: str, excluded: Excluded, known: Mapping[str, Known], concurrency: int,
         refuse: Callable[[Path, Exception], None],
     ) -> None:  # fmt: skip
-        """List the folder, and hash the files that may differ from what is ``known``."""
+        """List the directory tree, and hash the files that may differ from their ``known`` state."""
         if not self.path.exists():
             return
         tree = await asyncio.to_thread(transfer.scan, self.path, top, excluded)
@@ -82,21 +82,21 @@ class Folder:
         return not self.unreadable or self.unreadable.isdisjoint((name, *parents_of(name)))
 
     def is_unchanged(self, name: str) -> bool:
-        """Return True if a file is still as it was compared, or still missing."""
+        """Return True if a file has not changed since the comparison, or is still missing."""
         if name not in self.sizes:
             return not os.path.lexists(self.path / name)
         return identity_of(self.path / name) == self.identities[name]
 
     def link_above(self, name: str) -> str | None:
-        """Return the first link among the directories above a path."""
+        """Return the first symbolic link among the ancestors of a path, or None."""
         return self.links.get(name.rpartition("/")[0])
 
     def file_systems(self) -> list[str]:
-        """Return the folder itself and the mount points in it: the places to which files can be renamed."""
+        """Return the sync root and the mount points below it. A file can be renamed only within one of these."""
         return ["", *(name for name in self.volumes if name and name not in self.links)]
 
     def file_system_of(self, name: str) -> str:
-        """Return the innermost of ``file_systems`` above a path that is not behind a link."""
+        """Return the innermost of ``file_system_roots`` that contains ``name``, which must not be below a link."""
         return next((above for above in parents_of(name) if above in self.volumes), "")
 
     def renamed(self, name: str, new: str) -> None:
@@ -105,7 +105,7 @@ class Folder:
 
 
 def volume_at(path: Path, mount_points: frozenset[str] = frozenset()) -> Volume:
-    """Return what identifies a directory. ``mount_points`` adds bind mounts, which have no device of their own."""
+    """Return the identity of a directory. ``mount_points`` reveals bind mounts, which share their parent's device."""
     found, above = os.stat(path), os.stat(path / "..")
     is_mount = found.st_dev != above.st_dev
     if not is_mount and os.path.basename(os.path.abspath(path)) in mount_points:
@@ -114,7 +114,7 @@ def volume_at(path: Path, mount_points: frozenset[str] = frozenset()) -> Volume:
 
 
 def _mount_points() -> frozenset[str]:
-    """Return the mount points of this machine, and their last components for a quick first test."""
+    """Return this machine's mount points, plus their base names for a quick preliminary check."""
     found: set[str] = set()
     if sys.platform == "linux":
         with suppress(OSError):
@@ -125,7 +125,7 @@ def _mount_points() -> frozenset[str]:
 
 
 def identity_of(path: Path) -> tuple[int, ...]:
-    """Return the attributes by which a changed file is recognized; none if it is gone."""
+    """Return the ``stat`` fields that reveal a change to a file, or an empty tuple if the file is missing."""
     try:
         found = path.stat()
     except OSError:
@@ -134,12 +134,12 @@ def identity_of(path: Path) -> tuple[int, ...]:
 
 
 def settled(identity: tuple[int, ...]) -> tuple[int, ...]:
-    """Return the identity of a file, or nothing if it is so new that a further change could leave it the same."""
+    """Return the fingerprint, or an empty tuple if the file is so recent that another change might not alter it."""
     return identity if identity and time.time_ns() - max(identity[-2:]) > _TICK_NS else ()
 
 
 def content_of(path: Path) -> str:
-    """Return the digest of a file's bytes, followed by ``x`` if it is executable. Raises OSError."""
+    """Return a file's content ID: its digest, followed by ``x`` if it is executable. Raises OSError."""
     hashed = blake3()
     with path.open("rb", buffering=0) as file:
         is_executable = os.fstat(file.fileno()).st_mode & stat.S_IXUSR

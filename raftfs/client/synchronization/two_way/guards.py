@@ -1,5 +1,5 @@
-"""Stops a run that looks like an accident, before it changes anything: a disk that is not mounted, or the deletion of
-most files. A stopped run saves nothing, so a timer stops again until a person decides."""
+"""Aborts a run that looks accidental (an unmounted disk or a mass deletion) before it changes anything. An aborted run
+saves no state, so scheduled runs keep failing until the user intervenes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _WAYS_OUT: Final = (
 
 
 def check_mounted(folder: Folder, stored: Stored, known: Mapping[str, Known], volumes: Mapping[str, Volume]) -> None:
-    """Raise InvalidRequest if the folder, or a disk mounted or linked in it, is not the one of the last run."""
+    """Raise InvalidRequest if the sync root, or a disk mounted or linked in it, is not that of the last run."""
     below: dict[str, list[str]] = {name: [] for name in ("", *volumes)}
     for name in filter(folder.is_readable, without_clutter(known.keys() & stored.keys())):
         for above in below.keys() & {"", *parents_of(name)}:
@@ -43,8 +43,8 @@ def check_mounted(folder: Folder, stored: Stored, known: Mapping[str, Known], vo
 
 
 def check_deletions(plan: Plan, top: str, max_delete: float | None) -> None:
-    """Raise InvalidRequest if a plan deletes too many files on one side. A file that was only renamed does not count:
-    it has a counterpart with the same digest, or with the same size if it consists of several chunks."""
+    """Raise InvalidRequest if a plan deletes too many files on one side. Renamed files do not count; they are
+    recognized by a counterpart with the same digest, or with the same size if they consist of several chunks."""
     folder = plan.folder
     known = without_clutter(name for name in plan.record.files if name in folder.sizes or name in plan.files)
     if plan.remove_here & known and _is_emptied(without_clutter(plan.files), known):

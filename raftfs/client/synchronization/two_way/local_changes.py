@@ -1,5 +1,5 @@
-"""The steps of a run that change the local folder. All of them block. Each checks right before it acts that the file
-is as it was compared, and that no directory above it has become a link."""
+"""Applies a plan to the local directory. All operations block. Immediately before acting, each one checks that the file
+is unchanged since the comparison and that none of its ancestors has become a symbolic link."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ _PAIR_CHARACTERS: Final = 16
 
 
 class LocalChanges:
-    """Applies the local steps of a plan. ``pair`` identifies the folder together with its directory of the store."""
+    """Applies the local steps of a plan. ``pair`` is the ID of this pair of local and remote directories."""
 
     def __init__(self, plan: Plan, trash: Trash, pair: str, refuse: Callable[[Path, Exception], None]) -> None:
         self._plan, self._folder, self._trash, self._refuse = plan, plan.folder, trash, refuse
         self._staging = STAGED + pair[:_PAIR_CHARACTERS]
 
     def _attempt(self, name: str, change: Callable[[], object]) -> bool:
-        """Change a file. Returns False if it has to be left to the next run."""
+        """Apply ``change`` to a file. Return False if it failed or must be deferred to the next run."""
         try:
             if self._folder.is_unchanged(name) and not symlinks.is_behind_link(self._folder.path, name):
                 change()
@@ -77,7 +77,7 @@ class LocalChanges:
             folder.links = {name: link for name, link in folder.links.items() if link not in unlinked}
 
     def _remove_directory(self, name: str) -> bool:
-        """Remove an empty directory, or a link to a directory. One that holds excluded files stays."""
+        """Remove an empty directory or a link to a directory. A directory that contains excluded files is preserved."""
         if symlinks.is_behind_link(self._folder.path, name):
             return False
         path = self._folder.path / name
@@ -114,12 +114,12 @@ class LocalChanges:
                     folder.directories.add(name)
 
     def staging_for(self, name: str) -> Path:
-        """Return the directory into which a file is downloaded. It is on the file system of that file."""
+        """Return the directory to download a file into, which is on the same file system as the file's final path."""
         return self._folder.path / self._folder.file_system_of(name) / self._staging
 
     def remove_staging(self) -> None:
-        """Remove the staging directories of this run, of killed runs and of earlier releases. One that may belong to a
-        running sync of the same folder with another directory of a store stays for a day."""
+        """Remove the staging directories of this run, of killed runs and of earlier releases. A staging directory that
+        may belong to a concurrent sync with a different remote directory is preserved for a day."""
         for place in self._folder.file_systems():
             with suppress(OSError):
                 for path in (self._folder.path / place).glob(f"{STAGED}*"):
@@ -129,13 +129,13 @@ class LocalChanges:
                         shutil.rmtree(path, ignore_errors=True)
 
     def install(self, name: str, entry: TreeEntry, fetched: Path) -> None:
-        """Move a downloaded file to its place. If a link is there, the link is replaced, not the file it leads to."""
+        """Move a downloaded file into place. A symbolic link at that path is replaced, not followed."""
         folder, target = self._folder, local_names.local_path(self._folder.path, name)
         content = ""
 
         def move() -> None:
             nonlocal content
-            if name in folder.sizes:  # the permissions of the replaced file stay, except the executable bit
+            if name in folder.sizes:  # preserve the replaced file's permissions, except the executable bit
                 with fetched.open("rb") as new:
                     keep_rights(new.fileno(), target, target.stat())
                 fetched.chmod(_with_execution(fetched.stat().st_mode, is_executable(entry.metadata)))

@@ -1,4 +1,4 @@
-"""Compares both sides with the record, and decides what happens to each file and directory. Changes nothing."""
+"""Compares both sides with the sync record and plans an action for each file and directory. Modifies neither side."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from raftfs.disk.file_attributes import is_executable
 
 
 class Turn(Enum):
-    """The step that makes a file the same on both sides."""
+    """The action that makes a file identical on both sides."""
 
     NOTHING = "both sides have the same"
     FETCH = "the store has changed it"
@@ -30,8 +30,9 @@ class Turn(Enum):
 
 
 def decide(*, here: bool, there: bool, changed_here: bool, changed_there: bool, known: bool) -> Turn:
-    """Return what to do with a file that is not the same on both sides. ``here``, ``there``: this machine and the store
-    have it. ``known``: both had it after the last run; the two ``changed`` say that it differs from that version."""
+    """Return the action for a file that differs between the sides. ``here`` and ``there`` say whether it exists locally
+    and in the store, ``known`` whether the last run recorded it, and ``changed_*`` whether it differs from that
+    record."""
     if here and there:
         if known and not changed_here:
             return Turn.FETCH
@@ -44,24 +45,24 @@ def decide(*, here: bool, there: bool, changed_here: bool, changed_there: bool, 
 
 
 class Plan:
-    """The steps of one run. Names are paths relative to the two directories. The run keeps ``folder``, ``files`` and
-    ``directories`` current, and drops the steps that it cannot take."""
+    """The actions of one two-way sync run. Names are relative to the sync roots. While applying the plan, the run
+    updates ``local``, ``remote_files`` and ``remote_dirs``, and drops the actions that it cannot perform."""
 
     def __init__(self, folder: Folder, stored: Stored, record: Record) -> None:
         self.folder, self.stored, self.record = folder, stored, record
-        self.files = {name: entry for name, entry in stored.items() if entry.type == "file"}  # of the store
-        self.directories = stored.keys() - self.files.keys()  # of the store
+        self.files = {name: entry for name, entry in stored.items() if entry.type == "file"}
+        self.directories = stored.keys() - self.files.keys()
         self.unchanged = 0
         self.send: set[str] = set()
         self.fetch: set[str] = set()
         self.remove_here: set[str] = set()  # files and directories
         self.remove_there: set[str] = set()
-        self.doomed: set[str] = set()  # directories that one side has removed, even if they have to stay on the other
-        self.rename_here: dict[str, str] = {}  # conflicts: the old and the new name of the version that gives way
+        self.doomed: set[str] = set()  # deleted on one side, even if they must remain on the other
+        self.rename_here: dict[str, str] = {}  # conflicts: maps the losing version's name to its new name
         self.rename_there: dict[str, str] = {}
-        self.behind_links: set[str] = set()  # changes of the store that would have to be written through a link
+        self.behind_links: set[str] = set()  # remote changes that would be written through a symbolic link
         self.late = set(folder.vanished)
-        self._chosen: set[str] = set()  # new names; long ones are shortened, and can then collide
+        self._chosen: set[str] = set()  # long names are shortened, and can then collide
 
     async def make(self, concurrency: int) -> None:
         folder = self.folder
@@ -71,7 +72,7 @@ class Plan:
         self.resolve_conflicts(folder.directories - self.remove_here, self.directories - self.remove_there)
 
     async def _compare(self, name: str) -> None:
-        """Compare a file that at least one side has."""
+        """Plan the action for a file that exists on at least one side."""
         folder, entry, known = self.folder, self.files.get(name), self.record.files.get(name)
         content = folder.contents.get(name)
         changed_here = known is None or content != known.content or name in self.record.pending
@@ -87,7 +88,7 @@ class Plan:
                 except OSError:
                     self.late.add(name)
                     return
-                if is_same and not folder.is_unchanged(name):  # ``content`` may be that of other bytes
+                if is_same and not folder.is_unchanged(name):  # ``content`` may be outdated
                     self.late.add(name)
                     return
             if is_same:
@@ -108,7 +109,8 @@ class Plan:
                 steps.add(name)
 
     def _find_removed_directories(self) -> None:
-        """Add the directories that one side has removed, unless something in them stays."""
+        """Plan the removal of directories that one side has deleted, unless they still contain something to
+        preserve."""
         here, there, known = self.folder.directories, self.directories, self.record.folders
         files = {*self.folder.sizes, *self.files, *self.folder.unreadable} - self.remove_here - self.remove_there
         staying = {above for name in files | ((here | there) - known) for above in parents_of(name)}
@@ -117,8 +119,8 @@ class Plan:
         self.remove_there |= self.doomed & there
 
     def _spare_link_targets(self) -> None:
-        """Drop the steps that would change what lies behind a link to a directory. If the store has removed that whole
-        directory, only the link is removed."""
+        """Drop the actions that would change files below a symbolic link to a directory. If the whole directory was
+        deleted in the store, only the link is removed."""
         for name in [*self.remove_here, *self.fetch, *(self.directories - self.folder.directories - self.remove_there)]:
             links = (self.folder.links[above] for above in parents_of(name) if above in self.folder.links)
             if (link := next(links, None)) is None:
@@ -131,8 +133,8 @@ class Plan:
             self.remove_here.discard(name)
 
     def resolve_conflicts(self, directories_here: Container[str], directories_there: Container[str]) -> None:
-        """Choose a new name for one of two things that both have to stay. A file gives way to a directory, and the
-        local version to that of the store. After a rollback the store's is likely to be outdated, so the newer wins."""
+        """Resolve each conflict by choosing a new name for the loser. A file loses to a directory, and the local
+        version to the store's. After a rollback, the store's version is likely outdated, so the newer version wins."""
         for name in sorted({*self.send, *self.fetch} - self.rename_here.keys() - self.rename_there.keys()):
             is_conflict = name in self.send and name in self.fetch
             if name in self.fetch and (name in directories_here or (is_conflict and self._is_newer_here(name))):
@@ -148,7 +150,7 @@ class Plan:
         return self.record.is_merging and self.folder.identities[name][3] > changed_ns(self.files[name])
 
     def _other_name(self, name: str, origin: str) -> str:
-        """Return a name that is free on both sides: ``report (anna-laptop 2026-12-22 14.30).txt``."""
+        """Return a name that is unused on both sides, such as ``report (anna-laptop 2026-12-22 14.30).txt``."""
         mark = f"{origin} {time.strftime('%Y-%m-%d %H.%M')}"
         for number in itertools.count(1):
             new = paths.with_note(name, mark if number == 1 else f"{mark} {number}")

@@ -1,4 +1,4 @@
-"""The local sync state, persisted between runs. Fields are only ever added, so that every release reads the file."""
+"""The local sync state, persisted between runs. Fields are only ever added, so every release can read the file."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _OF_NO_BYTES: Final = blake3().hexdigest()
 
 
 class Known(msgspec.Struct, array_like=True, frozen=True):
-    """A file as both sides had it."""
+    """The state of a file when it was last identical on both sides."""
 
     revision: int
-    content: str  # see ``folder.content_of``; empty if the file changed while it was sent
-    identity: tuple[int, ...]  # shows without reading that the local file is unchanged
+    content: str  # see ``folder.hash_content``; empty if the file changed during its upload
+    identity: tuple[int, ...]  # detects local changes without reading the file
 
     @property
     def digest(self) -> str:
@@ -30,22 +30,22 @@ class Known(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Volume(msgspec.Struct, array_like=True, frozen=True):
-    """Identifies the top of the folder, a mount point in it, or a directory that a link leads to. Device numbers are
-    of no use for that, as they change with a reboot."""
+    """Identifies the sync root, a mount point below it, or the target directory of a symbolic link. Device numbers are
+    unsuitable because they can change on reboot."""
 
     inode: int
     is_mount: bool
 
 
 class Record(msgspec.Struct):
-    """The state after the last run. Names are paths relative to the two directories."""
+    """The state of both sides after the last run. Names are relative to the sync roots."""
 
     files: dict[str, Known] = {}
     folders: set[str] = set()
     revision: int = 0  # with ``timeline``: the store has confirmed all files up to this revision
     timeline: str | None = None
     volumes: dict[str, Volume] = {}
-    pending: set[str] = set()  # a run began to send or delete these, and may have been killed before it saved that
+    pending: set[str] = set()  # uploads and deletions that a run started, but may not have recorded as done
     is_merging: bool = False  # the store has diverged, and no run has finished since
 
     @classmethod
@@ -65,7 +65,7 @@ class Record(msgspec.Struct):
 
     @property
     def bookmark(self) -> Bookmark:
-        """The latest position that this record depends on."""
+        """The latest position in the store's history that this record depends on."""
         if self.timeline is not None:
             return Bookmark(revision=self.revision, timeline=self.timeline)
         return Bookmark(revision=max([self.revision, *(known.revision for known in self.files.values())]))
@@ -84,7 +84,7 @@ class Record(msgspec.Struct):
 
 
 def digest_of(entry: TreeEntry) -> str | None:
-    """Return the digest of a stored file's bytes if its entry shows it, which it does for at most one chunk."""
+    """Return the digest of a stored file's content, or None if the file has more than one chunk."""
     if not entry.size:
         return _OF_NO_BYTES
     return entry.chunks[0][0] if len(entry.chunks) == 1 else None

@@ -1,9 +1,8 @@
-"""Checks the record against the store's history.
+"""Detects rollbacks of the store by validating the sync record against the store's history.
 
-A recovered or restored store lacks its latest changes and assigns their revisions again. Compared with the record, it
-appears as a deletion of the new files and a revert of the others. A bookmark with a timeline resolves this for all
-files up to its revision. The other files are looked up in the history one by one: those of a record without a timeline,
-and those that a run sent after its bookmark.
+A recovered or restored store lacks its latest changes and reuses their revisions. Compared with the record, that looks
+as if new files were deleted and others reverted. A bookmark with a timeline validates all files up to its revision.
+Files in a record without a timeline, and files uploaded after the bookmark, are looked up in the history individually.
 """
 
 from __future__ import annotations
@@ -29,14 +28,14 @@ if TYPE_CHECKING:
 
 
 class History:
-    """The history of the directory ``top``, as far as the record of the folder ``local`` depends on it."""
+    """Validates the sync record of ``local`` against the history of the remote directory ``top``."""
 
     def __init__(self, client: AsyncClient, local: Path, top: str, concurrency: int) -> None:
         self._client, self._local, self._top, self._concurrency = client, local, top, concurrency
 
     async def list_confirmed(self, record: Record) -> Stored:
-        """List the directory, and advance the record to the position of that listing. What the store does not confirm
-        is removed from the record. Raises Diverged if the store is rolled back during this call."""
+        """List the remote directory, and advance the record to that listing. Files that the store's history does not
+        confirm are removed from the record. Raises Diverged if the store is rolled back during this call."""
         try:
             now = await self._client.bookmark(record.bookmark)
         except Diverged:
@@ -46,13 +45,13 @@ class History:
         confirmed = 0 if record.timeline is None else record.revision
         doubtful = {name: known for name, known in record.files.items() if known.revision > confirmed}
         await self._verify(record, doubtful, stored, now)
-        await self._client.bookmark(now)  # so all answers came from the history that leads to ``now``
+        await self._client.bookmark(now)  # proves that all responses came from the history that leads to ``now``
         record.advance(now)
         return stored
 
     async def confirm_run(self, record: Record, made: set[str]) -> None:
-        """Advance the record past the changes of a run, and add the directories that it ``made`` in the store. Raises
-        Diverged if the store has lost any of them, or what the run was based on."""
+        """Advance the record past a run's changes, and add the remote directories that the run ``created``. Raises
+        Diverged if the store has lost any of these changes or the state that the run was based on."""
         before = record.bookmark
         now = await self._client.bookmark(before)
         sent = [known.revision for known in record.files.values() if known.revision > before.revision]
@@ -67,8 +66,8 @@ class History:
         record.folders |= made
 
     async def _verify(self, record: Record, doubtful: dict[str, Known], stored: Stored, now: Bookmark) -> None:
-        """Remove the files from the record that the store never had in this version. If the history of a file is
-        pruned, a confirmed later revision of another file vouches for it."""
+        """Remove the file versions that the store never had from the record. If a file's history is pruned, a confirmed
+        later revision of another file counts as confirmation."""
         verdicts: dict[str, bool | None] = {}
 
         async def look_up(name: str) -> None:
@@ -85,7 +84,7 @@ class History:
                 del record.files[name]
 
     async def _had(self, name: str, known: Known, entry: TreeEntry | None, now: Bookmark) -> bool | None:
-        """Return whether the store had this version of a file, or None if that is unknown. ``entry``: as it is now."""
+        """Return whether the store ever had this version of a file, or None if unknown. ``entry`` is its state now."""
         if known.revision > now.revision:
             return False
         revision = now.revision
@@ -102,7 +101,7 @@ class History:
             return None
 
     async def _entry_at(self, name: str, revision: int) -> TreeEntry | None:
-        """Return the entry of a path at a revision. Of a file with very many chunks, it lists only the first."""
+        """Return the entry of a path at a revision, or None. A very long chunk list is cut off after its first page."""
         with suppress(NotFound, NotADirectory):
             async with aclosing(self._client.export_pages(paths.join(self._top, name), revision=revision)) as pages:
                 async for page in pages:

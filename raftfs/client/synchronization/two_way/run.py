@@ -42,7 +42,7 @@ async def both(
     dry_run: bool, progress: bool | Report | None, concurrency: int, on_error: transfer.OnError | None,
     max_delete: float | None = None, resync: bool = False, trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
 ) -> BothSummary:  # fmt: skip
-    """Implements ``AsyncClient.sync_both``."""
+    """Implement ``AsyncClient.sync_both``."""
     if sys.platform == "win32":
         raise ConfigError("`raftfs sync --both` needs Linux or macOS; on Windows, sync each direction with --update")
     deletion_limit.check_percentage(max_delete)
@@ -65,7 +65,7 @@ async def both(
 
 
 class _Run:
-    """Names are paths relative to the two directories."""
+    """One run of ``sync_both``. Names are relative to the sync roots."""
 
     def __init__(
         self, client: AsyncClient, local: Path, top: str, concurrency: int, state: Path,
@@ -98,9 +98,9 @@ class _Run:
         return paths.join(self._top, name) if name else self._top
 
     async def compare(self, excluded: Excluded, max_delete: float | None, *, resync: bool) -> None:
-        """Make the plan. Raises InvalidRequest if a guard stops it."""
+        """Compare both sides and compute the plan. Raises InvalidRequest if a guard rejects it."""
         record, folder = self._record, self._folder
-        before = dict(record.files)  # also after a rollback, it shows whether the folder is the right one
+        before = dict(record.files)  # needed for the unmounted-disk check even after a rollback
         if resync or record.is_merging:  # an interrupted merge starts over, so that it still deletes nothing
             record.forget(has_diverged=record.is_merging)
         stored = await self._history.list_confirmed(record)
@@ -117,7 +117,7 @@ class _Run:
             await asyncio.to_thread(guards.check_deletions, self._plan, self._top, max_delete)
 
     async def apply(self, report: Report | None) -> None:
-        """Make both sides equal. What was done is remembered, also after an error."""
+        """Apply the plan to both sides. Completed actions are recorded even if an error occurs."""
         plan, folder, record = self._plan, self._folder, self._record
         local = LocalChanges(plan, self._trash, self._state.name, self._refuse)
         await asyncio.to_thread(names.check, folder.path, [*plan.files, *plan.directories])
@@ -141,7 +141,7 @@ class _Run:
             await asyncio.to_thread(self._finish, local)
 
     def _prepare(self, local: LocalChanges) -> None:
-        """Free what earlier runs left, and save what the next run has to know if this one is killed."""
+        """Clean up after earlier runs, and save the state that the next run needs if this one is killed."""
         plan, record = self._plan, self._record
         self._trash.expire()
         local.remove_staging()
@@ -174,7 +174,7 @@ class _Run:
         plan = self._plan
         await asyncio.to_thread(temporary_files.remove_abandoned, abandoned)
         if plan.remove_here or plan.remove_there:
-            await self._client.bookmark(self._record.bookmark)  # hashing the folder may have taken long
+            await self._client.bookmark(self._record.bookmark)  # hashing the local files may have taken a long time
         await asyncio.to_thread(local.remove)
         entries = [plan.stored[name] for name in sorted(plan.remove_there)]
         gone = {*await remove_stored(self._client, entries, self._top)}
@@ -196,17 +196,17 @@ class _Run:
                 del plan.rename_there[name]
                 plan.send.discard(name)
                 plan.late.add(name)
-            else:  # it is downloaded from its old path, at the revision of the listing
+            else:  # downloaded from its old path, at the revision of the listing
                 plan.files[new] = msgspec.structs.replace(plan.files.pop(name), revision=moved.revision)
                 plan.fetch.add(new)
 
     async def _make_directories(self, local: LocalChanges) -> set[str]:
-        """Create the directories that are new on one side. Returns those that were created in the store."""
+        """Create the directories that are new on either side, and return those that were created in the store."""
         plan, folder = self._plan, self._folder
         made: set[str] = set()
 
         async def make_there(name: str) -> None:
-            with suppress(*transfer.UNMET if name else ()):  # a file is in the way by now
+            with suppress(*transfer.UNMET if name else ()):  # a file has taken its path in the meantime
                 await self._client.mkdir(self._path(name), parents=True, exist_ok=True)
                 made.add(name)
 
@@ -220,7 +220,7 @@ class _Run:
         return made - {""}
 
     async def _fetch(self, local: LocalChanges, report: Report | None) -> None:
-        """Download files into staging directories, and then move each to its place."""
+        """Download files into staging directories, then move each into place."""
         plan = self._plan
         entries = {name: plan.files[name] for name in sorted(plan.fetch)}
         if not entries:
@@ -238,12 +238,12 @@ class _Run:
         except (NotFound, InvalidRequest):
             await self._client.bookmark(self._record.bookmark)  # a rollback is the likely cause
             raise
-        await self._client.bookmark(self._record.bookmark)  # or these may be the bytes of another history
+        await self._client.bookmark(self._record.bookmark)  # otherwise the data could be from another history
         for name, entry in entries.items():
             await asyncio.to_thread(local.install, name, entry, places[entry.path])
 
     async def _send(self, report: Report | None) -> None:
-        """Send files, unless the store has something else at their paths by now."""
+        """Upload files, unless their paths in the store have changed since the listing."""
         plan, folder = self._plan, self._folder
         files = [(folder.path / name, self._path(name), folder.sizes[name]) for name in sorted(plan.send)]
         conditions: dict[str, dict[str, Any]] = {
@@ -278,8 +278,8 @@ class _Run:
                 self._remember_sent(name, entry.revision)
 
     def _remember_sent(self, name: str, revision: int) -> None:
-        """If the file has changed since it was compared, it is unknown which bytes the store got, and the next run
-        compares them."""
+        """Record an upload. If the file changed after the comparison, clear its content ID to force a new
+        comparison."""
         folder = self._folder
         content = folder.contents[name] if folder.is_unchanged(name) else ""
         self._record.remember(name, Known(revision, content, settled(folder.identities[name])))

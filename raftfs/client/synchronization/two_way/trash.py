@@ -1,8 +1,8 @@
-"""The local trash: files that a run replaces or deletes on this machine are kept for some days.
+"""The local trash, which retains the local files that a run replaces or deletes for a number of days.
 
-Files are only renamed or hard-linked into it, never copied, so it needs no free space for their bytes. That is why it
-is in the user's state directory only if the folder is on the same file system, and otherwise in ``.raftfs-trash`` at
-the top of the folder, or of the disk that is mounted in it. Each run has its own directory, named after its start.
+Files are renamed or hard-linked into the trash, never copied, so their data needs no extra space. The trash is
+therefore in the user's state directory only if that is on the same file system, and otherwise in ``.raftfs-trash`` at
+the sync root or at the mount point below it. Each run has its own subdirectory, named after its start time.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _DAY_S: Final = 86_400
 
 
 class Trash:
-    """The trash of one folder during one run. With 0 ``days``, files are deleted at once."""
+    """The trash of one local directory during one run. If ``days`` is 0, files are deleted immediately."""
 
     def __init__(self, folder: Folder, days: float) -> None:
         self._folder, self._days = folder, days
@@ -36,31 +36,31 @@ class Trash:
         self._home = portability.state_folder() / "raftfs" / "trash" / label
         self._is_home_near = True  # until a rename shows that it is on another file system
         self._run = f"{datetime.now(UTC).strftime(_TIME)}-{secrets.token_hex(3)}"
-        self.used: set[Path] = set()  # the directories into which this run has put files
+        self.used: set[Path] = set()  # the trash directories that this run has added files to
 
     def expire(self) -> None:
-        """Delete the directories of runs that are older than the trash keeps them."""
+        """Delete the trash directories of runs that are older than the retention period."""
         now = datetime.now(UTC)
         for root in (self._home, *(self._folder.path / name / TRASH for name in self._folder.file_systems())):
             if symlinks.is_link(root):
                 continue
             with suppress(OSError):
                 for run in root.iterdir():
-                    with suppress(ValueError):  # not a directory of a run
+                    with suppress(ValueError):  # not the directory of a run
                         began = datetime.strptime(run.name.rpartition("-")[0], _TIME).replace(tzinfo=UTC)
                         if not self._days or (now - began).total_seconds() > self._days * _DAY_S:
                             shutil.rmtree(run, ignore_errors=True)
                 root.rmdir()  # if it is empty
 
     def remove(self, name: str) -> None:
-        """Move a file or a link to the trash. Raises OSError, and leaves it in place then."""
+        """Move a file or link to the trash. On OSError, the file stays in place."""
         if self._days:
             self._add(name, stays=False)
         else:
             (self._folder.path / name).unlink()
 
     def replace(self, name: str, new: Path) -> None:
-        """Replace a file by another one, and keep the old one. Raises OSError, and leaves it in place then."""
+        """Replace a file with ``new``, and retain the old version in the trash. On OSError, the file stays in place."""
         if self._days:
             self._add(name, stays=True)
         os.replace(new, self._folder.path / name)
@@ -79,7 +79,8 @@ class Trash:
         self._put(self._folder.path / file_system / TRASH, name, stays=stays)
 
     def _put(self, root: Path, name: str, *, stays: bool) -> None:
-        """``stays``: leave the file in place, too, if the file system has hard links. Readers then never miss it."""
+        """Move a file into the trash at ``root``. With ``keep_original``, create a hard link instead if possible, so
+        that readers never find the file missing."""
         source, target = self._folder.path / name, root / self._run / name
         if symlinks.is_link(root):
             raise NotADirectoryError(errno.ENOTDIR, "the trash must not be a symbolic link", str(root))

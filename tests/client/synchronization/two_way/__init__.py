@@ -1,1 +1,1 @@
-"""The safety of ``raftfs sync``: rollbacks of the store, symbolic links, unmounted disks, the trash, and a model."""
+"""Safety tests for ``raftfs sync``: store rollbacks, symbolic links, unmounted disks, the trash, and a model check."""

@@ -33,7 +33,7 @@ def numbered(count: int, prefix: str = "") -> dict[str, str]:
 
 @dataclass
 class Pair:
-    """A local folder and its directory in the store."""
+    """A local directory and the directory in the store that it is synced with."""
 
     fs: Client
     here: Path
@@ -73,7 +73,7 @@ def pair(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pair:
 
 @pytest.fixture
 def mount() -> Iterator[Callable[..., None]]:
-    """Runs ``mount`` with these arguments, and unmounts the last of them after the test."""
+    """A function that runs ``mount`` with its arguments. The last argument is unmounted after the test."""
     mounted: list[Path] = []
 
     def run(*words: str | Path) -> None:

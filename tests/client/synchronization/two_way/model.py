@@ -33,20 +33,20 @@ from tests.client.synchronization.two_way.store import Store
 from tests.client.synchronization.two_way.sync_process import Sync, forking
 
 Fault = Literal["trusts_the_record", "hides_links", "no_trash"]
-"""Planted from outside, to show that the model notices."""
+"""A deliberately injected bug, which proves that the model detects it."""
 
 _NAMES: Final = ("a", "b", "c", "d", "e.tmp")
 _EXCLUDE: Final = "*.tmp"
 _STEPS: Final = 16
-_SEEDS_PER_STORE: Final = 10  # a backup copies all that the store has collected
+_SEEDS_PER_STORE: Final = 10  # each backup copies all data that the store has accumulated
 
 
 class Difference(AssertionError):
-    """The product broke a rule of the model."""
+    """The sync violated an invariant of the model."""
 
 
 def _files(top: Path, *, follow: bool) -> dict[str, str]:
-    """Return the version that each file below a directory has. Without ``follow``, links are skipped."""
+    """Return the version of each file below a directory. Without ``follow``, symbolic links are skipped."""
     paths = (Path(above, name) for above, _, names in os.walk(top, followlinks=follow) for name in names)
     return {
         path.relative_to(top).as_posix(): path.read_text().strip()
@@ -73,7 +73,7 @@ def _untouchable(home: Path) -> object:
 
 
 class Model:
-    """One seed. ``counts`` collects what has happened."""
+    """The model check for one seed. ``counts`` tallies the events by kind."""
 
     def __init__(
         self, seed: int, store: Store, sync: Sync, directory: Path, counts: Counter[str], fault: Fault | None = None
@@ -85,7 +85,7 @@ class Model:
         self._log: list[str] = []
 
     def check(self) -> None:
-        """Raises Difference."""
+        """Run the random scenario. Raises ModelViolation."""
         rng = self._rng
         for home in self._homes:
             for name in ("folder", "outside"):
@@ -110,7 +110,7 @@ class Model:
         self._counts[kind] += 1
         self._log.append(" ".join(map(str, (kind, *details))).replace(f"{self._homes[0].parent}/", ""))
 
-    # Users
+    # User actions
 
     def _new_version(self, path: Path) -> None:
         text = f"v{next(self._numbers)}"
@@ -120,12 +120,12 @@ class Model:
         self._note("write", path, text)
 
     def _any_path(self, home: Path) -> Path | None:
-        """Return a random path, or None if a file is in the place of its directory."""
+        """Return a random path, or None if its parent is a file."""
         path = (home / "folder").joinpath(*self._rng.choices(_NAMES, k=self._rng.randint(1, 2)))
         return None if path.parent.is_file() else path
 
     def _existing_path(self, home: Path) -> Path | None:
-        """Return a file or directory, which may be a conflict copy or lie behind a link."""
+        """Return a random existing file or directory, which may be a conflict copy or lie below a symbolic link."""
         names = sorted(_visible(home))
         if not names:
             return None
@@ -149,13 +149,13 @@ class Model:
         source, target = self._existing_path(home), self._any_path(home)
         if source and target and not target.exists() and source not in target.parents:
             if target.parent.is_symlink() and (source.is_dir() or source.is_symlink()):
-                return  # links could then form a circle
+                return  # links could then form a cycle
             target.parent.mkdir(exist_ok=True)
             source.rename(target)
             self._note("rename", source, target)
 
     def _link(self, home: Path) -> None:
-        """Link to a new file or directory, or move one out of the folder and leave a link in its place."""
+        """Link to a new file or directory, or move an existing one out of the sync root and replace it with a link."""
         path, goal = self._any_path(home), home / "outside" / f"{next(self._numbers)}"
         if path is None or path.is_symlink() or path.parent.is_symlink():
             return
@@ -182,7 +182,7 @@ class Model:
         self._note("backup")
 
     def _roll_back(self) -> None:
-        """A version that was on its way to another name may be only in the store. The trash must have it then."""
+        """Roll the store back. A version in the middle of a rename may be only in the store; a trash must have it."""
         revision = self._store.client.revision()
         self._store.roll_back()
         if self._rng.random() < 0.5:
@@ -230,14 +230,14 @@ class Model:
             path.write_bytes(msgspec.msgpack.encode(record))
 
     def _converge(self) -> None:
-        """Replace links by copies, as changes behind them are never applied. Then a few runs must make all equal."""
+        """Replace links with copies, because changes below links are never applied. A few runs must then converge."""
         for home in self._homes:
             while link := next((path for path in (home / "folder").rglob("*") if path.is_symlink()), None):
                 goal = link.resolve()
                 link.unlink()
                 shutil.copytree(goal, link) if goal.is_dir() else shutil.copy2(goal, link)
-            shutil.rmtree(home / "outside")  # so it no longer counts as a place
-        self._alive -= self._lost()  # a link that a run has removed showed them
+            shutil.rmtree(home / "outside")  # so that its files no longer count as surviving versions
+        self._alive -= self._lost()  # these were visible only through a link that a run removed
         for home in self._homes * 3:
             result = self._sync(home, None, max_delete=100)
         self._require(not any(result[key] for key in ("sent", "fetched", "late")), "the last run still had work")

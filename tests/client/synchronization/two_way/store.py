@@ -1,4 +1,4 @@
-"""A store of one node in this process, whose data directory can be copied and restored."""
+"""A single-node store in this process, whose data directory can be copied and restored."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftfs.testing.ports import free_ports
 
 
 class Store:
-    """``options`` are keys of NodeConfig. ``client`` stays usable across restarts."""
+    """A node that can be rolled back. ``options`` are NodeConfig keys. ``client`` stays usable across restarts."""
 
     def __init__(self, directory: Path, **options: Any) -> None:
         http, peer = free_ports(2)

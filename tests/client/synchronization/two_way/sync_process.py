@@ -1,7 +1,7 @@
-"""Runs each ``sync_both`` of the model in a process of its own, which can be killed or paused at any file operation.
+"""Runs each ``sync_both`` of the model in its own process, which can be killed or paused at any file operation.
 
-Starting Python for each run would take too long, so one process imports raftfs and forks. It reads a request as a line
-of JSON, and writes the result as another.
+Starting Python for each run would be too slow, so one process imports raftfs and forks. Requests and results are lines
+of JSON.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ Sync = Callable[[dict[str, Any], Callable[[], None]], dict[str, Any]]
 
 @contextmanager
 def forking() -> Iterator[Sync]:
-    """Yield a function that takes a request, and what to do if the run pauses."""
+    """Yield a function that runs one sync, given a request and a callback to call while the run is paused."""
     command, root = (
         [sys.executable, "-m", "tests.client.synchronization.two_way.sync_process"],
         Path(__file__).parents[4],
@@ -52,7 +52,7 @@ def forking() -> Iterator[Sync]:
 
 
 def _interrupt(request: dict[str, Any]) -> None:
-    """Kill or pause this process right before its n-th operation on a file of its machine."""
+    """Kill or pause this process just before its n-th operation on a file below ``request["home"]``."""
     numbers = itertools.count(1)
 
     def hook(event: str, arguments: tuple[Any, ...]) -> None:

@@ -15,7 +15,7 @@ from tests.client.synchronization.two_way.conftest import Pair, numbered, read, 
 
 def assert_stops(pair: Pair, reason: str, **options: object) -> None:
     before = read(pair.here), pair.stored()
-    for _ in range(2):  # a timer does not wear the guard down
+    for _ in range(2):  # repeated runs, as from a timer, must also be rejected
         with pytest.raises(errors.InvalidRequest, match=f"{reason}.*--max-delete 100.*--resync"):
             pair.sync(**options)
     assert (read(pair.here), pair.stored()) == before

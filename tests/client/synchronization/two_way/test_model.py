@@ -1,5 +1,4 @@
-"""A few seeds of the model, and planted faults that it must find. ``python -m
-tests.client.synchronization.two_way.model`` runs it for longer."""
+"""Runs a few seeds of the sync model, and checks that it detects injected bugs. Run ``model`` as a script for more."""
 
 from __future__ import annotations
 
@@ -36,7 +35,7 @@ def test_no_version_is_lost(seed: int, sync: Sync, tmp_path: Path) -> None:
     ],
 )
 def test_a_planted_fault_is_found(fault: Fault, rule: str, first_seed: int, sync: Sync, tmp_path: Path) -> None:
-    """The first seed is known to find it. Timing can change the course of a seed, so others follow."""
+    """``first_seed`` is known to detect the bug. Timing can change a run, so the following seeds are tried too."""
     with Store(tmp_path) as store:
         for seed in range(first_seed, first_seed + 20):
             try:

@@ -18,7 +18,7 @@ def record_of(pair: Pair) -> Path:
 
 
 def downgrade(pair: Pair) -> None:
-    """Rewrite the record with the two fields that it had before there were bookmarks."""
+    """Rewrite the sync record in the legacy format, which has two fields and no bookmark."""
     fields = msgspec.msgpack.decode(record_of(pair).read_bytes())
     record_of(pair).write_bytes(msgspec.msgpack.encode({name: fields[name] for name in ("files", "folders")}))
 

@@ -15,7 +15,7 @@ OUTSIDE = {"file": "file", "dir/a": "a", "dir/deep/b": "b"}
 
 @pytest.fixture
 def outside(pair: Pair, tmp_path: Path) -> Path:
-    """A directory to which the links ``file`` and ``dir`` of the folder lead. The store has what they show."""
+    """A directory outside the sync root, which the synced symbolic links ``file`` and ``dir`` point into."""
     write(tmp_path / "outside", OUTSIDE)
     for name in ("file", "dir"):
         (pair.here / name).symlink_to(tmp_path / "outside" / name)
@@ -93,7 +93,7 @@ def test_one_way_with_delete_replaces_links_to_files(pair: Pair, outside: Path) 
 
 @pytest.mark.parametrize("call", ["sync_get", "get_tree"])
 def test_downloads_that_delete_nothing_write_through_links(pair: Pair, outside: Path, call: str) -> None:
-    """As ``cp`` does, and as released programs expect whose destination links to a larger disk."""
+    """This matches ``cp``, and existing programs rely on it when their destination links to a larger disk."""
     pair.put("file", "changed")
     pair.put("dir/new", "new")
     pair.remove("dir/deep")
