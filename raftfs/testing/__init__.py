@@ -1,11 +1,8 @@
-"""Clusters for tests and demonstrations, on this machine.
+"""Local clusters for tests, demonstrations and ``raftfs dev``. Start reading at ``cluster``.
 
-``LocalCluster`` runs real processes on loopback. It is for tests of programs that use raftfs, for the tests of raftfs,
-and for ``raftfs dev``. It never sends a signal to a process that it did not start, and its processes end with it,
-unless they were started with ``detach``.
-
-``Simulation`` is a whole cluster in this process with virtual time, in which a seed decides all that happens. It is
-only imported when it is used.
+``LocalCluster`` runs real processes on loopback. It never signals a process that it did not start, and its processes
+exit with it unless they were started with ``detach``. ``Simulation``, which is imported on first use, runs a whole
+cluster in this process on virtual time, determined by a seed.
 """
 
 from __future__ import annotations

@@ -84,7 +84,7 @@ class LocalCluster:
         where = Path(tempfile.mkdtemp(prefix="raftfs-") if dir is None else dir)
         self._may_change_ports = not port and not Layout.exists(
             where
-        )  # only a new cluster can get other ports, as the members know each other by them
+        )  # only a new cluster can change its ports, because they are part of the members' addresses
         self._layout = Layout.plan(where, nodes, port, node_options, tls, auth, s3)
         self._leash: Leash | None = None
         self._detach = detach
@@ -225,8 +225,7 @@ class LocalCluster:
             self._make_s3_key()
 
     def _make_s3_key(self) -> None:
-        """Create the key for S3 clients. A new cluster begins with the oldest format, so wait until it supports such
-        keys."""
+        """Create the S3 access key. A new cluster starts with the oldest format, so retry until it supports S3 keys."""
         deadline = time.monotonic() + READY_S_MAX
         with self.client() as client:
             while True:
@@ -418,7 +417,7 @@ class LocalCluster:
         return {"frontend": frontend, "s3": s3, "nodes": nodes, "dir": str(self.dir), "ca": ca, "token": token}
 
     def _ask_nodes(self) -> tuple[str | None, dict[str, str | None]]:
-        """Return the leader in the highest term that a running node knows, and the role of each node that answers."""
+        """Return the running node that leads in the highest term, and the role of each node that responds."""
         running = [node for node in self.nodes if (process := self.process(node)) and not process.stopped]
         with ThreadPoolExecutor(max_workers=max(1, len(running))) as pool:
             answers = dict(zip(running, pool.map(self._ask_node, running), strict=True))
@@ -468,7 +467,7 @@ class LocalCluster:
 
 
 def _get(url: str, ca: Path | None, token: Path | None = None) -> tuple[int, str]:
-    """Return the status and the body of a GET request; (0, "") without an answer."""
+    """Return the status and body of a GET request, or (0, "") if there is no response."""
     handlers: list[urllib.request.BaseHandler] = [urllib.request.ProxyHandler({})]
     if ca is not None:
         handlers.append(urllib.request.HTTPSHandler(context=client_context(ca)))

@@ -1,12 +1,11 @@
-"""The files and ports of a local cluster, as any process can find them from its directory.
+"""The files and ports of a local cluster, which any process can derive from the cluster's directory.
 
-    DIR/cluster.json        the cluster's settings (class Layout)
+    DIR/cluster.json        the cluster's settings (class ClusterLayout)
     DIR/frontend/           raftfs.toml, log, pid
     DIR/n1/ n2/ ...         raftfs.toml, log, pid, and data/ (the node's data directory)
-    DIR/s3/                 log, pid, and key, the secret with which S3 clients sign
+    DIR/s3/                 log, pid, and key (the secret access key for S3 clients)
 
-The frontend listens on port P, the nodes' HTTP APIs on P+1, P+2, ..., the S3 endpoint on P+10, and the nodes' peer
-ports on P+11, P+12, ...
+The frontend listens on port P, the nodes' HTTP APIs on P+1, P+2, ..., S3 on P+10, and peers on P+11, P+12, ...
 """
 
 from __future__ import annotations
@@ -36,23 +35,20 @@ FRONTEND = "frontend"
 S3 = "s3"
 _PEER_OFFSET = 10
 _COMMAND_LETTERS_MAX = 80
-_RESERVE_BYTES = 16 * 1024 * 1024  # for each node; small, as they share a disk with everything else
+_RESERVE_BYTES = 16 * 1024 * 1024  # per node; small, because the nodes share a disk with everything else
 
 
 class NoCluster(NotFound):
-    """There is no local cluster in this directory."""
-
     code = "no_cluster"
     title = "There is no local cluster in this directory"
 
 
 @dataclass(frozen=True)
 class Layout:
-    """The settings of a local cluster, and where its files and ports are.
+    """The settings of a local cluster, and the locations of its files and ports.
 
-    ``options`` are keys of NodeConfig for all nodes. With ``tls``, all ports use TLS, with certificates of the
-    cluster's own CA. With ``auth``, the nodes have access control, and the token in the file ``token`` may do
-    everything. With ``s3``, there is an S3 endpoint.
+    ``options`` are NodeConfig settings for all nodes. ``tls`` enables TLS on all ports, with the cluster's own CA.
+    ``auth`` enables access control, with an administrator's token in the file ``token``. ``s3`` adds an S3 gateway.
     """
 
     dir: Path
@@ -87,12 +83,11 @@ class Layout:
 
     @property
     def certificates(self) -> Path:
-        """The directory of the CA and its certificates, which are named ``ca``, ``n1``, ..., ``frontend``."""
+        """The directory with the certificates, which are named ``ca``, ``n1``, ..., ``frontend``."""
         return self.dir / "tls"
 
     @property
     def token(self) -> Path:
-        """The file with a token that may do everything."""
         return self.dir / "token"
 
     @property
@@ -109,7 +104,6 @@ class Layout:
 
     @property
     def s3_key(self) -> Path:
-        """The file with the secret of the key for S3 clients."""
         return self.dir / S3 / "key"
 
     def node_url(self, node: str) -> str:
@@ -119,7 +113,7 @@ class Layout:
         return f"{HOST}:{self.port + _PEER_OFFSET + self._number(node)}"
 
     def home(self, name: str) -> Path:
-        """Return the directory of a server. Raises ConfigError for an unknown name."""
+        """Return the directory of a server. Raise ConfigError for an unknown name."""
         if name not in self.servers:
             self._number(name)
         return self.dir / name
@@ -153,7 +147,7 @@ class Layout:
         ]
 
     def write(self) -> None:
-        """Write cluster.json and all configurations. Raises ConfigError for options that NodeConfig refuses."""
+        """Write cluster.json and all configuration files. Raise ConfigError for options that NodeConfig rejects."""
         self.dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if self.tls:
             self._write_certificates()
@@ -189,7 +183,7 @@ class Layout:
         return {"cert": str(folder / f"{name}.crt"), "key": str(folder / f"{name}.key")}
 
     def s3_arguments(self) -> list[str]:
-        """Return the arguments with which ``raftfs`` runs the S3 endpoint."""
+        """Return the ``raftfs`` arguments that run the S3 gateway."""
         found = ["s3", "run", "--listen", self.s3_address, "--endpoint", self.url]
         if self.tls:
             own = self._files(S3)
@@ -222,15 +216,15 @@ class Layout:
         self.home(name).mkdir(mode=0o700, exist_ok=True)
         new = self.home(name) / "raftfs.toml.new"
         new.write_text(tomli_w.dumps(values), encoding="utf-8")
-        new.replace(self.config(name))  # atomically, as a server may be reading it at its start
+        new.replace(self.config(name))  # atomically, because a starting server may be reading it
 
     @staticmethod
     def holding(port: int) -> str:
-        """Return which program uses a port, and how to stop it, in words for users."""
+        """Return a message for users that names the program using a port and says how to stop it."""
         pid = holder_of(port)
         if pid is None:
             return "another program: stop that program"
-        home = directory_of(pid)  # each server works in its own directory
+        home = directory_of(pid)  # each server runs in its own directory
         if home is not None and Layout.exists(home.parent):
             return f"the cluster in {home.parent}: stop it with `raftfs dev down {dir_option(home.parent)}`"
         return f"`{textwrap.shorten(command_of(pid), _COMMAND_LETTERS_MAX)}`: stop it with `kill {pid}`"
@@ -245,10 +239,10 @@ class Layout:
         cls, directory: Path, nodes: int | None, port: int | None, options: dict[str, Any], tls: bool | None = None,
         auth: bool | None = None, s3: bool | None = None,
     ) -> Layout:  # fmt: skip
-        """Return the layout for a directory, with the given arguments changed; a new one if it has no cluster yet.
+        """Return the directory's layout with the given arguments applied, or a new layout if it has no cluster yet.
 
-        None keeps what the directory has. A new cluster then gets 3 nodes and free ports. Raises ConfigError for
-        changes that an existing cluster cannot make, such as another number of nodes.
+        None keeps the stored value; a new cluster defaults to 3 nodes and free ports. Raise ConfigError for changes
+        that an existing cluster cannot make, such as a different number of nodes.
         """
         if not cls.exists(directory):
             nodes = 3 if nodes is None else nodes
@@ -278,7 +272,7 @@ class Layout:
 
     @classmethod
     def load(cls, directory: Path) -> Layout:
-        """Read the layout in a directory. Raises NoCluster if there is none, and ConfigError if it is damaged."""
+        """Read the layout of a directory. Raise NoCluster if there is none, and ConfigError if it is corrupt."""
         path = _manifest(directory)
         try:
             values = json.loads(path.read_text(encoding="utf-8"))
@@ -298,7 +292,7 @@ class Layout:
 
 
 def dir_option(directory: Path) -> str:
-    """Return the option of ``raftfs dev`` that names this directory, quoted for a shell."""
+    """Return the shell-quoted ``--dir`` option of ``raftfs dev`` for this directory."""
     return f"--dir {shlex.quote(str(directory))}"
 
 
@@ -308,7 +302,7 @@ def _manifest(directory: Path) -> Path:
 
 @contextmanager
 def exclusive(directory: Path) -> Iterator[None]:
-    """Let only one process at a time start and stop servers of a cluster. Others wait."""
+    """Hold a blocking file lock, so that only one process at a time starts and stops a cluster's servers."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     with (directory / "lock").open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)

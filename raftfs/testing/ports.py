@@ -1,8 +1,8 @@
-"""Finds free ports on loopback, and never gives the same one to two processes that use this module.
+"""Allocates free loopback ports, and never gives the same port to two processes that use this module.
 
-A free port may be taken before a server listens on it, or while the server restarts. So each process reserves a whole
-range of ports for its lifetime, and takes ports from there. The reservation is an abstract Unix socket: its name can
-only be bound once in a network namespace, and the kernel releases it when the process ends for whatever reason.
+A free port may be taken before a server listens on it, or while the server restarts. Each process therefore reserves a
+range of ports for its lifetime. The reservation is an abstract Unix socket: its name can be bound only once per network
+namespace, and the kernel releases it however the process exits.
 """
 
 from __future__ import annotations
@@ -19,17 +19,16 @@ from raftfs.errors import ConfigError
 HOST = "127.0.0.1"
 BLOCK_PORTS = 20
 _RANGE_PORTS = 20 * BLOCK_PORTS
-# Below the range from which Linux takes the ports of outgoing connections, which could otherwise occupy one.
+# Below Linux's ephemeral port range, so that an outgoing connection cannot occupy one of these ports.
 _RANGES = range(10_000, 32_000, _RANGE_PORTS)
 
 _lock = threading.Lock()
 _blocks = deque[int]()
-"""The first port of each block that this process has reserved. The one that was handed out last is at the end."""
+"""The first port of each block that this process has reserved, with the most recently allocated one last."""
 os.register_at_fork(after_in_child=_blocks.clear)
 
 
 def is_free(port: int) -> bool:
-    """Return True if a server could listen on this port of loopback now."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -43,10 +42,9 @@ def is_free(port: int) -> bool:
 
 
 def free_block() -> int:
-    """Return the first of BLOCK_PORTS consecutive free ports.
+    """Return the first of ``PORTS_PER_BLOCK`` consecutive free ports. Raise ConfigError if there are none.
 
-    No other process gets them while this one lives, and this one gets them again only after all its other blocks.
-    Raises ConfigError if there are none.
+    No other process gets these ports while this one lives, and this process reuses them only after its other blocks.
     """
     with _lock:
         while True:
@@ -58,7 +56,7 @@ def free_block() -> int:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ``count`` free ports, at most BLOCK_PORTS, with the promises of ``free_block``."""
+    """Return ``count`` free ports, at most ``PORTS_PER_BLOCK``, with the guarantees of ``free_block``."""
     first = free_block()
     return list(range(first, first + count))
 

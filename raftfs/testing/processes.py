@@ -1,7 +1,6 @@
-"""Starts server processes on this machine, and finds and signals them, also from another process.
+"""Starts local server processes, and finds and signals them, even from another process.
 
-A process is identified by its pid and its start time. If the kernel gives the pid to a new process, the start time
-differs, so that the wrong process never gets a signal.
+A process is identified by its pid and its start time, so a new process that reuses the pid never gets the signal.
 """
 
 from __future__ import annotations
@@ -32,16 +31,12 @@ _FILES = (CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE)
 
 
 def raftfs_command() -> list[str]:
-    """Return the command line that runs ``raftfs`` with the present interpreter.
-
-    ``-P`` keeps modules in the current directory from being imported.
-    """
+    """Return the command that runs ``raftfs`` with this interpreter. ``-P`` keeps the cwd off ``sys.path``."""
     return [sys.executable, "-P", "-m", "raftfs_cli"]
 
 
 def raftfs_environment() -> dict[str, str]:
-    """Return the environment for a child process that may run in another directory. It finds the same ``raftfs``, and
-    the same files that the variables for clients name."""
+    """Return an environment in which a child finds the same ``raftfs``, TLS and token files from any directory."""
     environment = dict(os.environ)
     for name in _FILES:
         if environment.get(name):
@@ -56,14 +51,12 @@ def raftfs_environment() -> dict[str, str]:
 
 @dataclass(frozen=True)
 class Process:
-    """A process of this machine, identified by its pid and its start time."""
-
     pid: int
     started: str
 
     @classmethod
     def find(cls, pid: int) -> Process | None:
-        """Return the running process with this pid; None if there is none, or only a zombie."""
+        """Return the running process with this pid, or None if there is none or only a zombie."""
         stat = Stat.read(pid)
         return None if stat is None or _has_ended(stat) else cls(pid, _start_of(stat))
 
@@ -78,7 +71,7 @@ class Process:
         return stat is not None and stat.state == "T" and _start_of(stat) == self.started
 
     def send(self, number: int) -> bool:
-        """Send a signal. Return False if the process has ended."""
+        """Send a signal. Return False if the process has exited."""
         if not self.alive:
             return False
         with contextlib.suppress(ProcessLookupError):
@@ -87,9 +80,8 @@ class Process:
         return False
 
     def freeze(self, timeout_s: float) -> bool:
-        """Send SIGSTOP, and wait until all threads have stopped. Only then does the kernel treat the process as
-        stopped, and wake it if its parent dies (see ``spawn``). Return False if a thread still runs after
-        ``timeout_s``."""
+        """Send SIGSTOP and wait until all threads have stopped; return False on timeout. Only then does the kernel
+        treat the process as stopped, and wake it if its parent dies (see ``spawn``)."""
         self.send(signal.SIGSTOP)
         deadline = time.monotonic() + timeout_s
         while any(thread.state not in "TXZ" for thread in Stat.of_threads(self.pid)) and self.alive:
@@ -99,8 +91,7 @@ class Process:
         return True
 
     def wait_gone(self, timeout_s: float) -> bool:
-        """Wait until the process has ended, and reap it if it is a child of this one. Return False if it still runs
-        after ``timeout_s``."""
+        """Wait until the process has exited, and reap it if it is our child. Return False on timeout."""
         deadline = time.monotonic() + timeout_s
         while self.alive:
             if time.monotonic() > deadline:
@@ -111,7 +102,7 @@ class Process:
         return True
 
     def rss_bytes(self) -> int:
-        """Return the resident memory in bytes. Raises ProcessLookupError if the process has ended."""
+        """Return the resident memory in bytes. Raise ProcessLookupError if the process has exited."""
         if sys.platform == "darwin":
             size = int(ask_ps(self.pid, "rss=") or 0) * 1024
         else:
@@ -129,7 +120,7 @@ class Process:
 
     @classmethod
     def load(cls, path: Path) -> Process | None:
-        """Return the process in a pid file, running or not; None if the file is missing or unreadable."""
+        """Return the process recorded in a pid file, running or not, or None if the file is missing or malformed."""
         try:
             values = json.loads(path.read_text(encoding="utf-8"))
             return cls(int(values["pid"]), str(values["started"]))
@@ -138,13 +129,12 @@ class Process:
 
 
 def _has_ended(stat: Stat) -> bool:
-    # The main thread becomes a zombie first. The process holds its ports and locks until the other threads have ended.
+    # The main thread becomes a zombie first. The process holds its ports and locks until the other threads exit.
     return stat.state in "ZX" and stat.threads <= 1
 
 
 def _start_of(stat: Stat) -> str:
-    """Return the start time: the id of the machine's boot, and the clock ticks since then; on macOS, the seconds since
-    the epoch."""
+    """Return the boot id and the clock ticks since boot; on macOS, the seconds since the epoch."""
     if sys.platform == "darwin":
         return str(stat.started)
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
@@ -152,10 +142,10 @@ def _start_of(stat: Stat) -> str:
 
 
 class Leash:
-    """A pipe by which child processes notice the end of their parent, for whatever reason it ends.
+    """A pipe through which child processes detect that their parent has exited, for any reason.
 
-    The pipe is the children's standard input (``--exit-with-stdin``), and only this process holds the other end.
-    Linux's parent-death signal is no substitute: it is sent when the *thread* that started the child ends.
+    The pipe is the children's standard input (``--exit-with-stdin``), and only this process holds the write end.
+    Linux's parent-death signal is no substitute: it is sent when the *thread* that started the child exits.
     """
 
     def __init__(self) -> None:
@@ -174,15 +164,12 @@ def spawn(
     leash: Leash | None,
     program: Sequence[str] | None = None,
 ) -> Process:
-    """Start ``raftfs ARGUMENTS``, with its output appended to ``log``. With a ``leash``, the child ends with this
-    process; without one, it continues.
+    """Start ``raftfs ARGUMENTS``, and append its output to ``log``. ``program`` replaces the ``raftfs`` command; it
+    must ``exec`` the server, not start it as a child.
 
-    ``program`` is started instead of ``raftfs``. It must replace itself with the server (``exec``), not start it as a
-    child.
-
-    With a leash, the child has a process group of its own in the session of this process. Ctrl-C on the terminal
-    therefore does not reach it, and this process can stop it in order. If this process dies, the kernel wakes the child
-    even if it was suspended: a suspended process group that loses its parent gets SIGHUP and SIGCONT.
+    Without ``exit_pipe``, the child outlives this process. With it, the child exits with this process and gets its own
+    process group in this session, so Ctrl-C does not reach it and this process can stop it cleanly. If this process
+    dies, even a suspended child wakes: the kernel sends SIGHUP and SIGCONT to a stopped, orphaned process group.
     """
     command = [*(program or raftfs_command()), *arguments, *(["--exit-with-stdin"] if leash else [])]
     with open_private(log, "ab") as output:
@@ -197,14 +184,13 @@ def spawn(
             process_group=None if leash is None else 0,
         )
     stat = Stat.read(child.pid)
-    # From here on the process is identified by its pid and start time. This avoids the warning of an abandoned Popen.
+    # From here on the process is tracked by pid and start time, so suppress the warning about an abandoned Popen.
     child.returncode = 0
     return Process(child.pid, _start_of(stat) if stat else "ended at once")
 
 
 def stop_all(processes: Sequence[Process], timeout_s: float) -> None:
-    """Send SIGTERM to all processes at once, also to suspended ones. Kill those that have not ended after
-    ``timeout_s``."""
+    """Send SIGTERM to all processes, even suspended ones, and kill those still running after ``timeout_s``."""
     for process in processes:
         process.send(signal.SIGTERM)
         process.send(signal.SIGCONT)

@@ -1,4 +1,4 @@
-"""Searching data directories for bytes."""
+"""Searches data directories for a byte string."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def files_with(text: bytes, folder: Path) -> list[Path]:
-    """Return the files below ``folder`` that contain ``text``, relative to it. Another process searches: to close a
-    file of an open database here would drop SQLite's locks."""
+    """Return the relative paths of the files below ``directory`` that contain ``text``. The search runs in a
+    subprocess, because closing a file of an open database in this process would drop SQLite's locks."""
     found = subprocess.run(["grep", "-rlsF", "-e", text.decode(), "."], cwd=folder, capture_output=True, text=True)
     return sorted(map(Path, found.stdout.splitlines()))

@@ -1,4 +1,4 @@
-"""Clusters of real processes for one test, and waiting for what they must come to by themselves."""
+"""Real clusters for single tests, and helpers that wait for them to converge."""
 
 from __future__ import annotations
 
@@ -15,25 +15,24 @@ from tests.support.host_resources import check_chunks
 from tests.support.http_requests import status_of
 
 WAIT_S_MAX = 240.0
-"""How long a cluster may take for what it must do on its own. Only a bound for the test, not a measurement."""
+"""The time limit for anything that a cluster must do on its own. It only bounds the test and measures nothing."""
 
 _POLL_S = 0.02
 _LOG_LINES = 40
 _Value = TypeVar("_Value")
 
 QUICK: dict[str, Any] = {"backfill_period_s": 1.0, "collect_period_s": 1.0}
-"""Housekeeping that a test can wait for."""
+"""Background tasks that run often enough for a test to wait for them."""
 
 CALM: dict[str, Any] = {
     "times": {"heartbeat_ms": 100, "election_timeout_ms_min": 1500, "election_timeout_ms_max": 2500}
 }
-"""For tests that are not about elections, and to which one is a lawful reason to fail: on a machine that is busy with
-other things none happens by itself."""
+"""Long election timeouts, so that a busy machine causes no spontaneous election in tests that one could fail."""
 
 
 @contextmanager
 def running(dir: Path | None = None, **options: Any) -> Iterator[LocalCluster]:
-    """Three nodes and a frontend. If the test fails, the ends of their logs are printed."""
+    """Run three nodes and a frontend. If the test fails, print the tails of their logs."""
     with LocalCluster(nodes=3, dir=dir, **{**QUICK, **options}) as cluster:
         try:
             yield cluster
@@ -44,7 +43,7 @@ def running(dir: Path | None = None, **options: Any) -> Iterator[LocalCluster]:
 
 
 def wait_until(what: str, check: Callable[[], _Value], timeout_s: float = WAIT_S_MAX) -> _Value:
-    """The first true value of ``check``; AssertionError with the last one if it does not come."""
+    """Return the first truthy result of ``check``. On timeout, raise AssertionError with the last result."""
     deadline = time.monotonic() + timeout_s
     while not (value := check()):
         assert time.monotonic() < deadline, f"waited {timeout_s:g} s for {what}; last seen: {value!r}"
@@ -53,7 +52,7 @@ def wait_until(what: str, check: Callable[[], _Value], timeout_s: float = WAIT_S
 
 
 def settle(cluster: LocalCluster) -> None:
-    """Wait until all nodes are level; then each disk must hold, undamaged, what the state refers to."""
+    """Wait until all nodes have caught up, then assert that each disk holds every referenced chunk intact."""
     level(cluster)
     numbers = {node: check_chunks(cluster.data_dir(node)) for node in cluster.nodes}
     print(f"settled: equal state hash everywhere, chunks on disk {numbers}")
@@ -61,8 +60,7 @@ def settle(cluster: LocalCluster) -> None:
 
 
 def level(cluster: LocalCluster) -> None:
-    """Wait until every node says that all nodes have applied the same log and lack no chunk. Then their state must be
-    one and the same."""
+    """Wait until every node reports that all have applied the same log and lack no chunk. Assert equal state hashes."""
     seen: list[str] = []
 
     def settled() -> bool:
@@ -82,7 +80,7 @@ def level(cluster: LocalCluster) -> None:
 
 
 def _view(url: str) -> dict[str, Any] | None:
-    """The cluster as one node sees it; None while that node is still starting."""
+    """Return one node's view of the cluster, or None while the node is still starting."""
     try:
         return status_of(url)
     except (OSError, http.client.HTTPException):
@@ -105,7 +103,7 @@ def _short(view: dict[str, Any] | None) -> str:
 
 
 def kill_all(cluster: LocalCluster) -> None:
-    """SIGKILL to all nodes, none of which sees another one die first."""
+    """Send SIGKILL to all nodes at once, so that none sees another die first."""
     processes = [process for node in cluster.nodes if (process := cluster.process(node))]
     for process in processes:
         process.send(SIGKILL)

@@ -1,4 +1,4 @@
-"""A wire between a client and a server that counts what the client sends, and can hold it back in the middle."""
+"""A TCP relay between a client and a server that counts the client's bytes and can pause them mid-stream."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PUT = re.compile(rb"PUT \S+[?&]upload=([\w-]+)&offset=(\d+) HTTP/1.1\r\n")
 
 @dataclass
 class Put:
-    """One request that brings an upload from ``offset`` on; ``sent_bytes`` of it came, with its head."""
+    """One PUT that continues an upload from ``offset``. ``sent_bytes`` includes the request head."""
 
     name: str
     offset: int
@@ -27,12 +27,13 @@ class Put:
 
 
 class Relay:
-    """Speaks for the server at ``target``. ``sent_bytes``: all that went to it. ``puts``: of uploads, in order."""
+    """Relays to the server at ``target``. ``sent_bytes`` counts all client bytes; ``puts`` lists the upload
+    requests."""
 
     def __init__(self, target: str) -> None:
         self._target = address_of(target)
         self._server = socket.create_server(("127.0.0.1", 0))
-        # Linux lets a connection's buffer grow to tens of MB; what waits there when a client is killed still arrives.
+        # Linux grows socket buffers to tens of MB, and buffered bytes still arrive after a client is killed.
         self._server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _KERNEL_BYTES)
         self.url = f"http://127.0.0.1:{self._server.getsockname()[1]}"
         self.sent_bytes = 0
@@ -51,7 +52,7 @@ class Relay:
         self.go_on()
 
     def hold_after(self, more_bytes: int) -> None:
-        """Let so much pass, and then nothing until ``go_on``. ``held`` is set when it has come to that."""
+        """Forward ``more_bytes`` more bytes, then set ``held`` and forward nothing until ``resume``."""
         self.held.clear()
         self._open.clear()
         self._hold_at = self.sent_bytes + more_bytes
@@ -85,7 +86,7 @@ class Relay:
 
 
 def _pass_on(source: socket.socket, target: socket.socket) -> None:
-    """Until one of them closes; then both are closed for good."""
+    """Copy bytes until either socket closes, then shut down both."""
     with contextlib.suppress(OSError):
         while data := source.recv(_PIECE_BYTES):
             target.sendall(data)

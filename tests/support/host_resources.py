@@ -1,5 +1,4 @@
-"""What processes and disks hold: memory, open files, chunk files, temporary files, records of uploads; and what a test
-says when this machine cannot show what it is about."""
+"""Inspects memory, file descriptors, chunk files and uploads, and skips tests that this machine cannot run."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ _PAGE_CHUNKS = 1000
 
 
 def memory_bytes(pid: int, field: str) -> int:
-    """A field of /proc/PID/status in bytes: VmRSS (now) or VmHWM (the most there ever was)."""
+    """Return a field of /proc/PID/status in bytes: VmRSS (current) or VmHWM (peak)."""
     for line in Path(f"/proc/{pid}/status").read_text().splitlines():
         if line.startswith(field + ":"):
             return int(line.split()[1]) * 1024
@@ -35,25 +34,24 @@ def memory_bytes(pid: int, field: str) -> int:
 
 
 def fill_disk(folder: Path) -> Path:
-    """Another program takes all there is of the disk under ``folder``; the file to remove to give it back."""
+    """Fill the disk that holds ``directory`` with a ballast file, and return that file."""
     ballast = folder / "ballast"
     fd = os.open(ballast, os.O_WRONLY | os.O_CREAT)
     for size in (MIB, 4096):
-        with suppress(OSError):  # until there is no room for a piece of that size
-            while os.write(fd, os.urandom(size)):  # zeros may take none
+        with suppress(OSError):  # until a piece of this size no longer fits
+            while os.write(fd, os.urandom(size)):  # zeros might take no space
                 pass
     os.close(fd)
     return ballast
 
 
 def servers(cluster: LocalCluster) -> dict[str, int]:
-    """Pid of every server that runs, by name."""
     pids = {name: cluster.pid(name) for name in [*cluster.nodes, "frontend"]}
     return {name: pid for name, pid in pids.items() if pid is not None}
 
 
 class MemoryWatch:
-    """Samples the resident memory of all servers while it is entered; ``peak`` is the kernel's own high-water mark."""
+    """Samples the resident memory of all servers during a ``with`` block. ``peak`` is the kernel's high-water mark."""
 
     def __init__(self, cluster: LocalCluster) -> None:
         self._pids = servers(cluster)
@@ -86,17 +84,16 @@ class MemoryWatch:
 
 
 def chunk_files(data_dir: Path) -> dict[str, Path]:
-    """The chunk files of one node, by their hexadecimal digest."""
+    """Return the chunk files of one node by hexadecimal digest."""
     return {path.name: path for path in (data_dir / "chunks").glob("[0-9a-f][0-9a-f]/*")}
 
 
 def leftovers(data_dir: Path) -> list[str]:
-    """Temporary files of the chunk store, and anything else that is called so."""
+    """Return the chunk store's temporary files, and all other files named ``*.tmp``."""
     return sorted(str(p) for p in [*(data_dir / "chunks" / "tmp").iterdir(), *data_dir.rglob("*.tmp")])
 
 
 def open_uploads(data_dir: Path) -> int:
-    """Records of unfinished uploads in one node's state."""
     with closing(sqlite3.connect(f"file:{data_dir / 'state.db'}?mode=ro", uri=True)) as db:
         return int(db.execute("SELECT COUNT(*) FROM upload").fetchone()[0])
 
@@ -106,7 +103,6 @@ def open_files(pid: int) -> int:
 
 
 def _referenced(data_dir: Path) -> Iterator[ChunkRef]:
-    """The chunks that one node's state refers to."""
     after = b""
     with closing(Reader(data_dir / "state.db")) as reader:
         while page := reader.chunks(after, _PAGE_CHUNKS):
@@ -115,7 +111,7 @@ def _referenced(data_dir: Path) -> Iterator[ChunkRef]:
 
 
 def check_chunks(data_dir: Path) -> int:
-    """That the disk of one node holds every chunk its state refers to, each undamaged. How many there are."""
+    """Assert that a node's disk holds every chunk that its state references, intact. Return the number of chunks."""
     files, number = chunk_files(data_dir), 0
     for ref in _referenced(data_dir):
         path = files.get(ref.digest.hex())
@@ -128,13 +124,13 @@ def check_chunks(data_dir: Path) -> int:
 
 
 def orphans(data_dir: Path) -> set[str]:
-    """Chunk files of one node that nothing refers to."""
+    """Return the names of a node's unreferenced chunk files."""
     return set(chunk_files(data_dir)) - {ref.digest.hex() for ref in _referenced(data_dir)}
 
 
 @dataclass(frozen=True)
 class Footprint:
-    """What a cluster holds, by server, where nothing may pile up."""
+    """The resources of each server that must not leak."""
 
     chunks: dict[str, frozenset[str]]
     temporary: dict[str, list[str]]
@@ -160,13 +156,13 @@ class Footprint:
 
 
 def not_shown(what: str) -> NoReturn:
-    """Skip, aloud. Where all has to be shown, as in CI with root, RAFTFS_TEST_ALL is 1: then it is a failure."""
+    """Skip the test with a prominent message, or fail it if RAFTFS_TEST_ALL is 1, as in CI with root."""
     if os.environ.get("RAFTFS_TEST_ALL") == "1":
         pytest.fail(f"NOT SHOWN: {what}")
     pytest.skip(f"NOT SHOWN: {what}")
 
 
 def require_aws() -> None:
-    """The aws command of this environment: an older one knows no AWS_ENDPOINT_URL, and would ask Amazon."""
+    """Require this environment's ``aws`` command. An older one ignores AWS_ENDPOINT_URL and would contact Amazon."""
     if not (Path(sys.executable).parent / "aws").exists():
         not_shown("there is no aws command in this environment (make test-cluster brings it)")

@@ -1,4 +1,4 @@
-"""HTTP as these tests speak it: one request, one answer; nothing is retried and nothing is hidden."""
+"""A minimal blocking HTTP client for tests: one request, one response, no retries."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from typing import Any
 
 BLOCK_BYTES = 1024 * 1024
 ANSWER_S_MAX = 60.0
-"""Far beyond every deadline of the product: an answer that takes longer counts as none at all."""
+"""Far longer than any deadline in the product: a slower response counts as none."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """``headers`` by lower-case name. ``body`` is empty, and ``sha256`` and ``size`` speak for it, after a fetch."""
+    """Header names are lower case. After ``fetch``, ``body`` is empty, but ``sha256`` and ``size`` describe it."""
 
     status: int
     headers: dict[str, str]
@@ -37,7 +37,7 @@ class Answer:
 
     @property
     def code(self) -> str | None:
-        """The stable code of a problem; None if this is none."""
+        """The stable error code, or None if the response is not an error."""
         return self.headers.get("raftfs-error")
 
     @property
@@ -63,16 +63,16 @@ def ask(
     timeout_s: float = ANSWER_S_MAX,
     keep: bool = True,
 ) -> Answer:
-    """One request on a connection of its own. ``keep`` False: the body is only hashed, however long it is.
+    """Send one request on a new connection. If ``keep`` is False, the response body is hashed but not stored.
 
-    An iterable body goes out chunked, unless ``headers`` announce its length. Raises OSError or HTTPException if there
-    is no whole answer.
+    An iterable body is sent chunked, unless ``headers`` give its length. Raise OSError or HTTPException if there is no
+    complete response.
     """
     begun = time.monotonic()
     connection = http.client.HTTPConnection(*address_of(url), timeout=timeout_s)
     with closing(connection):
         connection.connect()
-        # The server may have answered, and closed, before it had the whole body.
+        # The server may respond and close the connection before it has read the whole body.
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             connection.request(method, target, body=body, headers=headers or {})
         with connection.getresponse() as response:
@@ -101,24 +101,24 @@ def get(url: str, path: str, query: str = "", **headers: str) -> Answer:
 
 
 def fetch(url: str, path: str, query: str = "") -> Answer:
-    """GET a file of any size; its bytes are hashed and forgotten."""
+    """GET a file of any size, and hash its bytes without storing them."""
     return ask(url, "GET", f"/v1/files{path}{query}", keep=False)
 
 
 def put_local(url: str, path: str, source: Path) -> Answer:
-    """PUT a local file as a stream of blocks with its length announced."""
+    """PUT a local file as a stream of blocks, with a Content-Length."""
     headers = {"Content-Length": str(source.stat().st_size)}
     with source.open("rb") as file:
         return ask(url, "PUT", f"/v1/files{path}", body=iter(lambda: file.read(BLOCK_BYTES), b""), headers=headers)
 
 
 def status_of(url: str) -> dict[str, Any]:
-    """``/v1/cluster`` as one node sees it."""
+    """Return ``/v1/cluster`` as one node sees it."""
     return ask(url, "GET", "/v1/cluster", timeout_s=10).json
 
 
 def leader_of(url: str) -> str | None:
-    """The leader as one node sees it, by name; None if it knows none."""
+    """Return the name of the leader according to one node, or None if it knows none."""
     leader = status_of(url)["leader"]
     return leader and str(leader["id"])
 
@@ -129,7 +129,7 @@ def sha256(data: bytes) -> str:
 
 @dataclass(frozen=True)
 class RawExchange:
-    """What came of bytes sent without any manners. ``closed``: the server ended the connection."""
+    """The result of sending raw bytes. ``closed`` is True if the server closed the connection."""
 
     sent: int
     received: bytes
@@ -137,7 +137,7 @@ class RawExchange:
 
     @property
     def status(self) -> int | None:
-        """Status of the first answer on the connection; None if there is none."""
+        """The status of the first response on the connection, or None if there is none."""
         words = self.received.split(b" ", 2)
         return int(words[1]) if self.received.startswith(b"HTTP/1.") else None
 
@@ -145,9 +145,9 @@ class RawExchange:
 def raw(
     address: tuple[str, int], pieces: Iterable[bytes], *, finish: bool = False, wait_s: float = 20.0
 ) -> RawExchange:
-    """Send pieces until the server will have no more, then read until it closes or says nothing for ``wait_s``.
+    """Send pieces until the server stops accepting them, then read until it closes or is silent for ``wait_s``.
 
-    ``finish``: close the sending side after the last piece.
+    With ``finish``, shut down the sending side after the last piece.
     """
     sent = 0
     with socket.create_connection(address, timeout=wait_s) as sock:
@@ -174,14 +174,13 @@ def _read_to_end(sock: socket.socket) -> tuple[bytes, bool]:
 
 
 def abandon(address: tuple[str, int], pieces: Iterable[bytes]) -> None:
-    """Send pieces and vanish without a word."""
     with socket.create_connection(address, timeout=20) as sock:
         for piece in pieces:
             sock.sendall(piece)
 
 
 def blocks(total_bytes: int, block: bytes) -> Iterator[bytes]:
-    """``total_bytes`` made of one block over and over."""
+    """Yield ``block`` repeatedly, ``total_bytes`` in all."""
     while total_bytes > 0:
         yield block[:total_bytes]
         total_bytes -= len(block)

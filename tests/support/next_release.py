@@ -1,9 +1,9 @@
-"""The next release of raftfs, made from this one: a copy of its code with the next format and something new behind it.
+"""A simulated next release of raftfs: a patched copy of this code with the next format and features gated by it.
 
-What is new is what a real release may bring: a command (``Stamp``) with a table of its own, a field of an old command
-(``label`` of MakeDirectory), another rule (how much may be copied), another wording of an error, and fields in a
-greeting, a Raft message and a status, which the old release has to skip. The HTTP API of the copy reaches command and
-field: making a directory whose name ends in ``-labelled`` or ``-stamped``.
+The patches cover what a real release may add: a command (``Stamp``) with its own table, a field in an old command
+(``label`` of MakeDirectory), a changed rule (the copy limit), a reworded error, and fields in the handshake, a Raft
+message and a status, which the old release must skip. To use the new field or command through the HTTP API, create a
+directory whose name ends in ``-labelled`` or ``-stamped``.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 
 NEXT_FORMAT = FORMAT_VERSION + 1
 COPIED_MAX = 2
-"""entries in one copy, by the rules of the next format"""
+"""The maximum number of entries in one copy operation under the next format's rules."""
 Edit = tuple[str, str, str]
-"""File within the package raftfs, text that stands there once, text in its place."""
+"""A file within the package ``raftfs``, text that occurs exactly once in it, and the replacement."""
 
 NEXT: Sequence[Edit] = (
     (
@@ -126,7 +126,7 @@ HASTY: Edit = (
     "newest = min(member.format_max for member in known)",
     "newest = max(member.format_max for member in known)",
 )
-"""A leader that does not wait for the members that run older code."""
+"""Makes the leader upgrade the format without waiting for members that run older code."""
 
 
 @dataclass(frozen=True)
@@ -141,12 +141,12 @@ class Release:
 
     @property
     def program(self) -> list[str]:
-        # env becomes the command that it starts
+        # env execs the command, as LocalCluster requires
         return ["env", f"PYTHONPATH={self.folder}", sys.executable, "-P", "-m", "raftfs_cli"]
 
 
 def make_release(folder: Path, *edits: Edit) -> Release:
-    """This code, edited. AssertionError if an edit does not fit the code any more."""
+    """Copy this code to ``folder`` and apply ``edits``. Raise AssertionError if an edit no longer matches."""
     ignore = shutil.ignore_patterns("__pycache__")
     shutil.copytree(Path(raftfs.__file__).parent, folder / "raftfs", ignore=ignore)
     shutil.copytree(Path(raftfs_cli.__file__).parent, folder / "raftfs_cli", ignore=ignore)

@@ -11,7 +11,7 @@ from raftfs.testing.ports import HOST, free_ports
 
 
 def free_address() -> str:
-    """A loopback address ``host:port`` that is free."""
+    """Return a free loopback address as ``host:port``."""
     return f"{HOST}:{free_ports(1)[0]}"
 
 
@@ -19,7 +19,7 @@ def peer_transport(
     me: str, members: Mapping[str, str], *, cluster_id: str = "c", uuid: str = "",
     tls: Contexts | None = None, **more: Any,
 ) -> PeerTransport:  # fmt: skip
-    """A transport among members (id → address) that all vote; without ``uuid``, no identity is checked."""
+    """Return a transport among voting ``members`` (id → address). Without ``uuid``, identities are not checked."""
     records = tuple(MemberRecord(name, address, f"http://{address}") for name, address in members.items())
     roster = Roster(me=me, uuid=uuid, configuration=Configuration(records))
     return PeerTransport(roster=roster, cluster_id=cluster_id, listen=members[me], tls=tls, **more)

@@ -1,4 +1,4 @@
-"""HTTP by hand, for requests that no client library would send."""
+"""Raw HTTP over sockets, for requests that no client library would send."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Answer:
 
 
 async def raw(url: str, data: bytes, *, close: bool = False) -> Answer | None:
-    """Send bytes as they are (then close the sending side, if told) and read one answer; None if there was none."""
+    """Send bytes verbatim and return one response, or None. With ``close``, shut down the sending side first."""
     parts = urlsplit(url)
     connection = socket.create_connection((parts.hostname, parts.port))
     connection.setblocking(False)
@@ -37,8 +37,8 @@ async def raw(url: str, data: bytes, *, close: bool = False) -> Answer | None:
         if close:
             connection.shutdown(socket.SHUT_WR)
     except ConnectionError:
-        pass  # refused before all of it was sent; the answer may be there all the same
-    # Only now, as a stream forgets what it has received when it cannot send.
+        pass  # rejected before everything was sent; the response may still be readable
+    # Create the stream only now, because a stream discards received data when sending fails.
     reader, writer = await asyncio.open_connection(sock=connection)
     try:
         return await read_answer(reader, head=data.startswith(b"HEAD "))

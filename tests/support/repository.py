@@ -1,4 +1,4 @@
-"""The location of the work tree, for tests that read its files."""
+"""The root of the repository, for tests that read its files."""
 
 from pathlib import Path
 

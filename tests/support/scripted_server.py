@@ -1,4 +1,4 @@
-"""A server that plays a faulty network: each request gets the next step of a script, and all are remembered."""
+"""A fake server that handles each request with the next step of a script, and records all requests."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ ENTRY = {
 
 @dataclass
 class Seen:
-    """One request as it came. ``body`` is what arrived, ``whole`` whether that was all of it."""
+    """A recorded request. ``body`` holds the bytes that arrived, and ``is_complete`` says whether that was all."""
 
     method: str
     target: str
@@ -43,19 +43,19 @@ class Seen:
 
 
 SEEN: ContextVar[Seen] = ContextVar("seen")
-"""Of the request in hand: each is answered in a task of its own, or one after the other."""
+"""The request being handled. Requests run either in separate tasks or one after another."""
 Step = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
 @dataclass
 class ScriptedServer:
-    """Steps are used up one for each request; the last one stays."""
+    """A fake HTTP server. Each request consumes one of ``steps``, and the last step repeats."""
 
     steps: list[Step] = field(default_factory=list)
     seen: list[Seen] = field(default_factory=list)
     url: str = ""
-    leads: dict[str, object] | None = None  # what it says of the cluster's leader, whatever the script is
-    asked: list[Seen] = field(default_factory=list)  # who leads
+    leads: dict[str, object] | None = None  # the response to leader queries, independent of the script
+    asked: list[Seen] = field(default_factory=list)
     _runner: web.ServerRunner | None = None
 
     def play(self, *steps: Step) -> Self:
@@ -86,7 +86,7 @@ class ScriptedServer:
         if request.path == "/v1/cluster/leader":
             self.asked.append(seen)
             return web.json_response(self.leads) if self.leads else web.Response(status=404)
-        if request.path == "/v1/frames":  # older nodes know none
+        if request.path == "/v1/frames":  # older nodes lack this route
             return web.Response(status=404)
         if request.path == "/readyz" and any(one.method != "GET" for one in self.seen[-1:]):
             return web.Response(text="ok\n")  # a probe during a write is not a step of the script
@@ -97,7 +97,7 @@ class ScriptedServer:
 
 
 async def body_of(request: web.BaseRequest) -> Seen:
-    """Read the body into what was seen of the request. A body that breaks off ends the request."""
+    """Read the body into the recorded request. A truncated body aborts the request."""
     seen = SEEN.get()
     async for piece in request.content.iter_any():
         seen.body += piece
@@ -125,7 +125,7 @@ def problem(status: int, code: str, outcome: str | None = None, retry_after: str
 
 
 def raw(data: bytes) -> Step:
-    """Bytes that need not be HTTP, after the request was read; then the connection ends."""
+    """Return a step that reads the request, sends ``data``, which need not be HTTP, and closes the connection."""
 
     async def step(request: web.BaseRequest) -> web.StreamResponse:
         await body_of(request)
@@ -138,27 +138,27 @@ def raw(data: bytes) -> Step:
 
 
 async def drop(request: web.BaseRequest) -> web.StreamResponse:
-    """Take the whole request, then break the connection without an answer."""
+    """Read the whole request, then abort the connection without a response."""
     await body_of(request)
     return await drop_early(request)
 
 
 async def drop_early(request: web.BaseRequest) -> web.StreamResponse:
-    """Break the connection before the body is read."""
+    """Abort the connection before reading the body."""
     assert request.transport is not None
     request.transport.abort()
     return web.Response()
 
 
 async def silence(request: web.BaseRequest) -> web.StreamResponse:
-    """Take the request and never answer, like a server that is frozen."""
+    """Read the request and hang, like a frozen server."""
     await body_of(request)
     await asyncio.Event().wait()
     return web.Response()
 
 
 def held(offset: int | None) -> Step:
-    """So much of an upload is durable; None: there is no such upload."""
+    """Return a step that reports ``offset`` bytes of an upload as durable, or an unknown upload if it is None."""
 
     async def step(request: web.BaseRequest) -> web.StreamResponse:
         assert request.method == "HEAD"
@@ -170,7 +170,7 @@ def held(offset: int | None) -> Step:
 
 
 def content(data: bytes, *, etag: str = '"r5"', revision: int = 9, cut: int | None = None, **extra: str) -> Step:
-    """A file, ranges included. ``cut``: break the connection after this many bytes of the body."""
+    """Return a step that serves a file, with range support. ``cut`` closes the connection after that many bytes."""
 
     async def step(request: web.BaseRequest) -> web.StreamResponse:
         headers = {"ETag": etag, "Raftfs-Revision": str(revision), "Content-Type": "application/octet-stream", **extra}
@@ -188,7 +188,7 @@ def content(data: bytes, *, etag: str = '"r5"', revision: int = 9, cut: int | No
             return response
         await response.write(data[start : min(stop, start + cut)])
         assert request.transport is not None
-        request.transport.close()  # what was written still arrives; abort would take it back
+        request.transport.close()  # flushes what was written, whereas abort would discard it
         return response
 
     return step

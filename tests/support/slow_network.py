@@ -1,4 +1,4 @@
-"""A relay between members that limits their bandwidth and delays their bytes."""
+"""A relay between members that limits their bandwidth and adds latency."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ _PACKET_BYTES = 8 * 1024
 
 class SlowNetwork:
     """Members that listen on ``listen`` are reached at ``addresses``. All connections of a member share its link of
-    ``bytes_per_s[member]`` in each direction, whose queue is unlimited: the worst case for a heartbeat.
+    ``bytes_per_s[member]`` in each direction, whose queue is unbounded: the worst case for a heartbeat.
 
-    ``carried``: bytes by (source, target). ``flowing``: while clear, nothing arrives. ``cannot_dial``: members whose
-    own connections are closed at once.
+    ``carried`` counts bytes by (source, target). Nothing is delivered while ``flowing`` is clear. Connections opened by
+    members in ``cannot_dial`` are closed immediately.
     """
 
     def __init__(self, listen: Mapping[str, str]) -> None:
@@ -54,7 +54,7 @@ class SlowNetwork:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def limit(self, bytes_per_s: float, *members: str) -> None:
-        """Limit the links of these members, or of all."""
+        """Limit the bandwidth of the given members, or of all."""
         self.bytes_per_s |= dict.fromkeys(members or self._listen, bytes_per_s)
 
     def received(self, member: str) -> int:

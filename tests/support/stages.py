@@ -1,4 +1,4 @@
-"""The quick part of a long search is its beginning. The rest is marked ``deep`` (docs/design/testing.md)."""
+"""Splits long parameter lists: the first values run in the quick suite, and the rest are marked ``deep``."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 
 def first(number: int, values: Iterable[Any], ids: Any = str) -> list[Any]:
-    """All values as parameters of a test; only so many of them are quick. ``ids``: from a value to its name."""
+    """Return ``values`` as pytest parameters, all but the first ``number`` marked ``deep``. ``ids`` names a value."""
     return [
         pytest.param(value, id=ids(value), marks=[] if place < number else pytest.mark.deep)
         for place, value in enumerate(values)
@@ -17,6 +17,6 @@ def first(number: int, values: Iterable[Any], ids: Any = str) -> list[Any]:
 
 
 def batches(seeds: range, size: int) -> list[Any]:
-    """Seeds in batches, each a range; only the first one is quick."""
+    """Return ranges of seeds as pytest parameters, all but the first marked ``deep``."""
     found = [range(start, min(start + size, seeds.stop)) for start in range(seeds.start, seeds.stop, size)]
     return first(1, found, lambda batch: f"seeds {batch.start} to {batch.stop - 1}")

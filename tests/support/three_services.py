@@ -1,4 +1,4 @@
-"""Three services over the shipped fakes."""
+"""A cluster of services, three by default, on the in-memory fakes of consensus, network and clock."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ LINEAR = ReadOptions()
 
 
 class Diary(ChunkStore):
-    """Remembers what came, and what was read, in this order."""
+    """A chunk store that records the digests of writes and reads, in order."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self.came: list[bytes] = []
@@ -50,7 +50,7 @@ class Diary(ChunkStore):
 
 
 class Trio:
-    """Members n1 (leading), n2, n3."""
+    """Services named n1 (the leader), n2, n3 and so on."""
 
     def __init__(
         self, folder: Path, count: int = 3, *, version: int = FORMAT_VERSION, store: type[ChunkStore] = ChunkStore,
@@ -91,7 +91,7 @@ class Trio:
         )
 
     async def restart(self, name: str) -> Service:
-        """With the state as it is."""
+        """Restart a service, keeping its state."""
         await self.services[name].stop()
         self.services[name] = self._make_service(name)
         return self.services[name]
@@ -111,7 +111,7 @@ class Trio:
         self, path: str, body: bytes | AsyncIterator[bytes], *, size: int | None = None,
         write: WriteOptions | None = None, **options: Any,
     ) -> tuple[Stat, bool]:  # fmt: skip
-        """The file, and whether it is new."""
+        """Return the file's Stat, and whether the file was created."""
         done = await self.commit(path, body, size=size, write=write, **options)
         assert done.stat is not None
         return done.stat, done.code is Code.CREATED
@@ -138,7 +138,7 @@ class Trio:
         return set(self.stores[name].digests())
 
     async def collect_everything(self) -> None:
-        """Let every node see what nothing refers to, and collect it when the grace has passed."""
+        """Let every node find its unreferenced chunks, and collect them after the grace period."""
         for seconds in (0, GRACE_S + 1):
             self.clock.advance(seconds)
             for service in self.services.values():
@@ -146,20 +146,21 @@ class Trio:
 
     @asynccontextmanager
     async def without(self, name: str) -> AsyncIterator[None]:
-        """A member is away meanwhile. It is back when no copy of a chunk is on its way to it any more: one that was not
-        needed for an answer is tried once more behind it, and the member would get it after all."""
+        """Disconnect a member during the block, and reconnect it once no chunk transfer to it is pending. A transfer
+        that the write quorum did not need is retried once in the background, and would otherwise still reach the
+        member."""
         self.network.down.add(name)
         yield
         await until(lambda: not any(task.get_name().endswith(f" to {name}") for task in asyncio.all_tasks()))
         self.network.down.discard(name)
 
     def missing(self, name: str) -> int | None:
-        """Chunks that this member says it lacks."""
+        """Return the number of chunks that a member reports as missing."""
         missing = self.services[name].backfill.missing
         return None if missing is None else missing.chunks
 
     async def backfill(self, name: str) -> None:
-        """Two rounds: seen missing, then fetched."""
+        """Run two backfill rounds: the first detects missing chunks, and the second fetches them."""
         for _ in range(2):
             await self.services[name].backfill.round()
 
@@ -174,13 +175,13 @@ async def trio(folder: Path, count: int = 3, **settings: Any) -> AsyncIterator[T
 
 
 async def pieces(data: bytes, size: int = 100_000) -> AsyncIterator[bytes]:
-    """A body as it comes from a socket."""
+    """Yield a body in pieces, as a socket would."""
     for at in range(0, len(data), size):
         yield data[at : at + size]
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Wait for something that is sure to happen (the test's own timeout is the limit)."""
+    """Wait for a condition that is certain to become true. Only the test's timeout limits the wait."""
     while not condition():  # noqa: ASYNC110 - the conditions are of many kinds, most without an event
         await asyncio.sleep(0.005)
 

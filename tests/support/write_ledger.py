@@ -1,6 +1,6 @@
-"""What was written and what the cluster said about it, and the check that nothing acknowledged was lost.
+"""Records write attempts and their outcomes, and checks that no acknowledged write was lost.
 
-Every attempt has bytes of its own, so the bytes that are read tell which attempt they come from.
+Every attempt writes unique bytes, so the bytes that are read back identify the attempt.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from tests.support.http_requests import Answer, ask, fetch, sha256
 
 Outcome = Literal["acknowledged", "refused", "unknown"]
 Fetch = Callable[[str], str | None]
-"""SHA-256 of what is at a path; None if nothing is."""
+"""Returns the SHA-256 of the file at a path, or None if there is none."""
 
 PAUSE_S = 0.05
-"""Of each client after each write: what the writers do not take is left for the nodes that start meanwhile."""
+"""Each client's pause after a write, which leaves CPU time for nodes that are starting."""
 
 _SLOT_PATHS = 3
 
@@ -38,7 +38,7 @@ class Attempt:
 
 @dataclass
 class Ledger:
-    """Attempts to write, by path, in the order in which they were made; one writer at a time on each path."""
+    """Write attempts by path, in order. Each path must have only one writer at a time."""
 
     attempts: dict[str, list[Attempt]] = field(default_factory=dict)
     acknowledged: int = 0
@@ -47,7 +47,7 @@ class Ledger:
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def write(self, url: str, path: str, data: bytes, *, chunked: bool = False) -> Outcome:
-        """PUT, once, and note what came of it."""
+        """Send one PUT without retries, and record its outcome."""
         body = iter([data[at : at + 65536] for at in range(0, len(data), 65536)]) if chunked else data
         try:
             outcome, detail = classify(ask(url, "PUT", f"/v1/files{path}", body=body))
@@ -68,15 +68,15 @@ class Ledger:
                 self._last_s = now_s
 
     def forget_pauses(self) -> None:
-        """Measure the longest time between two acknowledgements anew, from the last one on."""
+        """Restart the measurement of the longest gap between acknowledgements, from the most recent one."""
         with self._lock:
             self.longest_pause_s = 0.0
 
     def check(self, fetch_sha256: Fetch) -> list[str]:
-        """Complaints about what is there now; empty if all is as it was promised.
+        """Return complaints about the current contents; empty if all guarantees hold.
 
-        A path holds its last acknowledged bytes, or those of an attempt with unknown outcome (which may take effect
-        late), or, if nothing was ever acknowledged, nothing. Bytes of no attempt, or of a refused one, are a fault.
+        A path must hold its last acknowledged bytes, the bytes of an attempt with an unknown outcome (which may take
+        effect late), or nothing if no write was acknowledged. Unknown or rejected bytes are a violation.
         """
         complaints = []
         with self._lock:
@@ -99,7 +99,7 @@ class Ledger:
         return complaints
 
     def noticed(self) -> list[str]:
-        """Writes small enough to be repeated by the cluster itself, that nevertheless were not acknowledged."""
+        """Return the writes that were not acknowledged although they were small enough for the cluster to retry."""
         return [
             f"{path}: {attempt}"
             for path, made in self.attempts.items()
@@ -116,7 +116,7 @@ class Ledger:
 
 
 def classify(answer: Answer) -> tuple[Outcome, str]:
-    """What an answer to a write says of it. A 4xx is a mistake of the test; it raises AssertionError."""
+    """Return the outcome that a response implies. A 4xx is a bug in the test, and raises AssertionError."""
     assert answer.status in (200, 201, 502, 503, 504, 507), str(answer)
     detail = f"{answer.status} {answer.code}"
     if answer.status in (200, 201):
@@ -125,7 +125,7 @@ def classify(answer: Answer) -> tuple[Outcome, str]:
 
 
 def fetcher(url: str, query: str = "") -> Fetch:
-    """Reads through one server. An answer that is neither the file nor a 404 raises AssertionError."""
+    """Return a function that hashes files through one server. It raises AssertionError unless it gets 200 or 404."""
 
     def fetch_sha256(path: str) -> str | None:
         answer = fetch(url, path, query)
@@ -138,8 +138,8 @@ def fetcher(url: str, query: str = "") -> Fetch:
 
 
 class Writers:
-    """Clients that write again and again while this is entered: small, medium and multi-chunk files, new paths and
-    the same few paths again and again, with and without an announced length."""
+    """Clients that write continuously during a ``with`` block: small, medium and multi-chunk files, to new paths and to
+    a few reused ones, with and without a Content-Length."""
 
     def __init__(self, ledger: Ledger, url: str, *, seed: int, clients: int = 6, large: bool = True) -> None:
         print(f"seed of the writers: {seed}")

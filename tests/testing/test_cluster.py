@@ -1,4 +1,4 @@
-"""LocalCluster with real servers: start, kill, freeze, restart, and nothing left behind."""
+"""LocalCluster with real servers: starting, killing, pausing, restarting and cleaning up."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def test_the_frontend_stops_and_starts_too(cluster: LocalCluster) -> None:
 
 
 def test_another_process_operates_the_same_cluster(cluster: LocalCluster) -> None:
-    """What is on disk is enough; the handle that did not start a server kills and starts it all the same."""
+    """The files in the cluster's directory are all that a second handle needs."""
     other = LocalCluster.open(cluster.dir)
     follower = next(node for node in cluster.nodes if node != cluster.leader())
     other.kill(follower)
@@ -172,7 +172,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 
 
 def test_servers_end_with_the_program_that_started_them_however_it_dies(tmp_path: Path) -> None:
-    """SIGKILL of the program, with one of its servers frozen."""
+    """The parent gets SIGKILL while one of its servers is paused."""
     done = subprocess.run(
         [sys.executable, "-c", ORPHANS, str(tmp_path)], env=raftfs_environment(), capture_output=True, check=False
     )

@@ -1,4 +1,4 @@
-"""The pytest plugin, in a test suite like that of a program that uses raftfs."""
+"""The pytest plugin, as used by the test suite of a program that depends on raftfs."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_its_fixtures(tmp_path: Path) -> None:
 
 
 def test_a_suite_that_does_not_use_it_pays_next_to_nothing() -> None:
-    """Of raftfs, only errors and the table of former names are imported, and nothing that raftfs needs."""
+    """Only the errors and the import aliases of raftfs are imported, and none of its dependencies."""
     script = f"import pytest\n{LOADED}"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert done.stdout == "['raftfs', 'raftfs.errors', 'raftfs.compatibility.import_aliases']\n"

@@ -1,4 +1,4 @@
-"""Ports that are handed out: free ones, and never the same to two processes."""
+"""Port allocation: ports are free, and no two processes get the same one."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from raftfs.testing.ports import BLOCK_PORTS, HOST, free_block, free_ports, is_f
 from raftfs.testing.processes import raftfs_environment
 
 BLOCKS = 30
-"""More than the first range has: a process that needs more takes another one."""
+"""More blocks than one range holds, so that a process must reserve a second range."""
 
 HANDED_OUT = f"""
 import sys
@@ -50,7 +50,7 @@ def test_blocks_with_a_taken_port_are_passed_over_and_another_range_is_taken() -
 
 
 def test_no_two_processes_are_given_the_same_ports() -> None:
-    """All hold theirs at the same time, and no process listens on any of them."""
+    """All processes hold their ports at the same time, and none listens on them."""
     children = [
         subprocess.Popen(
             [sys.executable, "-c", HANDED_OUT], env=raftfs_environment(), text=True,

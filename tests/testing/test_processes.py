@@ -1,4 +1,4 @@
-"""Processes that are remembered on disk: found again, never mistaken, gone when they are gone."""
+"""Process handles and pid files: finding, signalling and stopping processes, without confusing reused pids."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ DEAF = "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); prin
 def sleeper() -> Iterator[subprocess.Popen[bytes]]:
     with subprocess.Popen([sys.executable, "-c", FOREVER], stdout=subprocess.PIPE) as child:
         assert child.stdout is not None
-        child.stdout.readline()  # before, it is a copy of this process that is about to become another program
+        child.stdout.readline()  # until then, the child may still be a fork of this process that has not called exec
         yield child
         child.kill()
 
@@ -48,7 +48,7 @@ def test_a_damaged_pid_file_is_no_process(tmp_path: Path, text: str) -> None:
 
 
 def test_a_recycled_pid_is_not_the_process_and_is_not_signalled(sleeper: subprocess.Popen[bytes]) -> None:
-    """The same pid with another start time is another process."""
+    """The same pid with a different start time is a different process."""
     former = Process(sleeper.pid, "some-boot:1")
     assert not former.alive
     assert not former.send(signal.SIGKILL)
@@ -97,7 +97,7 @@ def test_memory_of_an_ended_process_is_an_error(sleeper: subprocess.Popen[bytes]
 
 
 def test_the_command_runs_wherever_it_is_started(tmp_path: Path) -> None:
-    """Neither an installation nor the current directory is needed to find it, and no file there is imported."""
+    """The command needs no installation, and imports nothing from the current directory."""
     (tmp_path / "raftfs.py").write_text("raise SystemExit('imported from the current directory')")
     done = subprocess.run(
         [*raftfs_command(), "--version"],

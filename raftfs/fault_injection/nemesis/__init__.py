@@ -1,11 +1,10 @@
-"""A fault injection test ("nemesis", as in Jepsen) for clusters of real processes on one machine.
+"""Jepsen-style fault injection (the "nemesis") for clusters of real processes on one machine.
 
-From a duration and a seed, it starts nodes, each in a network namespace of its own, and clients that read and write.
-Meanwhile it causes faults: kills, freezes, partitions, lost packets, full disks, clocks that jump. The linearizability
-checker then judges the results that the clients got.
+Nodes run in network namespaces and suffer crashes, partitions, full disks and clock steps while clients read and write.
+The client history is then checked for linearizability. Requires root and Linux. Start reading at ``run``.
 
-It needs root and Linux. It must never touch an address, a process, a mount or a namespace that is not its own, must
-leave none of them behind, and must not call a run clean in which too little happened for a judgement.
+A run must never touch an address, process, mount or namespace that is not its own, must leave none behind, and must not
+be reported as clean if too little happened to support a verdict.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Contents for files that name the write they belong to, and in which every wrong or missing byte is noticed."""
+"""Self-verifying file contents: each body identifies the write that produced it and carries its own checksum."""
 
 from __future__ import annotations
 
@@ -12,20 +12,17 @@ _HEAD_BYTES_MAX: Final = 256
 
 @dataclass(frozen=True)
 class Damage:
-    """A description of what is wrong with a file's content."""
-
     text: str
 
 
 def make(place: str, value: str, size: int) -> bytes:
-    """Return a content of about ``size`` bytes for the write ``value`` at ``place``. Neither may contain a space."""
+    """Return a body of about ``size`` bytes for one write. ``directory`` and ``value`` must not contain spaces."""
     filling = random.Random(value).randbytes(size)
     return f"{place} {value} {len(filling)} {hashlib.sha256(filling).hexdigest()}\n".encode() + filling
 
 
 def value_of(place: str, body: bytes) -> str | Damage:
-    """Return the write to which a content belongs. Returns Damage if it is not complete, or was written at another
-    place."""
+    """Return the value that identifies a body's write, or CorruptBody if it is corrupt or from another directory."""
     head, newline, filling = body.partition(b"\n")
     words = head.decode("ascii", "replace").split(" ") if len(head) <= _HEAD_BYTES_MAX else []
     if not newline or len(words) != 4:

@@ -1,8 +1,7 @@
-"""Clients that work on the same few files at once, through all servers, and record every result.
+"""The workload: concurrent clients that operate on the same few files through all servers and record every result.
 
-The files are in *cells*: directories with either a single file (read, write, compare and set, create, delete) or
-several that are also renamed and listed. After some time, a new cell replaces an old one. This keeps each part of the
-history short enough for the checker.
+A work directory holds either one file (read, write, compare-and-swap, create, delete) or several that are also renamed
+and listed. Work directories are rotated to keep each part of the history short enough for the checker.
 """
 
 from __future__ import annotations
@@ -24,8 +23,7 @@ from raftfs.fault_injection.nemesis.operations import Notes, RecordingClient, Ta
 CELL_OPERATIONS: Final = 300
 _THINK_S: Final[dict[str, float]] = {"register": 0.04, "files": 0.04, "large": 1.5}
 _LARGE_WRITES_MAX: Final = 60
-"""The number of writes of large files after which these become smaller: old versions are kept, and the disks are
-small."""
+"""After this many large writes, only small files are written: old versions are retained, and the disks are small."""
 
 _NAMES: Final = ("a", "b", "c", "d")
 _MAKE_DIRECTORY_S_MAX: Final = 60.0
@@ -36,8 +34,6 @@ KINDS: Final[tuple[Kind, ...]] = ("register", "register", "files", "large")
 
 @dataclass
 class Cell:
-    """A directory with its files. ``used`` counts the operations in it."""
-
     path: str
     kind: Kind
     used: int = 0
@@ -49,8 +45,7 @@ class Cell:
 
 
 class Clients:
-    """The clients of a run: ``count`` clients of ``servers``, which work from ``begin`` to ``end``. ``pause``
-    multiplies the time that each waits between two operations."""
+    """The ``count`` concurrent clients of a run. ``think_factor`` scales their wait between two operations."""
 
     def __init__(self, servers: Targets, seed: int, count: int, pause: float = 1.0) -> None:
         self.notes = Notes()
@@ -65,8 +60,7 @@ class Clients:
         self._tasks = [asyncio.create_task(self._run_client(number)) for number in range(self._count)]
 
     async def end(self) -> None:
-        """Let no client begin another operation, and wait for those under way. Raises the error of a client that
-        failed."""
+        """Start no new operations, and wait for those in flight. Re-raise the error of a client that failed."""
         for task in self._tasks:
             task.cancel()
         for result in await asyncio.gather(*self._tasks, return_exceptions=True):
@@ -74,8 +68,7 @@ class Clients:
                 raise result
 
     async def read_all(self) -> None:
-        """Read every file through every node, as a part of the history. The order of the nodes differs from cell to
-        cell."""
+        """Read every file through every node, in random node order, and add the reads to the history."""
         dice = random.Random(f"last/{self._seed}")
         client = RecordingClient("last", self._servers, self.notes, dice)
         try:
@@ -91,7 +84,7 @@ class Clients:
     async def _run_client(self, number: int) -> None:
         dice = random.Random(f"client/{self._seed}/{number}")
         client = RecordingClient(f"c{number}", self._servers, self.notes, dice)
-        # One client in four only works on large files, which take their time.
+        # One client in four works only on large files, which are slow.
         slots = [slot for slot, kind in enumerate(KINDS) if (kind == "large") == (number % 4 == 3)]
         working: asyncio.Task[None] | None = None
         try:
@@ -103,7 +96,7 @@ class Clients:
                 await asyncio.sleep(dice.expovariate(1 / _THINK_S[cell.kind]) * self._pause)
         except asyncio.CancelledError:
             if working is not None:
-                await working  # a write that is under way must be recorded, whatever its result
+                await working  # a write in flight must be recorded, whatever its result
         finally:
             await client.close()
 
@@ -118,15 +111,14 @@ class Clients:
             return cell
 
     def _size(self, cell: Cell, dice: random.Random) -> int:
-        """Return a size in bytes. Files up to 32 KiB are stored in the log, longer ones as chunks; a large file has
-        several chunks."""
+        """Return a size in bytes: up to 32 KiB (stored in the log), one chunk, or several chunks for a large file."""
         if cell.kind == "large" and self._large_writes < _LARGE_WRITES_MAX:
             self._large_writes += 1
             return dice.randrange(4_300_000, 9_000_000)
         return dice.randrange(20, 4_000) if dice.random() < 0.9 else dice.randrange(33_000, 200_000)
 
     async def _make_directory(self, path: str, dice: random.Random) -> None:
-        """Create a directory; try again until it succeeds. It is an error if that takes long, unless disks are full."""
+        """Create a directory, retrying until that succeeds. A long delay is an anomaly unless the disks are full."""
         headers = {**self._servers.headers, "Idempotency-Key": str(uuid.uuid4()), "Raftfs-Timeout": "3"}
         end = time.monotonic() + _MAKE_DIRECTORY_S_MAX
         async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=4, connect=1)) as session:
@@ -145,7 +137,6 @@ class Clients:
 
 
 async def _do_random_operation(client: RecordingClient, cell: Cell, size: int, dice: random.Random) -> None:
-    """Do one random operation in a cell."""
     path, other = dice.sample(cell.files, 2) if cell.kind == "files" else (cell.files[0], "")
     value, throw = uuid.UUID(int=dice.getrandbits(128)).hex[:16], dice.random()
     if cell.kind == "files" and throw >= 0.9:

@@ -1,7 +1,7 @@
-"""Runs a server with a wrong wall clock, by means of libfaketime (Debian's package ``faketime``).
+"""Runs a server with a skewed wall clock, using libfaketime (Debian package ``faketime``).
 
-A file contains the seconds to add, such as ``+3600``, and is read at each call for the time. CLOCK_MONOTONIC stays
-right, as it does when the clock of a machine is set, and files keep their real times.
+The offset in seconds, such as ``+3600``, is read from a file on every time query. CLOCK_MONOTONIC is unaffected, as
+when a real machine's clock is stepped, and files keep their real timestamps.
 """
 
 from __future__ import annotations
@@ -13,23 +13,23 @@ from pathlib import Path
 from typing import Final
 
 _TOLERANCE_S: Final = 10.0
-"""The difference that is tolerated, as an answer may have been on its way for some time."""
+"""The tolerated error of a measured offset, because a response may have been in transit for a while."""
 
 _OPTIONS: Final = (
     "FAKETIME_NO_CACHE=1",
     "FAKETIME_DONT_FAKE_MONOTONIC=1",
-    # Without this, libfaketime works around a bug that current versions of glibc no longer have. Every wait of a
-    # Python thread for the interpreter's lock then takes some milliseconds longer.
+    # Without this, libfaketime works around a bug that current glibc no longer has, which adds milliseconds to every
+    # wait for the GIL.
     "FAKETIME_FORCE_MONOTONIC_FIX=0",
     "NO_FAKE_STAT=1",
 )
 
 
 def before(library: Path, file: Path) -> list[str]:
-    """Return the words to put before a command in its own namespace (``ip netns exec``), so that its clock follows
-    ``file``.
+    """Return the command prefix that offsets a process's wall clock by the seconds in ``file``.
 
-    libfaketime leaves two files in /dev/shm when its process is killed, so the process gets a /dev/shm of its own.
+    The command needs its own mount namespace (``ip netns exec`` provides one). It gets a private /dev/shm, because
+    libfaketime leaves two files there when the process is killed.
     """
     own_memory = 'mount -t tmpfs -o size=1m faketime /dev/shm && exec "$@"'
     options = [f"LD_PRELOAD={library}", f"FAKETIME_TIMESTAMP_FILE={file}", *_OPTIONS]
@@ -37,12 +37,10 @@ def before(library: Path, file: Path) -> list[str]:
 
 
 def can_be_seen(ahead_s: float) -> bool:
-    """Return True if a difference of ``ahead_s`` seconds is large enough to be noticed in an answer."""
     return abs(ahead_s) > 2 * _TOLERANCE_S
 
 
 def seems(headers: Mapping[str, str], ahead_s: float) -> bool:
-    """Return True if the headers of an answer that has just arrived show a server whose clock is ahead by about
-    ``ahead_s`` seconds."""
+    """Return True if the Date header of a fresh response is about ``ahead_s`` seconds ahead of the local clock."""
     told_s = email.utils.parsedate_to_datetime(headers["Date"]).timestamp()
     return abs(told_s - time.time() - ahead_s) < _TOLERANCE_S

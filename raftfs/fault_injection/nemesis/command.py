@@ -1,7 +1,6 @@
-"""The command ``raftfs-nemesis``, which runs the fault injection test and prints its result.
+"""The ``raftfs-nemesis`` command, which runs the fault injection test and prints its report.
 
-Exit codes: 0 clean; 1 a guarantee was broken, or too little happened for a judgement; 2 it cannot run here; 3
-undecided.
+Exit codes: 0 clean; 1 a guarantee was violated, or too little happened for a verdict; 2 cannot run here; 3 undecided.
 """
 
 from __future__ import annotations
@@ -56,7 +55,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def carry_out(name: str, begin: Callable[[], Report], show: Callable[[Report], str]) -> int:
-    """Do a run, print its report, and return the exit code."""
+    """Run the test, print its report, and return the exit code."""
     signal.signal(signal.SIGTERM, _stop)
     try:
         report = begin()
@@ -75,7 +74,6 @@ def _cannot_run(name: str, error: RaftfsError) -> int:
 
 
 def as_json(report: Report) -> str:
-    """Return a report as JSON."""
     return json.dumps(report.as_json(), indent=2)
 
 
@@ -144,7 +142,6 @@ def _judge(path: Path) -> int:
 
 
 def text(report: Report) -> str:
-    """Return a report as text."""
     lines = [f"seed {report.seed}, {report.nodes} nodes, {report.duration_s:g} s", "injected faults:"]
     lines += [f"  {line}" for line in report.schedule]
     counts = ", ".join(f"{report.outcomes.get(kind, 0)} {kind}" for kind in ("ok", "fail", "unknown"))

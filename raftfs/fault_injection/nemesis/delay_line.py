@@ -1,7 +1,7 @@
 """Adds latency to IP packets in user space, because many kernels are built without netem.
 
-Each host has a TUN device. A packet that is routed into it is held for the delay of its sender and receiver, and then
-written to the receiver's device, where it arrives like any other packet.
+Each host has a TUN device. A packet routed into it is queued for the configured delay, and then written to the
+receiver's device, where it arrives like any other packet.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The faults: what each does to the servers, and how it ends."""
+"""The implementation of each fault kind: how it is injected and how it is healed."""
 
 from __future__ import annotations
 
@@ -26,8 +26,7 @@ _JUMP_SEEN_S: Final = 0.5
 
 
 class Nemesis:
-    """Causes faults. ``done`` counts those that really happened. ``log`` describes each, with the name of the node that
-    was the leader."""
+    """Injects faults. ``injected`` counts those that took effect, and ``log`` describes each one with its targets."""
 
     def __init__(self, servers: Servers, network: Network, watch: Watch) -> None:
         self._servers, self._network, self._watch = servers, network, watch
@@ -40,7 +39,7 @@ class Nemesis:
 
     @property
     def complaints(self) -> list[str]:
-        """Errors that showed during faults, and faults that had no effect."""
+        """Errors observed during faults, and faults that had no effect."""
         found = [*self._members.complaints, *self._full_store.complaints, *self._clocks_wrong]
         if self.done["replace"] and not self._members.refused:
             found.append("members were emptied, and not one was seen to be refused under its old name")
@@ -49,7 +48,7 @@ class Nemesis:
         return found
 
     async def run(self, fault: Fault) -> None:
-        """Cause a fault, let it last, and end it, also when cancelled."""
+        """Inject a fault, wait for its duration, and heal it, even if cancelled."""
         node = fault.node
         if node == "leader":
             node = await self._watch.leader() or random.Random(fault.dice).choice(self._servers.nodes)
@@ -85,7 +84,7 @@ class Nemesis:
         self.log.append(f"{fault}: {said or 'in vain'}")
 
     def _minority(self, first: str, dice: random.Random) -> list[str]:
-        """Return ``first`` and others, together as many nodes as may fail at once."""
+        """Return ``node`` plus random other nodes, in total as many as may fail at once."""
         others = [node for node in self._servers.nodes if node != first]
         return [first, *dice.sample(others, (len(self._servers.nodes) - 1) // 2 - 1)]
 
@@ -141,7 +140,7 @@ class Nemesis:
     async def _kill_frontend(self, node: str, fault: Fault, dice: random.Random) -> str:
         return await self._kill_and_start([dice.choice(FRONTENDS)], fault)
 
-    # Members
+    # Membership
 
     async def _transfer(self, node: str, fault: Fault, dice: random.Random) -> str | None:
         return await self._members.transfer(dice.choice(self._servers.first), dice)
@@ -155,7 +154,7 @@ class Nemesis:
     async def _place(self, node: str, fault: Fault, dice: random.Random) -> str | None:
         return await self._members.place(dice)
 
-    # The network
+    # Network
 
     async def _cut(self, drops: Sequence[Drop], fault: Fault) -> None:
         await asyncio.to_thread(self._network.drop, drops)
@@ -165,7 +164,7 @@ class Nemesis:
             await asyncio.shield(asyncio.to_thread(self._network.restore, drops))
 
     async def _split(self, node: str, fault: Fault, dice: random.Random) -> str:
-        """Split the cluster into two sides. Each frontend is on one of them."""
+        """Partition the cluster into a minority and a majority. Each frontend joins a random side."""
         one = self._minority(node, dice)
         two = [other for other in self._servers.nodes if other not in one]
         for frontend in FRONTENDS:
@@ -174,13 +173,11 @@ class Nemesis:
         return f"{' '.join(one)} | {' '.join(two)}"
 
     async def _cut_off_leader(self, node: str, fault: Fault, dice: random.Random) -> str:
-        """Cut the leader off from the other nodes. Clients and frontends still reach it."""
         leader = await self._watch.leader() or node
         await self._cut(_both_ways([leader], [other for other in self._servers.nodes if other != leader]), fault)
         return f"{leader} | other nodes; clients reach all"
 
     async def _cut_off_node(self, node: str, fault: Fault, dice: random.Random) -> str:
-        """Cut a node off from all other nodes, frontends and clients."""
         await self._cut(_both_ways([node], [other for other in [*self._servers.names, HUB] if other != node]), fault)
         return f"{node} | all others"
 
@@ -192,8 +189,7 @@ class Nemesis:
         return f"{' '.join(heard)} -/-> {node}" if is_deaf else f"{node} -/-> {' '.join(heard)}"
 
     async def _bridge(self, node: str, fault: Fault, dice: random.Random) -> str:
-        """Leave one node connected to all. The others reach only this node, or in a cluster of five, also their own
-        half."""
+        """Partition the other nodes into two halves, both of which can still reach ``node``."""
         others = [other for other in dice.sample(self._servers.nodes, len(self._servers.nodes)) if other != node]
         one, two = others[: len(others) // 2], others[len(others) // 2 :]
         await self._cut(_both_ways(one, two), fault)
@@ -229,7 +225,7 @@ class Nemesis:
         return f"round trips of {2000 * delay_s:g} ms for {hosts}"
 
     async def _shape(self, node: str, fault: Fault, dice: random.Random, switch: Callable[[str, bool], None]) -> str:
-        """Degrade the link of one node, or of all. Return their names."""
+        """Degrade the network link of one node or of all, and return the names of the affected nodes."""
         hosts = list(self._servers.nodes) if dice.random() < 0.5 else [node]
         for host in hosts:
             await asyncio.to_thread(switch, host, True)
@@ -279,8 +275,7 @@ class Nemesis:
         return ", ".join(f"{node} {ahead_s:+d} s" for node, ahead_s in jumps.items())
 
     async def _see_jumps(self, nodes: Sequence[str], lasts_s: float) -> None:
-        """Wait until the fault is over, and until at least one node has answered with a different time. All of them may
-        be starting."""
+        """Wait until the fault is over and at least one node, which may still be starting, shows its clock step."""
         loop, seen = asyncio.get_running_loop(), 0
         begin = loop.time()
         while (past_s := loop.time() - begin) < lasts_s or (nodes and not seen and past_s < READY_S_MAX):

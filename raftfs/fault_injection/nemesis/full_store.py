@@ -1,4 +1,4 @@
-"""The fault ``fill-store``: files fill every disk, and an operator frees space as the manual describes.
+"""The ``fill-store`` fault: files fill every disk, and an operator frees space as the manual describes.
 
 The disks keep their size until reads, deletions and writes work again, so the space can only come from the deletions.
 """
@@ -27,12 +27,10 @@ _PAUSE_S: Final = 0.3
 
 
 class _Stuck(Exception):
-    """A step did not succeed in time."""
+    """A step did not succeed in time, or read wrong bytes."""
 
 
 class FullStore:
-    """Runs the fault. ``complaints`` name the steps that did not succeed."""
-
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self.complaints: list[str] = []
@@ -73,8 +71,8 @@ class FullStore:
             await _retry(f"{name} could not be read afterwards", partial(_verify, fs, name))
 
     async def _check_packs(self, node: str, goal: int) -> None:
-        """Look at the disk itself: the history of other clients' large files frees space too, and could hide that the
-        small files free none."""
+        """Check the size of the packs on disk. Dropping the history of other clients' large files also frees space,
+        which could hide that deleting the small files frees none."""
         if (found := self._servers.packed_bytes(node)) > goal:
             raise RaftfsError(f"its packs occupy {found} bytes, more than {goal}")
 
@@ -125,7 +123,7 @@ async def _verify(fs: AsyncClient, name: str) -> None:
 
 
 async def _retry(failure: str, step: Callable[[], Awaitable[object]]) -> object:
-    """Repeat a step until it succeeds, and return its result. Raises _Stuck with ``failure`` and the last error."""
+    """Retry a step until it succeeds, and return its result. On timeout, raise ``_StepFailed`` with ``failure``."""
     end = time.monotonic() + _STEP_S_MAX
     while True:
         try:

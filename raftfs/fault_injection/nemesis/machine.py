@@ -1,8 +1,7 @@
-"""Resources of the machine that a run needs, apart from processes: a unique name, small disks, and external programs.
+"""Host resources that a run needs besides processes: a unique id, small disks, and external programs.
 
-All resources have the name of their run in theirs (six hexadecimal digits), so that a later run can find what was left
-over. Each run has a directory ``RUN`` (for the nemesis, below ``/run/raftfs-nemesis``). It contains a lock, which is
-held as long as the run's process lives, and all mounts of the run.
+Every resource has the run's id (six hexadecimal digits) in its name, so that a later run can find leftovers. Each run
+has a directory, such as ``/run/raftfs-nemesis/ID``, with its mounts and a lock that its process holds while alive.
 """
 
 from __future__ import annotations
@@ -23,15 +22,14 @@ from raftfs.errors import RaftfsError
 
 PROGRAM_S_MAX: Final = 20.0
 DISK_BYTES: Final = 1024 * 1024 * 1024
-_SLACK_BYTES: Final = 16 * 1024  # space that a full disk has left, at least
+_SLACK_BYTES: Final = 16 * 1024  # the minimum free space of a "full" disk
 _FILL_TRIES: Final = 12
 _FAKETIME: Final = "faketime/libfaketimeMT.so.1"
 
 
 @dataclass(frozen=True)
 class Tool:
-    """A program whose runs need such resources. ``root`` has a directory for each run, and the names of network
-    namespaces begin with ``prefix``."""
+    """The naming of one test tool's resources: the parent of its run directories, and its network namespace prefix."""
 
     root: Path
     prefix: str
@@ -41,14 +39,14 @@ NEMESIS: Final = Tool(Path("/run/raftfs-nemesis"), "rfn")
 
 
 class CannotRun(RaftfsError):
-    """This machine, or this user, lacks something that the nemesis needs."""
+    """This machine or user does not meet a requirement of the nemesis."""
 
     code = "cannot_run"
     title = "The nemesis cannot run here"
 
 
 def call(*command: str, text: str | None = None, check: bool = True) -> str:
-    """Run a program and return its output. Raises CannotRun with its error message if it fails or hangs."""
+    """Run a program and return its output. Raise CannotRun with its error message if it fails or hangs."""
     try:
         done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=PROGRAM_S_MAX, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
@@ -59,7 +57,7 @@ def call(*command: str, text: str | None = None, check: bool = True) -> str:
 
 
 def check_machine() -> None:
-    """Raise CannotRun if a program or a right is missing, with a hint how to get it."""
+    """Raise CannotRun, with a hint, if the user is not root or a required program is missing."""
     if os.geteuid() != 0:
         raise CannotRun("network namespaces need root: run it with sudo")
     missing = [program for program in ("ip", "nft", "ss", "tc", "mount") if shutil.which(program) is None]
@@ -69,7 +67,6 @@ def check_machine() -> None:
 
 
 def faketime() -> Path:
-    """Return the path of libfaketime. Raises CannotRun."""
     for folder in ("/usr/lib", "/usr/lib64", "/usr/local/lib"):
         for pattern in (_FAKETIME, f"*/{_FAKETIME}"):
             if found := sorted(Path(folder).glob(pattern)):
@@ -78,7 +75,7 @@ def faketime() -> Path:
 
 
 class Claim:
-    """Reserves a name for a run, until ``release`` or the end of this process."""
+    """Reserves a unique run id and its directory, until ``release`` or the end of this process."""
 
     def __init__(self, tool: Tool = NEMESIS) -> None:
         self.run = secrets.token_hex(3)
@@ -88,14 +85,13 @@ class Claim:
         fcntl.flock(self._lock, fcntl.LOCK_EX)
 
     def release(self) -> None:
-        """Release the name. Can be called again."""
         if self._lock >= 0:
             os.close(self._lock)
             self._lock = -1
 
 
 class Disk:
-    """A small file system in memory for the data of one node."""
+    """A small in-memory file system for the data of one node."""
 
     def __init__(self, folder: Path) -> None:
         self.folder, self._capacity = folder, DISK_BYTES
@@ -103,23 +99,22 @@ class Disk:
         call("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=700", f"{NEMESIS.prefix}-disk", str(folder))
 
     def fill(self) -> None:
-        """Leave no free space. The file system shrinks to its present content, so this needs no memory."""
+        """Shrink the file system to its current content, which leaves no free space and needs no extra memory."""
         for number in range(_FILL_TRIES):
             with contextlib.suppress(CannotRun):  # the node has written more meanwhile
                 return self._resize(min(self._used() + (_SLACK_BYTES << number), self._capacity))
         raise CannotRun(f"the disk {self.folder} could not be filled")
 
     def free(self) -> None:
-        """Restore the free space."""
         self._resize(self._capacity)
 
     def limit(self, free_bytes: int | None) -> None:
-        """Make the disk so small that it has ``free_bytes`` left. None restores its size."""
+        """Shrink the disk so that it has ``free_bytes`` left. None restores its original size."""
         self._capacity = DISK_BYTES if free_bytes is None else min(self._used() + free_bytes, DISK_BYTES)
         self.free()
 
     def wipe(self) -> None:
-        """Remove all files, as if the disk was new. No process may be using it."""
+        """Delete all files. No process may be using the disk."""
         for one in self.folder.iterdir():
             shutil.rmtree(one) if one.is_dir() else one.unlink()
 
@@ -132,8 +127,7 @@ class Disk:
 
 
 def clean_up(run: str | None = None, tool: Tool = NEMESIS) -> list[str]:
-    """Remove everything that a run left behind; by default, for all runs whose process has ended. Returns the names of
-    these runs."""
+    """Remove everything that one run, or by default every dead run, left behind. Return the ids of those runs."""
     found = {run} if run else _known_runs(tool)
     gone = [one for one in sorted(found) if run or not is_alive(one, tool)]
     for one in gone:
@@ -165,7 +159,6 @@ def _mounts(run: str, tool: Tool) -> Sequence[str]:
 
 
 def is_alive(run: str, tool: Tool = NEMESIS) -> bool:
-    """Return True if the process of this run still lives."""
     try:
         lock = os.open(tool.root / run / "lock", os.O_RDWR)
     except FileNotFoundError:

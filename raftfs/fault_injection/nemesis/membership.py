@@ -1,7 +1,7 @@
-"""Faults that change the members of the cluster, through the HTTP API, while clients work.
+"""Faults that change the cluster's membership, leader or placement through the HTTP API while clients work.
 
-Only one runs at a time. If a second member lost its data before the first one had them again, data could be lost for
-good; raftfs does not promise to survive that.
+Only one membership or placement change runs at a time. If a second member lost its data before the first had recovered,
+data could be lost permanently, which raftfs does not guarantee to survive.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ _COPIES: Final = 3
 
 
 class Members:
-    """Changes members. ``complaints`` are changes that failed. ``refused`` counts members without their data that the
-    cluster refused, as it should. ``copies``: how many members hold each chunk after ``place``."""
+    """Injects membership faults. ``complaints`` lists failed changes, and ``rejections`` counts wiped members that were
+    correctly rejected. ``copies`` is the replication factor that ``change_placement`` requests."""
 
     def __init__(self, servers: Servers, watch: Watch, copies: int = _COPIES) -> None:
         self._servers, self._watch = servers, watch
         self.one_at_a_time = asyncio.Lock()
         self._copies_asked = copies
-        self._copies = 0  # members that hold each chunk now; 0: all
+        self._copies = 0  # the current replication factor; 0 means all members
         self.complaints: list[str] = []
         self.refused = 0
 
     async def transfer(self, to: str, dice: random.Random) -> str | None:
-        """Ask for another leader until that succeeds. Returns None if it takes too long."""
+        """Request a leadership transfer until one succeeds. Return None on timeout."""
         body = {"to": to} if dice.random() < 0.7 else {}
         end = time.monotonic() + _TRANSFER_S_MAX
         while time.monotonic() < end:
@@ -48,11 +48,10 @@ class Members:
         return None
 
     async def replace(self, node: str, lasts_s: float, dice: random.Random) -> str | None:
-        """Let a member lose its disk. The cluster must refuse it under its old name; then it is replaced, and votes
-        again. Returns None if nothing was done."""
+        """Wipe a member's disk, check that it is rejected, and replace it. Return None if the fault was skipped."""
         async with self.one_at_a_time:
             if self.complaints:
-                return None  # the previous member may not have its data again
+                return None  # the previous member may not have recovered its data
             if node not in self._servers.first:
                 node = dice.choice(self._servers.first)
             await asyncio.to_thread(self._servers.empty, node)
@@ -71,7 +70,7 @@ class Members:
             )
 
     async def grow_and_shrink(self, lasts_s: float, dice: random.Random) -> str | None:
-        """Add a member, wait until it votes, and remove it. Its process continues. Returns None if nothing was done."""
+        """Add a member, wait until it votes, and remove it but leave it running. Return None if skipped."""
         async with self.one_at_a_time:
             if self.complaints:
                 return None
@@ -96,7 +95,7 @@ class Members:
             return f"{new} added and removed"
 
     async def place(self, dice: random.Random) -> str | None:
-        """Let large files lie on some of the members, or on all again. Returns None if nothing was done."""
+        """Store large files on a subset of the members, or on all again. Return None if the fault was skipped."""
         async with self.one_at_a_time:
             if self.complaints:
                 return None
@@ -112,8 +111,7 @@ class Members:
             await self._send_until_done("POST", "placement", wish, f"chunks were not placed by {wish}", dice)
 
     async def _is_refused(self, node: str, lasts_s: float) -> bool | None:
-        """Watch a member that lost its data. Returns True if the cluster refused it, None if it accepted it, and False
-        if neither was seen."""
+        """Return True if the cluster rejects a wiped member, None if it accepts it, and False if neither is seen."""
         begin, seen_s = time.monotonic(), None
         while time.monotonic() - begin < _REFUSAL_S_MAX and (seen_s is None or time.monotonic() - seen_s < lasts_s):
             if await self._watch.is_ready(node):
@@ -131,8 +129,8 @@ class Members:
         await self._send_until_done("POST", f"members/{node}/replace", body, f"{node} was not replaced", dice)
 
     async def _find_directory(self, node: str) -> str:
-        """Return the UUID of a member's data directory. Requests name it, because an answer may be lost and the request
-        be applied later than the next one. By then it must not affect a new member with the same id."""
+        """Return the UUID of a member's data directory. Requests include it because a request whose response was lost
+        may be applied after the next one, and must not then affect a new member with the same id."""
         end = time.monotonic() + _CHANGE_S_MAX
         while time.monotonic() < end:
             member = await self._member(node)
@@ -160,13 +158,13 @@ class Members:
         self.complaints.append(f"{node} was {since}, and did not vote {_CHANGE_S_MAX:g} s later: {member}")
 
     async def _member(self, node: str) -> dict[str, Any] | None:
-        """Return the leader's report about a member."""
+        """Return the leader's view of a member."""
         leader = await self._watch.leader()
         status = await self._watch.status(leader) if leader else None
         return next((one for one in status["members"] if one["id"] == node), None) if status else None
 
     async def _send(self, method: str, what: str, body: Any, dice: random.Random) -> int | None:
-        """Send a request to a random server. Returns the status; None without an answer."""
+        """Send a request to a random server, and return the status code, or None if there is no response."""
         url = f"{self._servers.urls[self._servers.pick(dice)]}/v1/cluster/{what}"
         timeout = aiohttp.ClientTimeout(total=_ASK_S_MAX, connect=1)
         headers = {"Raftfs-Timeout": f"{_ASK_S_MAX - 1:g}"}

@@ -1,10 +1,8 @@
-"""A network of namespaces: one for each server, all connected by a bridge in a further one, the hub, where the clients
-run.
+"""A virtual network: one namespace per server, joined by a bridge in a "hub" namespace, where the clients run.
 
-It is not connected to the machine's own network, so its addresses (from the block that RFC 2544 reserves for tests)
-cannot conflict with others. Packets are dropped by nftables in the namespace of the receiver. Connections therefore
-stay half-open, as when a cable is unplugged. Bandwidth is limited by the token bucket filter of ``tc``, and latency is
-added by ``delay_line``.
+It is isolated from the host's network, so its addresses (from the RFC 2544 test block) cannot conflict with others.
+nftables drops packets in the receiver's namespace, so connections stay half-open, as when a cable is unplugged. The
+token bucket filter of ``tc`` limits bandwidth, and ``delay_line`` adds latency.
 """
 
 from __future__ import annotations
@@ -47,7 +45,7 @@ class Network:
         self._can_kill_sockets = True
 
     def up(self) -> None:
-        """Create the network. Raises CannotRun if this machine does not allow it."""
+        """Create the network. Raise CannotRun if this machine does not allow it."""
         for host in (HUB, *self.hosts):
             call("ip", "netns", "add", self.namespace(host))
             self._in(host, "ip", "link", "set", "lo", "up")
@@ -65,12 +63,11 @@ class Network:
         self._can_kill_sockets = self._try_socket_kill()
 
     def inside(self, host: str) -> list[str]:
-        """Return the words to put before a command so that it runs in the namespace of ``host``."""
+        """Return the command prefix that runs a command in the namespace of ``host``."""
         return ["ip", "netns", "exec", self.namespace(host)]
 
     def enter_hub(self) -> AbstractContextManager[None]:
-        """Move this thread, and threads that it starts from now on, into the hub during the ``with`` block. Call it
-        before there are other threads."""
+        """Move this thread, and any it starts, into the hub for a ``with`` block. Call before other threads exist."""
         return self._enter(HUB)
 
     @contextmanager
@@ -87,7 +84,7 @@ class Network:
             os.close(own)
             os.close(other)
 
-    # Faults. Packets that two faults drop are dropped until both are over.
+    # Faults may overlap: packets that two faults drop stay dropped until both have ended.
 
     def drop(self, drops: Iterable[Drop]) -> None:
         drops = list(drops)
@@ -100,12 +97,12 @@ class Network:
         self._apply(drop[1] for drop in drops)
 
     def lose(self, host: str, percent: int) -> None:
-        """Drop ``percent`` more of the packets from other servers to ``host``."""
+        """Add ``percent`` to the packet loss from other servers to ``host``. A negative value undoes this."""
         self._losses[host] += percent
         self._apply([host])
 
     def limit_rate(self, host: str, kbit_per_s: int, *, on: bool) -> None:
-        """Start or end a limit on the bandwidth of a host, in both directions. Of several, the lowest applies."""
+        """Add or remove a bandwidth limit for a host, in both directions. The lowest of several limits applies."""
         with self._shaping:
             rates = self._rates_kbit[host]
             rates.append(kbit_per_s) if on else rates.remove(kbit_per_s)
@@ -114,8 +111,8 @@ class Network:
                 self._in(namespace, "tc", "qdisc", "replace" if rates else "del", "dev", device, "root", *queue)
 
     def delay(self, host: str, one_way_s: float, *, on: bool) -> None:
-        """Start or end a delay of the packets between a host and all other servers. Of several, the longest applies.
-        Delayed packets bypass the limits of ``limit_rate``."""
+        """Add or remove latency between a host and all other servers. The longest of several delays applies. Delayed
+        packets bypass the limits of ``limit_rate``."""
         with self._shaping:
             line = self._delay_line = self._delay_line or self._start_delay_line()
             delays = self._delays_s[host]
@@ -144,13 +141,12 @@ class Network:
         return delay_line.DelayLine(devices)
 
     def close(self) -> None:
-        """Stop the thread that ``delay`` has started."""
+        """Stop the delay line's thread, if any."""
         if self._delay_line is not None:
             self._delay_line.close()
             self._delay_line = None
 
     def heal(self) -> None:
-        """Drop no more packets."""
         self._drops.clear()
         self._losses.clear()
         self._apply(self.hosts)
@@ -166,7 +162,7 @@ class Network:
             self._in(host, "nft", "-f", "-", text="\n".join(lines) + "\n")
 
     def break_connections(self, host: str) -> int:
-        """Reset all TCP connections of a host, so that both ends notice it. Returns their number."""
+        """Reset all TCP connections of a host, so that both ends notice. Return how many there were."""
         where = ("state", "established", "dst", f"{_SUBNET}.0/24")
         if self._can_kill_sockets:
             return len(self._in(host, "ss", "--kill", "--no-header", "--tcp", "--numeric", *where).splitlines())
@@ -185,7 +181,6 @@ class Network:
         return True
 
     def namespace(self, host: str) -> str:
-        """Return the name of a host's namespace for ``ip netns``."""
         return f"{self._tool.prefix}-{self._run}-{host}"
 
     def plug(self, host: str, *, into: bool) -> None:

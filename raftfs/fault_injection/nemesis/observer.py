@@ -1,5 +1,4 @@
-"""Observes the servers from outside: which node leads, which servers are ready, whether equal logs led to equal states,
-whether a node forgot its term, and whether a term had two leaders."""
+"""Polls the servers for leadership and readiness, and checks Raft's safety properties from outside."""
 
 from __future__ import annotations
 
@@ -21,7 +20,7 @@ _QUIET_TRIES: Final = 8
 
 
 class Watched(Targets, Protocol):
-    """The servers to observe. ``nodes`` are the present members. ``emptied`` counts how often each lost its data."""
+    """The servers to observe. ``nodes`` are the current members, and ``wipe_counts`` counts each node's data losses."""
 
     @property
     def nodes(self) -> Sequence[str]: ...
@@ -35,8 +34,7 @@ class Watched(Targets, Protocol):
 
 
 class Watch:
-    """Observes the servers. ``odd`` are complaints about different states at the same applied index, about terms that
-    went back, and about second leaders in a term."""
+    """Polls the nodes and records ``violations``: diverging states, decreasing terms, and two leaders in a term."""
 
     def __init__(self, servers: Watched) -> None:
         self._servers = servers
@@ -54,19 +52,19 @@ class Watch:
         await self._session.close()
 
     async def run(self) -> None:
-        """Compare the states again and again, until cancelled."""
+        """Poll and check the nodes until cancelled."""
         while True:
             await self.statuses()
             await asyncio.sleep(_WATCH_S)
 
     async def leader(self) -> str | None:
-        """Return the leader in the highest term that a node knows."""
+        """Return the leader of the highest term for which any node knows one."""
         known = [(one["term"], one["leader"]["id"]) for one in (await self.statuses()).values() if one["leader"]]
         return max(known)[1] if known else None
 
     async def statuses(self) -> dict[str, dict[str, Any]]:
-        """Return the status of each member that answers."""
-        async with self._asking:  # the answers of two rounds at the same time could arrive in any order
+        """Return the status of each member that responds, and check the statuses for violations."""
+        async with self._asking:  # the responses of two concurrent rounds could arrive in any order
             lives = {node: self._servers.emptied[node] for node in self._servers.nodes}
             answers = await asyncio.gather(*map(self.status, lives))
         found = {node: answer for node, answer in zip(lives, answers, strict=True) if answer is not None}
@@ -79,12 +77,11 @@ class Watch:
         return found
 
     def told(self, node: str) -> int:
-        """Return the highest term that a node has reported since it last lost its data; -1 if it has reported none."""
+        """Return the last term that a node has reported since it last lost its data, or -1 if there is none."""
         return self._told.get((node, self._servers.emptied[node]), -1)
 
     def _check_term(self, node: str, life: int, term: int, *, leads: bool) -> None:
-        """Check the term that a node reports. ``life`` counts how often it lost its data, after which it may begin with
-        a lower term."""
+        """Check a node's term. ``wipes`` counts its data losses, after each of which a lower term is legitimate."""
         if term < (told := self._told.get((node, life), 0)):
             self.odd.append(f"{node} was in term {told}, and is in term {term} now: it could vote twice in a term")
         self._told[node, life] = term
@@ -99,7 +96,7 @@ class Watch:
             self.odd.append(f"at applied index {index}, {first} has state {known[:16]}, {node} has {state_hash[:16]}")
 
     async def ready(self, name: str, timeout_s: float) -> bool:
-        """Wait until a server is ready. Return False if that takes too long."""
+        """Wait until a server reports that it is ready. Return False on timeout."""
         end = time.monotonic() + timeout_s
         while time.monotonic() < end:
             if await self.is_ready(name):
@@ -108,8 +105,8 @@ class Watch:
         return False
 
     async def settled(self, timeout_s: float) -> list[str]:
-        """Wait until the members are those of the start, all vote, all have the same applied index and state, and none
-        lacks a chunk. Returns complaints if that takes too long. No client may write meanwhile."""
+        """Wait until exactly the initial members vote, all have the same applied index and state, and none lacks a
+        chunk. Return complaints on timeout. No client may write meanwhile."""
         first, end = sorted(self._servers.first), time.monotonic() + timeout_s
         while True:
             found = await self.statuses()
@@ -127,8 +124,7 @@ class Watch:
             await asyncio.sleep(_POLL_S)
 
     async def quiet(self) -> list[str]:
-        """Check that there are no elections while nothing happens, not even by a removed node that still runs. Returns
-        complaints."""
+        """Return complaints if an idle cluster keeps holding elections, which a removed node could cause."""
         for _ in range(_QUIET_TRIES):
             before = await self._term()
             await asyncio.sleep(_QUIET_S)
@@ -140,7 +136,7 @@ class Watch:
         return max((one["term"] for one in (await self.statuses()).values()), default=None)
 
     async def status(self, node: str) -> dict[str, Any] | None:
-        """Return a node's view of the cluster; None if it does not answer."""
+        """Return a node's view of the cluster, or None if it does not respond."""
         try:
             async with self._session.get(f"{self._servers.urls[node]}/v1/cluster", ssl=self._servers.tls) as answer:
                 if answer.status != 200:
@@ -151,7 +147,6 @@ class Watch:
             return None
 
     async def is_ready(self, name: str) -> bool:
-        """Return True if a server reports that it is ready."""
         try:
             async with self._session.get(f"{self._servers.urls[name]}/readyz", ssl=self._servers.tls) as answer:
                 return answer.status == 200
@@ -159,8 +154,7 @@ class Watch:
             return False
 
     async def clock_is_right(self, node: str) -> bool | None:
-        """Return True if a node's wall clock has the difference that was set. None if that cannot be seen from
-        outside."""
+        """Return whether a node's wall clock shows the configured offset, or None if that cannot be observed."""
         ahead_s = self._servers.clock(node)
         if not can_be_seen(ahead_s):
             return None
@@ -178,5 +172,5 @@ def _own(status: dict[str, Any], node: str) -> dict[str, Any] | None:
 
 
 def _members(status: dict[str, Any]) -> list[str]:
-    """Return the ids of the members. Those that do not vote are marked with a question mark."""
+    """Return the sorted member ids. Learners are marked with a question mark."""
     return sorted(one["id"] + ("?" if one["role"] == "learner" else "") for one in status["members"])

@@ -1,4 +1,4 @@
-"""One operation of a client: its request, the retries through other servers, and its result or unknown outcome."""
+"""A single client operation: its request, its retries through other servers, and its result or unknown outcome."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ TRY_S_MAX: Final = 4.0
 OPERATION_S_MAX: Final = 12.0
 _CONNECT_S_MAX: Final = 1.0
 _GIVE_UP: Final = 0.3
-"""The share of failed attempts after which a client does not try again, so that the outcome stays unknown."""
+"""The probability that a client does not retry a failed attempt, which leaves the outcome unknown."""
 
 _PAUSE_S: Final = 0.1
 VALUE_KEY: Final = "value"
-"""The metadata key with which a list shows to which write a file belongs."""
+"""The metadata key that holds a write's value, so that a listing shows which write produced each file."""
 
 _REFUSED: Final[dict[tuple[str, int], str]] = {
     ("Create", 412): h.EXISTS,
@@ -59,9 +59,8 @@ _UNSETTLED: Final = frozenset({502, 503, 504, 507})
 async def _no_hidden_retry(
     request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
 ) -> aiohttp.ClientResponse:
-    """Keep aiohttp from repeating a PUT by itself when a kept connection turns out to be closed. If the second attempt
-    were refused, the client would not know that the first one was sent. aiohttp does not handle the class of error that
-    is raised here."""
+    """Stop aiohttp from silently retrying a PUT on a stale keep-alive connection, by raising an error that it does not
+    handle. If the retry failed to connect, the client would not know that the first attempt had been sent."""
     try:
         return await handler(request)
     except aiohttp.ClientConnectorError:
@@ -73,8 +72,8 @@ async def _no_hidden_retry(
 class Targets(Protocol):
     """The servers to which clients send requests.
 
-    ``tls`` is the context with which clients verify the servers; True is the default one. ``headers`` are sent with
-    each request. ``first`` are the members through which all files are read at the end.
+    ``tls`` is the context for verifying the servers (True for the default). ``headers`` are sent with every request.
+    ``initial_nodes`` are the members through which all files are read at the end.
     """
 
     @property
@@ -96,8 +95,8 @@ class Targets(Protocol):
 
 @dataclass
 class Notes:
-    """The results of all clients. ``wrong`` are answers that are errors in themselves, independent of any order.
-    ``refused`` are operations that certainly had no effect; they are not checked."""
+    """The results of all clients. ``anomalies`` are responses that are wrong in any order of operations. ``rejected``
+    operations certainly had no effect, and are not checked."""
 
     history: list[h.Operation] = field(default_factory=list)
     refused: list[h.Operation] = field(default_factory=list)
@@ -116,9 +115,8 @@ class _Request:
 
 @dataclass(frozen=True)
 class _Try:
-    """The result of one attempt. ``result`` is a definite answer. Without one, ``maybe`` is True if the write may have
-    been applied, or may be applied later. ``wrong`` marks an answer that makes no sense, so that another attempt is
-    useless."""
+    """The outcome of one attempt. ``result`` is None unless the response was definitive. ``maybe_applied`` is True if
+    the write may take or have taken effect. ``invalid`` marks a nonsensical response, which is not retried."""
 
     result: str | None
     revision: int | None
@@ -129,7 +127,7 @@ class _Try:
 
 
 class RecordingClient:
-    """A client with its own connections, which sends each attempt to one of the servers."""
+    """A client with its own connections that records each operation and its outcome for the checker."""
 
     def __init__(self, name: str, servers: Targets, notes: Notes, dice: random.Random) -> None:
         self._name, self._servers, self._notes, self._dice = name, servers, notes, dice
@@ -142,8 +140,8 @@ class RecordingClient:
     async def do(
         self, call: h.Call, *, size: int = 200, etag: str | None = None, only: str | None = None
     ) -> tuple[str | None, str | None]:
-        """Do an operation and record it. With ``only``, use only this server. Returns the result, and after a read the
-        ETag; (None, None) if the outcome is unknown."""
+        """Execute and record an operation, only through the server ``only`` if given. Return the result and, after a
+        read, the ETag; (None, None) if there was no definitive response."""
         request = _request(call, size, etag)
         is_read = isinstance(call, h.Read | h.Names)
         begin, maybe, tries = time.monotonic(), False, []
@@ -206,7 +204,7 @@ class RecordingClient:
             return _Try(_listed(json.loads(body)), revision, maybe=False, said=said)
         told = _DONE.get((kind, answer.status))
         if told is None:
-            told, revision = _REFUSED.get((kind, answer.status)), None  # a refusal has no revision, or the present one
+            told, revision = _REFUSED.get((kind, answer.status)), None  # ignore a rejection's revision
         if told is None:
             return self._wrong(call, server, f"answer {answer.status}: {body[:300]!r}")
         return _Try(told, revision, maybe=False, said=said)
@@ -253,7 +251,6 @@ def _request(call: h.Call, size: int, etag: str | None) -> _Request:
 
 
 def _operation(change: h.Call, size: int) -> dict[str, Any]:
-    """Return a change as an operation of a transaction."""
     match change:
         case h.Write(path, value) | h.Create(path, value):
             data = base64.b64encode(bodies.make(_place(path), value, size)).decode()
@@ -272,7 +269,7 @@ def _file(path: str) -> str:
 
 
 def _place(path: str) -> str:
-    """Return what a content is bound to: the directory, as files may be renamed within it."""
+    """Return the directory of a path. Bodies are bound to it, because files may be renamed within it."""
     return path.rpartition("/")[0]
 
 

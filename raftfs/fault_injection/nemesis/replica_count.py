@@ -1,4 +1,4 @@
-"""Counts the files of chunks on the disks of stopped nodes, and does not go by what the nodes say of them."""
+"""Verifies the chunk replicas on the disks of stopped nodes, without relying on what the nodes report."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ _PAGE_CHUNKS = 1000
 
 
 def lacking(data_dirs: Mapping[str, Path]) -> list[str]:
-    """Return complaints about chunks that a member should have and does not have whole. ``data_dirs`` are those of all
-    members; they have the same state."""
+    """Return a complaint per missing or corrupt replica. ``data_dirs`` covers all members, whose states must match."""
     return [complaint for member, data_dir in data_dirs.items() for complaint in _lacking(member, data_dir)]
 
 

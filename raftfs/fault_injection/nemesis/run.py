@@ -1,4 +1,4 @@
-"""One run: start a cluster, let clients work during faults, end all faults, and judge the results."""
+"""One nemesis run: start a cluster, run the workload during faults, heal all faults, and check the results."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, Serv
 from raftfs.fault_injection.nemesis.trial import Report, Trial
 
 _FAULT_TAIL_S_MAX: Final = 600.0
-"""The last fault may continue for so long after the end of the run, as replacing a member takes its time."""
+"""How long the last fault may continue after the end of the run, because replacing a member is slow."""
 
 _OK_PER_S_MIN: Final = 2.0
 
@@ -31,8 +31,8 @@ _OPTIONS: Final = {**NODE_OPTIONS, "reserve_bytes": 12 * 1024 * 1024}
 
 @dataclass(frozen=True)
 class Options:
-    """The options of a run. ``folder`` is the directory for logs and history. None stands for a temporary one, which is
-    removed after a clean run. For ``node_script`` see Servers."""
+    """The options of a nemesis run. ``folder`` receives the logs and the history; by default it is a temporary
+    directory that is removed after a clean run. For ``node_script``, see ``ServerProcesses``."""
 
     seed: int
     duration_s: float = 180.0
@@ -45,8 +45,7 @@ class Options:
 
 
 def run(options: Options) -> Report:
-    """Do a run, which needs root. Raises CannotRun if this machine lacks something, and ConfigError for wrong
-    options."""
+    """Run the test, as root. Raise CannotRun if a prerequisite is missing, and ConfigError for invalid options."""
     check_machine()
     claim = Claim()
     folder = (options.folder or Path(tempfile.mkdtemp(prefix="raftfs-nemesis-"))).resolve()
@@ -63,7 +62,7 @@ def run(options: Options) -> Report:
             try:
                 report = asyncio.run(_run(options, network, servers))
             except ExceptionGroup as errors:
-                raise errors.exceptions[0] from errors  # a fault that could not be caused
+                raise errors.exceptions[0] from errors  # a fault that could not be injected
             finally:
                 servers.close()
                 network.close()
@@ -95,7 +94,6 @@ class _Run(Trial):
         self._nemesis = Nemesis(servers, network, self.watch)
 
     async def disturb(self) -> None:
-        """Cause the planned faults, and return at the end of the run."""
         try:
             async with asyncio.timeout(self._options.duration_s + _FAULT_TAIL_S_MAX), asyncio.TaskGroup() as group:
                 begin = asyncio.get_running_loop().time()

@@ -1,5 +1,4 @@
-"""The plan of a run: which faults happen when. It is drawn from a seed in advance, so that a run can be repeated and
-read."""
+"""The fault schedule of a run. It is generated from a seed in advance, so that it can be inspected and repeated."""
 
 from __future__ import annotations
 
@@ -40,7 +39,6 @@ KINDS: Final[tuple[Kind, ...]] = Kind.__args__  # type: ignore[attr-defined]
 _FIRST_S: Final = 3.0
 _GAP_S: Final = (0.5, 2.5)
 _TOGETHER: Final = 0.25
-"""The share of faults that begin before the previous one has ended."""
 
 _LASTS_S: Final[dict[Kind, tuple[float, float]]] = {
     "kill": (0.2, 4.0),
@@ -64,7 +62,7 @@ _LASTS_S: Final[dict[Kind, tuple[float, float]]] = {
     "rolling-restart": (1.0, 1.0),  # as long as the restarts take
     "kill-frontend": (0.2, 3.0),
     "transfer": (0.5, 0.5),  # as long as it takes
-    "replace": (1.0, 4.0),  # how long the member is refused; replacing it takes longer
+    "replace": (1.0, 4.0),  # how long the member is rejected; replacing it takes longer
     "grow-and-shrink": (1.0, 5.0),  # how long the new member votes
     "place": (0.5, 0.5),  # as long as it takes
 }
@@ -74,8 +72,8 @@ CLOCK_JUMPS_S: Final = (-86_400, -3_600, -30, -2, 2, 30, 3_600, 86_400)
 
 @dataclass(frozen=True)
 class Fault:
-    """A planned fault, from ``at_s`` seconds after the start on, for ``lasts_s`` seconds. ``node`` is a node's name, or
-    "leader" for the leader at that time. ``dice`` is the seed for all other choices."""
+    """A scheduled fault that starts ``at_s`` seconds into the run. ``node`` is a node's name, or "leader" for the
+    leader at that time. ``seed`` determines all other choices."""
 
     at_s: float
     kind: Kind

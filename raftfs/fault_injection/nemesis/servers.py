@@ -1,7 +1,6 @@
-"""The servers of a run: nodes and frontends, each a process in its own network namespace. Nodes also have clocks of
-their own.
+"""The nodes and frontends of a run, each a process in its own network namespace. Nodes also have their own clocks.
 
-A server that ends by itself is recorded and started again, as a supervisor would do.
+A server that exits unexpectedly is recorded and restarted, as a supervisor would do.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _CLIENT_PORT: Final = 7401
 _PEER_PORT: Final = 7411
 _STOP_S_MAX: Final = 15.0
 _FULL_TAIL_S: Final = 3.0
-"""The time after the end of a full disk in which a node may still end because of it."""
+"""How long after a full disk has been freed a node's exit is still attributed to it."""
 _LOG_TAIL_LINES: Final = 25
 _STRANGER: Final = 0.03
 
@@ -45,12 +44,12 @@ NODE_OPTIONS: Final[dict[str, Any]] = {
 
 
 class Servers:
-    """All servers of a run.
+    """All server processes of a run.
 
-    ``places`` maps each node, which is a host of ``network``, to the directory for its data directory. The cluster
-    begins with all of them (``first``) except ``spare``, which may be added later. FRONTENDS are hosts, too. ``nodes``
-    are the present members, which faults can affect. ``disks`` are those that can be filled and wiped. ``node_script``
-    is a Python file that runs in place of ``raftfs``, to test that the nemesis notices a broken node.
+    ``roots`` maps each node, a host of ``network``, to the parent of its data directory. FRONTENDS are hosts too. The
+    cluster starts with all nodes except ``spare``, which may be added later. ``nodes`` are the current members, which
+    faults can target. ``disks`` can be filled and wiped. ``node_script`` is a Python file that runs instead of
+    ``raftfs``, to test that the nemesis detects a broken node.
     """
 
     def __init__(
@@ -86,26 +85,25 @@ class Servers:
                 self.set_clock(name, 0)
 
     tls: Final = True
-    """No special context, as the servers use plain HTTP."""
+    """No custom context, because the servers use plain HTTP."""
 
     headers: Final[Mapping[str, str]] = {}
-    """Empty, as the servers have no access control. The nemesis tests failures, not attacks."""
+    """Empty, because the servers have no access control. The nemesis tests failures, not attacks."""
 
     @property
     def names(self) -> list[str]:
-        """The names of all servers that should run now."""
+        """The names of all servers that should currently be running."""
         return [*self.nodes, *FRONTENDS]
 
     def pick(self, dice: random.Random) -> str:
-        """Return the server for a client's next request: a member, a frontend, or sometimes a node that is not a
-        member."""
+        """Return a random member or frontend, or occasionally the spare node even if it is a non-member."""
         return self.spare if self.spare and dice.random() < _STRANGER else dice.choice(self.names)
 
     def log(self, name: str) -> Path:
         return self.folder / f"{name}.log"
 
     def start(self, name: str) -> None:
-        """Start a server that does not run, unless its data are being removed."""
+        """Start a server, unless it is already running or being wiped."""
         with self._starting:
             if name in self._held:
                 return
@@ -123,20 +121,19 @@ class Servers:
         )
 
     def kill(self, names: Sequence[str]) -> None:
-        """Send SIGKILL to all of them, and then wait until they have ended."""
+        """Send SIGKILL to all named servers, and then wait until they have exited."""
         self._end(names, signal.SIGKILL)
 
     def stop(self, name: str) -> bool:
-        """Send SIGTERM. Return False if the server had to be killed in the end."""
+        """Send SIGTERM. Return False if the server did not exit in time and had to be killed."""
         return self._end([name], signal.SIGTERM)
 
     def cut_off(self, names: Sequence[str], switch: Callable[[], object]) -> None:
-        """Send SIGKILL, and call ``switch`` before waiting: a process that waits for a disk only ends when the disk is
-        gone."""
+        """Send SIGKILL, and call ``power_off`` before waiting, because a process blocked on a disk cannot exit."""
         self._end(names, signal.SIGKILL, switch)
 
     def empty(self, name: str) -> None:
-        """Kill a node and remove all its data. It stays stopped until ``start``."""
+        """Kill a node and delete all its data. It stays stopped until ``start``."""
         with self._starting:
             self._held.add(name)
         try:
@@ -177,11 +174,10 @@ class Servers:
             self._full_until[name] = time.monotonic() + _FULL_TAIL_S
 
     def limit_disk(self, name: str, free_bytes: int | None) -> None:
-        """Leave a node only ``free_bytes`` of free space. None ends the limit."""
+        """Leave a node only ``free_bytes`` of free space. None removes the limit."""
         self._disks[name].limit(free_bytes)
 
     def packed_bytes(self, name: str) -> int:
-        """Return the disk space that the packs of a node occupy."""
         total = 0
         for pack in (self._places[name] / "data" / "state.db-packs").glob("*"):
             with suppress(FileNotFoundError):
@@ -189,19 +185,17 @@ class Servers:
         return total
 
     def set_clock(self, name: str, ahead_s: int) -> None:
-        """Make a node's wall clock ``ahead_s`` seconds ahead (or behind). Its monotonic clock is not affected."""
+        """Set a node's wall clock ``ahead_s`` seconds ahead (behind if negative). Its monotonic clock is unaffected."""
         new = self.folder / f"{name}.clock.new"
         new.write_text(f"{ahead_s:+d}\n", encoding="utf-8")
         new.replace(self._clock(name))
         self._ahead_s[name] = ahead_s
 
     def clock(self, name: str) -> int:
-        """Return how many seconds a node's wall clock is ahead."""
         return self._ahead_s[name]
 
     def revive(self) -> None:
-        """Start servers again that ended by themselves, and record them. With a full disk, a node may refuse to
-        start."""
+        """Restart servers that exited unexpectedly, and record them unless a full disk explains the exit."""
         for name in list(self._processes):
             with self._starting:  # not while another thread starts the server
                 process = self._processes[name]
@@ -213,7 +207,7 @@ class Servers:
                 self.start(name)
 
     def heal(self) -> None:
-        """End all faults of servers: right clocks, free disk space, and all processes running."""
+        """End all server faults: reset the clocks, free the disks, and resume or start every process."""
         for name in self.peers:
             if name in self._disks:
                 self.free_disk(name)
@@ -228,7 +222,7 @@ class Servers:
         return "\n".join(lines[-_LOG_TAIL_LINES:])
 
     def close(self) -> None:
-        """Stop all servers. Can be called again."""
+        """Stop all servers. Idempotent."""
         self._down.update(self.urls)
         stop_all(list(self._processes.values()), _STOP_S_MAX)
         self._leash.close()

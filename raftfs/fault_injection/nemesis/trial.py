@@ -1,5 +1,4 @@
-"""The common part of all runs with real servers: start them, let clients work while something causes faults, end the
-faults, and judge the results."""
+"""The flow shared by nemesis and power cut runs: start servers, run the workload during faults, heal, and check."""
 
 from __future__ import annotations
 
@@ -27,8 +26,7 @@ Verdict = Literal["clean", "violated", "undecided"]
 
 @dataclass
 class Report:
-    """The result of a run. ``faults`` counts those that happened, and ``complaints`` describe errors. ``claim`` is the
-    name in the run's namespaces and mounts."""
+    """The result of a run. ``faults`` counts the injected faults, and ``claim`` is the run id in resource names."""
 
     seed: int
     duration_s: float
@@ -50,13 +48,13 @@ class Report:
 
 
 class Trial(ABC):
-    """One run. Subclasses define the faults, and may change the start."""
+    """One fault injection run. Subclasses define the faults, and may override how the servers start."""
 
     def __init__(self, report: Report, servers: Servers, clients: Clients) -> None:
         self.report, self.servers, self.clients = report, servers, clients
         self.watch = Watch(servers)
         self.is_lost = False
-        """True if the run has shown enough, and the cluster may never work again, so that nothing waits for it."""
+        """True if the run stopped early on a violation. The cluster may never recover, so nothing waits for it."""
 
     async def run(self) -> Report:
         complaints = self.report.complaints
@@ -74,13 +72,12 @@ class Trial(ABC):
         return self.report
 
     async def begin(self) -> None:
-        """Start all servers."""
         for name in self.servers.names:
             self.servers.start(name)
 
     @abstractmethod
     async def disturb(self) -> None:
-        """Cause faults while clients work."""
+        """Inject faults while the workload runs, and return when the run is over."""
 
     @abstractmethod
     async def end_harm(self) -> None:
@@ -88,10 +85,9 @@ class Trial(ABC):
 
     @abstractmethod
     def too_little(self, notes: Notes) -> Sequence[str]:
-        """Return the reasons why this run proves nothing, if there are any."""
+        """Return the reasons, if any, why too little happened for this run to prove anything."""
 
     async def _disturb(self) -> None:
-        """Let the clients work during the faults."""
         around = [asyncio.create_task(self.watch.run()), asyncio.create_task(self._revive())]
         self.clients.begin()
         try:
@@ -111,7 +107,7 @@ class Trial(ABC):
             await asyncio.sleep(_REVIVE_S)
 
     async def _recover(self) -> list[str]:
-        """Check that all servers work again after the faults, and have the same state. Returns complaints."""
+        """Return complaints unless all servers work again after the faults and have the same state."""
         complaints = await self.all_ready("after the faults")
         complaints += await self.watch.settled(LIVE_S_MAX)
         before = self.clients.notes.outcomes["fail"]
@@ -121,14 +117,13 @@ class Trial(ABC):
         return complaints + await self.watch.quiet()
 
     async def all_ready(self, when: str, names: Sequence[str] | None = None) -> list[str]:
-        """Wait for servers; by default, for all. Returns complaints about those that do not become ready."""
+        """Wait for the named servers (default: all), and return complaints about any that do not become ready."""
         names = self.servers.names if names is None else names
         ready = await asyncio.gather(*(self.watch.ready(name, LIVE_S_MAX) for name in names))
         late = [name for name, is_ready in zip(names, ready, strict=True) if not is_ready]
         return [f"{name} not ready {LIVE_S_MAX:g} s {when}; its log:\n{self.servers.log_tail(name)}" for name in late]
 
     def note(self) -> None:
-        """Add the results to the report."""
         report, notes = self.report, self.clients.notes
         report.complaints += [*self.watch.odd, *self.servers.ended, *notes.wrong]
         report.outcomes, report.answers = dict(notes.outcomes), dict(sorted(notes.answers.items()))

@@ -1,7 +1,6 @@
-"""``python -m raftfs.fault_injection.powercut`` runs the test and prints its result.
+"""``python -m raftfs.fault_injection.powercut`` runs the power cut test and prints its report.
 
-Exit codes: 0 clean; 1 a guarantee was broken, or too little happened for a judgement; 2 it cannot run here; 3
-undecided.
+Exit codes: 0 clean; 1 a guarantee was violated, or too little happened for a verdict; 2 cannot run here; 3 undecided.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Controls a disk whose power can be cut: its mount point, and one file system process for each time that it has
-power."""
+"""Controls a disk whose power can be cut: its mount point, and one file system process per power cycle."""
 
 from __future__ import annotations
 
@@ -21,7 +20,7 @@ ANSWER_S_MAX: Final = 60.0
 
 
 def check_fuse() -> None:
-    """Raise CannotRun if something is missing, with a hint how to get it."""
+    """Raise CannotRun, with a hint, if the user is not root or FUSE is unavailable."""
     if os.geteuid() != 0:
         raise CannotRun("mounting needs root: run it with sudo")
     if importlib.util.find_spec("mfusepy") is None:
@@ -33,19 +32,18 @@ def check_fuse() -> None:
 
 
 class PowerDisk:
-    """A disk that is mounted at ``folder`` while it has power. A "life" is the time from one ``power_on`` to the next.
-    ``trees`` gets a directory with the durable files at the beginning of each life.
+    """A disk that is mounted while it has power. A "cycle" lasts from one ``power_on`` to the next, and ``trees``
+    receives one directory per cycle with the files that are durable at its start.
 
-    The order of calls is: ``power_on``, then ``cut`` (or a cut planned with ``cut_after``), kill the processes that use
-    the disk, ``power_off``, ``power_on`` again, and ``close`` at the end. Between the cut and ``power_off``, all
-    requests to the disk hang.
+    Call ``power_on``, then ``cut_power`` or ``cut_after``, kill the processes that use the disk, then ``power_off``,
+    and repeat; ``close`` at the end. Between the cut and ``power_off``, all requests to the disk hang.
     """
 
     def __init__(self, folder: Path, trees: Path, seed: str) -> None:
         self.folder, self._trees, self._seed = folder, trees, seed
         self.life = 0
         self.counts: dict[str, int] = {}
-        """Of the last life: the number of changes and syncs, and of files and names that were not synced at its end."""
+        """For the last cycle: the number of changes and syncs, and of files and names left unsynced at its end."""
         folder.mkdir(parents=True)
         self.tree.mkdir(parents=True)
         self._process: subprocess.Popen[str] | None = None
@@ -53,24 +51,23 @@ class PowerDisk:
 
     @property
     def tree(self) -> Path:
-        """The directory with the files at the begin of the present life."""
+        """The directory with the files as they were at the start of the current cycle."""
         return self._trees / f"{self.life:04d}"
 
     @property
     def is_on(self) -> bool:
-        """True while it is mounted, also after the power was cut."""
         return self._process is not None
 
     @property
     def was_cut(self) -> bool:
-        """True if the power was cut in the present life."""
+        """True if the power was cut in the current cycle."""
         return self._was_cut.is_set()
 
     def wait_cut(self, timeout_s: float) -> bool:
         return self._was_cut.wait(timeout_s)
 
     def power_on(self) -> None:
-        """Mount the disk with its durable files. Raises CannotRun if that fails."""
+        """Mount the disk with its durable files. Raise CannotRun if that fails."""
         self._was_cut.clear()
         self._process = subprocess.Popen(
             [sys.executable, "-P", "-m", "raftfs.fault_injection.powercut.mount", str(self.tree), str(self.folder)],
@@ -88,18 +85,17 @@ class PowerDisk:
         self._wait("ready")
 
     def cut(self) -> None:
-        """Cut the power now."""
         if not self.was_cut:
             self._tell("cut")
             self._wait("cut")
 
     def cut_after(self, changes: int) -> None:
-        """Cut the power after so many further changes. ``was_cut`` tells when this has happened."""
+        """Schedule a power cut after ``changes`` more changes. ``was_cut`` becomes True when it happens."""
         self._tell(f"cut-after {changes}")
         self._wait("armed")
 
     def power_off(self) -> None:
-        """Lose data that are not durable, and unmount. The disk can be powered on again."""
+        """Discard or tear the data that is not durable, and unmount. The disk can then be powered on again."""
         self.cut()
         after = self._trees / f"{self.life + 1:04d}"
         self._tell(f"survive {after} {self._seed}/{self.life}")
@@ -110,12 +106,12 @@ class PowerDisk:
         self.life += 1
 
     def forget_lives(self, keep: int) -> None:
-        """Remove the saved files of all but the last ``keep`` lives."""
+        """Delete the saved files of all but the last ``keep`` cycles."""
         for folder in sorted(self._trees.iterdir())[:-keep]:
             shutil.rmtree(folder)
 
     def close(self) -> None:
-        """Unmount the disk in any state. Can be called again."""
+        """Unmount the disk in any state. Idempotent."""
         if self._process is not None:
             self._process.kill()
             self._end()
@@ -154,7 +150,6 @@ class PowerDisk:
             self._answered.notify_all()
 
     def _wait(self, key: str) -> dict[str, Any]:
-        """Wait for an answer with this key, and return it."""
         with self._answered:
             done = self._answered.wait_for(
                 lambda: self._ended or any(key in one for one in self._answers), ANSWER_S_MAX

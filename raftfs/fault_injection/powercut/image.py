@@ -1,15 +1,15 @@
-"""The content of a disk in memory, and what a power cut may leave of it.
+"""An in-memory model of a disk's content, and of what may survive a power cut.
 
-The content of a file is durable after an fsync of the file, its name after an fsync of its directory. Nothing else is,
-even if some file systems promise more (ext4 syncs the name of a new file with the file). In a power cut
-(:meth:`Image.survivors`), any part of the later changes may have reached the disk:
+A file's content is durable after an fsync of the file, and its name after an fsync of its directory. Nothing else is,
+even though some file systems guarantee more (ext4 syncs a new file's name with the file). In a power cut
+(:meth:`DiskImage.survivors`), any part of the later changes may have reached the disk:
 
-* Each sector of a file has the content after any number of the pending writes. An earlier write can be missing while a
-  later one is there. Bytes by which a file grew can be zeros or garbage.
+* Each sector of a file has the content after any number of the pending writes, so an earlier write can be missing while
+  a later one is present. Bytes by which a file grew can be zeros or garbage.
 * A file's size and modification time are those of any moment since they were synced.
-* Of the pending changes of names, any beginning or any subset may be there. A rename is one change: its target is
-  either the old file or the new one. A rename between two directories becomes durable in each when that directory is
-  synced. It never loses the file: if the old name is durably gone, the new one is durable, too.
+* Any prefix or subset of the pending name changes may be present. A rename is atomic: its target is either the old file
+  or the new one. A rename across directories becomes durable in each when that directory is synced. It never loses the
+  file: if the removal of the old name is durable, so is the new name.
 
 All choices come from a ``random.Random``. Objects are not thread-safe.
 """
@@ -28,14 +28,14 @@ from typing import Final, NamedTuple
 
 ROOT: Final = 1
 SECTOR_BYTES: Final = (512, 4096)
-"""The units that a torn write loses or keeps as a whole: a disk's sector, or a page of the kernel's cache."""
+"""The units in which a write can be torn: a disk sector, or a page of the kernel's cache."""
 
 _GARBAGE: Final = 0.15
-"""The share of torn files that contain garbage instead of zeros where nothing was written to the disk."""
+"""The probability that the unwritten part of a torn file contains garbage instead of zeros."""
 
 
 class Change(NamedTuple):
-    """A pending write at ``offset`` (in bytes), or a truncation, for which ``new`` is empty."""
+    """An unsynced write at byte ``offset``, or an unsynced truncation, for which ``new`` is empty."""
 
     offset: int
     old: bytes
@@ -46,7 +46,7 @@ class Change(NamedTuple):
 
 @dataclass
 class File:
-    """A file. ``data`` is the content that programs read, and ``synced_ns`` the durable modification time."""
+    """A file in the image. ``data`` is the content that programs read; ``synced_ns`` is the durable mtime."""
 
     data: bytearray = field(default_factory=bytearray)
     pending: list[Change] = field(default_factory=list)  # changes since the last sync, oldest first
@@ -79,7 +79,7 @@ class File:
             self.synced_ns = self.mtime_ns
 
     def durable(self) -> bytes:
-        """Return the content that is certain to survive a power cut."""
+        """Return the content as of the last sync."""
         data = bytearray(self.data)
         for change in reversed(self.pending):
             if change.new_size < change.old_size:
@@ -90,7 +90,7 @@ class File:
         return bytes(data)
 
     def torn(self, dice: random.Random) -> bytes:
-        """Return a content that a power cut may leave."""
+        """Return one random content that a power cut could leave."""
         if not self.pending:
             return bytes(self.data)
         durable, count = self.durable(), len(self.pending)
@@ -120,8 +120,7 @@ class File:
 
 
 class _Kept:
-    """The number of pending changes, of ``count``, that have reached each sector. It is drawn when it is first asked
-    for."""
+    """How many of the ``count`` pending writes have reached each sector, drawn at random on first use."""
 
     def __init__(self, count: int, dice: random.Random) -> None:
         self._dice, self._count = dice, count
@@ -155,7 +154,7 @@ class _Kept:
 
 @dataclass
 class Directory:
-    """A directory. ``names`` maps the names that programs see to their inodes, ``synced`` those that are durable."""
+    """A directory in the image. ``names`` maps the visible names to inodes, and ``synced`` the durable names."""
 
     names: dict[str, int] = field(default_factory=dict)
     synced: dict[str, int] = field(default_factory=dict)
@@ -164,7 +163,7 @@ class Directory:
 
 
 class Name(NamedTuple):
-    """A change of a name: it stands for ``inode`` from now on; None removes it."""
+    """A change of a directory entry: ``name`` now refers to ``inode``, or is removed if ``inode`` is None."""
 
     directory: int
     name: str
@@ -172,7 +171,7 @@ class Name(NamedTuple):
 
 
 class Image:
-    """A disk. Paths are absolute within it. Errors are OSError with the ``errno`` that a file system would return."""
+    """A file tree that tracks which changes are durable. Paths are absolute; errors are OSError with an ``errno``."""
 
     def __init__(self) -> None:
         self.inodes: dict[int, File | Directory] = {ROOT: Directory()}
@@ -181,7 +180,7 @@ class Image:
 
     @classmethod
     def load(cls, tree: Path) -> Image:
-        """Return a disk on which all files in the directory ``tree`` are durable."""
+        """Return an image in which all files of the directory ``tree`` are durable."""
         image = cls()
         image._load(ROOT, tree)
         return image
@@ -203,7 +202,7 @@ class Image:
     # --- lookups -------------------------------------------------------------------------------------------------
 
     def find(self, path: str) -> int:
-        """Return the inode of a path. Raises ENOENT and ENOTDIR."""
+        """Return the inode number of a path. Raise OSError with ENOENT or ENOTDIR."""
         number = ROOT
         for name in path.split("/"):
             if name:
@@ -229,7 +228,7 @@ class Image:
         return sum(len(node.data) for node in self.inodes.values() if isinstance(node, File))
 
     def collect(self, opened: Iterable[int]) -> None:
-        """Delete inodes that are not open and have no name, neither now nor after any possible power cut."""
+        """Delete inodes that are not open and have no name, either now or after any possible power cut."""
         used = {ROOT, *opened}
         for one in itertools.chain.from_iterable(self._pending):
             used |= {one.directory} if one.inode is None else {one.directory, one.inode}
@@ -297,8 +296,7 @@ class Image:
     # --- durability ----------------------------------------------------------------------------------------------
 
     def sync_directory(self, inode: int) -> None:
-        """Make the names in a directory durable. A rename out of it becomes durable in both directories, so that the
-        file is not lost."""
+        """Make a directory's names durable. A rename out of it becomes durable at both ends, so no file is lost."""
         self.directory(inode)
         remaining: list[list[Name]] = []
         for change in self._pending:
@@ -318,7 +316,7 @@ class Image:
         return [list(change) for change in self._pending]
 
     def survivors(self, dice: random.Random) -> Iterator[tuple[str, File | None]]:
-        """Yield what a power cut leaves: each relative path, parents first, with its file; None for a directory."""
+        """Yield each relative path that survives a power cut, parents first, with its file (None for a directory)."""
         names = {number: dict(node.synced) for number, node in self.inodes.items() if isinstance(node, Directory)}
         for change in self._surviving_changes(dice):
             for one in change:
@@ -350,8 +348,7 @@ class Image:
                 yield path, File(bytearray(node.torn(dice)), mode=node.mode, mtime_ns=time_ns, synced_ns=time_ns)
 
     def lose_power(self, dice: random.Random, tree: Path) -> dict[str, int]:
-        """Write the survivors of a power cut into the new directory ``tree``. Returns the numbers of files and names
-        that were not synced."""
+        """Write what survives a power cut to the new directory ``tree``. Return counts of unsynced files and names."""
         dirty = sum(1 for node in self.inodes.values() if isinstance(node, File) and node.pending)
         open_names = len(self._pending)
         tree.mkdir()

@@ -1,19 +1,16 @@
-"""The file system of one life of a disk: ``python -m raftfs.fault_injection.powercut.mount TREE MOUNTPOINT``.
+"""The FUSE process for one power cycle of a disk: ``python -m raftfs.fault_injection.powercut.mount TREE MOUNTPOINT``.
 
-All files in the directory TREE are durable at the begin. The process reads commands on standard input, and answers each
-with a line of JSON:
+All files in TREE are durable at the start. The process replies to each command on standard input with a line of JSON:
 
-    cut             cut the power now
-    cut-after N     cut the power before the Nth further change (a write, a sync, a change of names or sizes)
-    survive TREE SEED
-                    write the files that survive into a new directory, and exit
+    cut                 cut the power now
+    cut-after N         cut the power before the Nth further change (a write, a sync, a change of names or sizes)
+    survive TREE SEED   write the surviving files to a new directory, and exit
 
-After the cut, all requests hang, as with a real disk that has lost its power. The processes that use the disk must be
-killed first, and this process afterwards: its end wakes requests that still hang. Each life needs a new mount, so that
-the kernel has no cached data of the old one.
+After the cut, all requests hang, as on a real disk without power. Kill the processes that use the disk first and this
+process afterwards: its exit wakes the hanging requests. Each cycle needs a new mount, so that no cached data survives.
 
-Writes reach this file system at once. Only mapped memory stays in the kernel until it is synced, and the kernel writes
-it before it sends the request to sync.
+Writes reach this file system immediately. Only memory-mapped data stays in the kernel until it is synced, and the
+kernel writes it back before it sends the sync request.
 """
 
 from __future__ import annotations
@@ -44,7 +41,7 @@ _COLLECT_CHANGES: Final = 2000
 
 
 class PowerOffFS(mfusepy.Operations):  # type: ignore[misc]
-    """Answers the requests of the kernel from an image until the power is cut, one request at a time."""
+    """Serves the kernel's requests from a disk image, one at a time, until the power is cut."""
 
     use_ns = True
 
@@ -58,10 +55,10 @@ class PowerOffFS(mfusepy.Operations):  # type: ignore[misc]
         self._handles: dict[int, int] = {}
         self._next_handle = 1
 
-    # --- the power -----------------------------------------------------------------------------------------------
+    # --- power ---------------------------------------------------------------------------------------------------
 
     def cut(self) -> None:
-        """Cut the power. After this returns, no request is processed."""
+        """Cut the power. No request is processed after this returns."""
         with self._power:
             self.off = True
 
@@ -70,8 +67,7 @@ class PowerOffFS(mfusepy.Operations):  # type: ignore[misc]
             self._cut_at = self.changes + changes
 
     def _begin(self, *, change: bool) -> threading.Lock:
-        """Called first by each request, which then holds the returned lock while it is processed. Hangs if the power is
-        cut."""
+        """Return the lock that a request must hold while it is processed, or hang forever if the power is cut."""
         with self._power:
             if change and not self.off:
                 self.changes += 1
@@ -127,7 +123,7 @@ class PowerOffFS(mfusepy.Operations):  # type: ignore[misc]
         return {**sizes, "f_blocks": blocks, "f_bfree": free, "f_bavail": free}
 
     def mkdir(self, path: str, mode: int) -> int:
-        # Not counted as a change, as a new chunk store makes 256 directories.
+        # Not counted as a change, because a new chunk store creates 256 directories.
         with self._begin(change=False):
             self.image.make_directory(path, stat.S_IMODE(mode), time.time_ns())
         return 0
@@ -223,7 +219,7 @@ def say(**values: Any) -> None:
 
 
 def obey(files: PowerOffFS) -> NoReturn:
-    """Process the commands on standard input. At its end, or after an error, exit."""
+    """Execute the commands on standard input, and exit the process at end of file or after an error."""
     try:
         for line in sys.stdin:
             _do(files, *line.split())

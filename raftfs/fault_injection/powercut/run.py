@@ -1,4 +1,4 @@
-"""One run: rounds in which the power is cut while clients work, and a judgement of their results."""
+"""One power cut run: rounds in which the power is cut while clients work, followed by a check of their results."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from raftfs.server.consensus.log.term_file import TermFile
 
 NODES: Final = ("n1", "n2", "n3")
 OPTIONS: Final[dict[str, Any]] = {**NODE_OPTIONS, "journal_segment_bytes": 64 * 1024, "journal_segments_kept": 2}
-"""Small files of the log, so that a run has many new files, checkpoints of the database, and state snapshots."""
+"""Small log segments, so that a run has many new files, database checkpoints and state snapshots."""
 
 _BIRTHS: Final = 3
 _BIRTH_CHANGES_MAX: Final = 60
 _START_CHANGES_MAX: Final = 40
 _AGAIN: Final = 0.35
-"""The share of cuts after which the power is cut again while the nodes start."""
+"""The probability that the power is cut again while the nodes restart."""
 
 _POLL_S: Final = 0.5
 _CUT_S_MAX: Final = 8.0
@@ -45,9 +45,8 @@ _SHOWN_MAX: Final = 3
 
 @dataclass(frozen=True)
 class Options:
-    """The options of a run. ``folder`` is the directory for logs and history. None stands for a temporary one, which is
-    removed after a clean run. ``node_script`` is a Python file that runs in place of ``raftfs``. ``places``: chunks lie
-    on two of the nodes, and move between them."""
+    """The options of a power cut run. ``folder``, ``keep`` and ``node_script`` work as in the nemesis's options. With
+    ``move_chunks``, chunks are stored on two of the nodes and move between nodes during the run."""
 
     seed: int
     rounds: int = 20
@@ -59,7 +58,7 @@ class Options:
 
 
 def run(options: Options) -> Report:
-    """Do a run, which needs root and FUSE. Raises CannotRun if this machine lacks something."""
+    """Run the test, which needs root and FUSE. Raise CannotRun if a prerequisite is missing."""
     check_machine()
     check_fuse()
     claim = Claim()
@@ -75,7 +74,7 @@ def run(options: Options) -> Report:
             try:
                 report = asyncio.run(_run(options, servers, disks))
             finally:
-                # Save the files of the last life, too. A disk that has failed is closed below.
+                # Also save the files of the last cycle. A disk that has failed is closed below.
                 with contextlib.suppress(CannotRun):
                     servers.cut_off(NODES, lambda: _power_off(disks.values()))
                 servers.close()
@@ -98,7 +97,7 @@ def _power_off(disks: Iterable[PowerDisk]) -> None:
 
 
 def _term_on(tree: Path) -> int:
-    """Return the term on a node's disk; -1 if it is missing or damaged."""
+    """Return the Raft term on a node's disk, or -1 if it is missing or corrupt."""
     with tempfile.TemporaryDirectory() as folder:
         copy = Path(folder, "term")  # TermFile may repair the file, so read a copy
         try:
@@ -159,8 +158,7 @@ class _Run(Trial):
                 return
 
     async def _ready(self, when: str, names: Sequence[str]) -> list[str]:
-        """Wait until the nodes are ready. Stop waiting if one ended by itself, as that ends the run anyway. Returns
-        complaints."""
+        """Return complaints about nodes that do not become ready. Stop waiting if one crashes, which ends the run."""
         ready = asyncio.create_task(self.all_ready(when, names))
         while not ready.done() and not self.servers.ended:
             await asyncio.wait([ready], timeout=_POLL_S)
@@ -187,7 +185,7 @@ class _Run(Trial):
         return [await self.watch.leader() or node], "the leader"
 
     async def _work(self, victims: Sequence[str]) -> None:
-        """Let the clients work for a while, and sometimes, until a certain number of further changes of a disk."""
+        """Let the clients work for a random time, and sometimes until one disk has seen a random number of changes."""
         await asyncio.sleep(self._dice.uniform(0.2, 4.0))
         if self._dice.random() < 0.6:
             first = [self._dice.choice(victims)]
@@ -199,7 +197,7 @@ class _Run(Trial):
             await asyncio.to_thread(self._disks[name].cut_after, self._dice.randint(1, changes_max))
 
     async def _await_cut(self, names: Sequence[str]) -> None:
-        """Wait until all of these nodes have lost their power, or for _CUT_S_MAX. Nodes without power hang."""
+        """Wait until all named nodes have lost power, for at most ``_CUT_WAIT_S_MAX``. Nodes without power hang."""
         end = time.monotonic() + _CUT_S_MAX
         for name in names:
             await asyncio.to_thread(self._disks[name].wait_cut, max(0.0, end - time.monotonic()))
@@ -209,7 +207,7 @@ class _Run(Trial):
             await asyncio.to_thread(self.servers.start, name)
 
     async def _cut(self, names: Sequence[str], kind: str) -> None:
-        """Cut the power of these nodes and restore it. Their processes are not started yet."""
+        """Cut and restore the power of the named nodes, without restarting their processes."""
         await self.watch.statuses()  # afterwards, no node may have a lower term than it reports now
         await asyncio.to_thread(self._power_cycle, names)
         self._done[kind] += 1
@@ -241,12 +239,11 @@ class _Run(Trial):
         snapshots = len(self._logged(r"installing the snapshot"))
         report.faults = {**dict(sorted(self._done.items())), "snapshots installed": snapshots}
         report.schedule.append(f"in all: {dict(sorted(self._open.items()))}")
-        # Nodes can repair damage with the help of others, but a power cut must not cause any.
+        # Nodes can repair corruption from their peers, but a power cut must not cause any.
         damage = self._logged(r"damage|corrupt|rejoin")
         report.complaints += [f"a power cut was taken for damage: {line}" for line in damage[:_SHOWN_MAX]]
 
     def _logged(self, pattern: str) -> list[str]:
-        """Return the lines of all nodes' logs that match a pattern."""
         lines = (line for name in NODES for line in self.servers.log(name).read_text(errors="replace").splitlines())
         return [line for line in lines if re.search(pattern, line)]
 

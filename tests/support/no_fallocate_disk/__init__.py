@@ -16,7 +16,7 @@ from tests.support.host_resources import not_shown
 
 @contextmanager
 def hollow_disk(folder: Path, size: int, *how: str) -> Iterator[None]:
-    """Mounted at ``folder`` while it is entered, with ``size`` bytes of room. ``how``: see ``__main__.py``."""
+    """Mount a disk of ``size`` bytes at ``folder`` during a ``with`` block. For ``modes``, see ``__main__.py``."""
     try:
         check_fuse()
     except CannotRun as error:

@@ -1,7 +1,8 @@
-"""``python -m tests.support.no_fallocate_disk BELOW FOLDER``: what is in one folder, in another one, as ZFS would keep
-it: ``fallocate`` says yes and reserves nothing, and zeros take no room. With ``rigid`` at the end, a full disk can
-forget files and not shorten them, as a small btrfs; with ``folded``, all names are in lower case, however they are
-asked for."""
+"""``python -m tests.support.no_fallocate_disk BACKING MOUNTPOINT [MODE...]``: a passthrough file system like ZFS.
+
+``fallocate`` succeeds but reserves nothing, and zeros take no space. In mode ``rigid``, a full disk can delete files
+but not shorten them, like a small btrfs. In mode ``folded``, all names are converted to lower case.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +20,7 @@ _ROOM: Final = ("f_bavail", "f_bfree", "f_blocks", "f_bsize", "f_frsize", "f_nam
 
 
 class Folded(str):
-    """The folder above names in lower case."""
+    """A directory path that converts every path appended to it to lower case."""
 
     def __add__(self, path: str) -> str:
         return str(self) + path.lower()

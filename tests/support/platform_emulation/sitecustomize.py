@@ -1,11 +1,12 @@
-"""Hides from raftfs what macOS or Windows lack. Python imports this module at its start if the folder is in PYTHONPATH.
-SYSTEM_VARIABLE names the system, as ``sys.platform`` does there. In a process of pytest, servers find all, and so do
-the processes that it starts.
+"""Emulates macOS or Windows by hiding from raftfs the features that they lack.
 
-Modules of raftfs and its tests then find only those modules and names in the standard library that the system has.
-typeshed, which is part of mypy, knows them. Packages that ``pyproject.toml`` leaves out there are missing, too.
-As on Windows, open files can neither be replaced nor removed, and event loops watch no signals and files. All else,
-such as paths and the file system, is as on this machine.
+Python imports this module at startup if its directory is on PYTHONPATH. SYSTEM_VARIABLE holds the ``sys.platform`` to
+emulate. In a pytest process, server modules and child processes are exempt.
+
+Modules of raftfs and its tests see only the standard library modules and names that the system has according to
+typeshed, which is part of mypy. Packages that ``pyproject.toml`` excludes on that system are missing too. On Windows,
+open files can be neither replaced nor removed, and event loops watch neither signals nor file descriptors. Everything
+else, such as paths and the file system, behaves as on this machine.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ ONLY_THERE = {
     "win32": {"os": {"O_BINARY": 0}},
     "darwin": {"fcntl": {"F_FULLFSYNC": fcntl.F_GETFD}, "socket": {"TCP_KEEPALIVE": socket.TCP_KEEPIDLE}},
 }
-"""Names that Linux lacks, with a number that does the same here, or nothing."""
+"""Names that Linux lacks, each with a value that has the same effect here, or no effect."""
 
 _import = builtins.__import__
 
@@ -63,7 +64,7 @@ def is_missing(name: str) -> bool:
 
 @functools.cache
 def seen(module: ModuleType) -> ModuleType:
-    """The module as the system has it."""
+    """Return the module as it appears on the emulated system."""
     name = module.__name__
     if name == "sys":
         return Seen(module, frozenset(), {"platform": SYSTEM})
@@ -91,7 +92,7 @@ class Seen(ModuleType):
 
 @functools.cache
 def names(module: str, system: str) -> frozenset[str]:
-    """The names that a module of the standard library has on a system; none if typeshed does not know it."""
+    """Return the names that a standard library module has on a system; empty if typeshed does not know the module."""
     stubs = Path(str(find_spec("mypy").origin)).parent / "typeshed" / "stdlib"
     found = [path for path in (stubs / f"{module}.pyi", stubs / module / "__init__.pyi") if path.exists()]
     return frozenset(_defined(ast.parse(found[0].read_text(encoding="utf-8")).body, system)) if found else frozenset()

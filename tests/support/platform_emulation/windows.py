@@ -1,4 +1,4 @@
-"""The differences between Windows and Linux. tests/system/install/test_other_platforms.py runs this file."""
+"""Tests of Windows-specific behaviour. tests/system/install/test_other_platforms.py runs this file."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""raftfs installed as its README says: from a git URL, into an environment that has nothing else."""
+"""Installs raftfs as the README says: from a git URL into an empty environment."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftfs.testing.ports import free_block
 from tests.support.repository import ROOT
 
 CLEAN = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "RAFTFS", "VIRTUAL_ENV"))}
-"""The interpreter that is named brings all that there is."""
+"""The environment without variables that could supply packages or settings from outside the interpreter."""
 
 
 def run(*command: object, **environment: str) -> str:
@@ -36,7 +36,7 @@ def test_a_package_built_from_git_runs_a_cluster_by_itself(tmp_path: Path) -> No
     (package,) = tmp_path.glob("raftfs-*-py3-none-any.whl")
     home = tmp_path / "home"
     run(sys.executable, "-m", "venv", "--without-pip", home)
-    # By uv, as pip takes half a minute for the same.
+    # Use uv, because pip takes half a minute for this.
     run(sys.executable, "-m", "uv", "pip", "install", "--quiet", "--python", home / "bin" / "python", package)
 
     port = free_block()

@@ -1,4 +1,4 @@
-"""``make run``, in a fresh clone: it starts, serves, stops on Ctrl-C; twice; after a move."""
+"""``make run`` in a fresh clone starts, serves and stops on Ctrl-C, also a second time and after the clone moves."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ INSTALL_S_MAX = 300.0
 
 
 class MakeRun:
-    """One ``make run`` in a process group of its own, like that of a terminal."""
+    """One ``make run`` in its own process group, as in a terminal."""
 
     def __init__(self, clone: Path, port: int) -> None:
         self._log = clone / ".make-run-output"
         self._url = f"http://127.0.0.1:{port}"
         self._port = port
-        # Nothing of the environment that runs the tests may help: the clone must do with what it brings.
+        # Hide the test environment, so that the clone has to be self-sufficient.
         hidden = ("VIRTUAL_ENV", "PYTHON", "TOX", "MAKE")
         environment = {key: value for key, value in os.environ.items() if not key.startswith(hidden)}
         environment["PATH"] = "/usr/local/bin:/usr/bin:/bin"
@@ -40,7 +40,7 @@ class MakeRun:
             )
 
     def wait_for(self, words: str) -> str:
-        """The output so far, once it contains ``words``."""
+        """Wait until the output contains ``words``, and return the output so far."""
         deadline = time.monotonic() + INSTALL_S_MAX
         while words not in (output := self._log.read_text()):
             assert self._process.poll() is None, f"make run ended:\n{output}"
@@ -58,7 +58,7 @@ class MakeRun:
             return bytes(answer.read())
 
     def press_ctrl_c(self) -> str:
-        """SIGINT to the whole group, as a terminal sends it. All ports must be free afterwards."""
+        """Send SIGINT to the whole group, as a terminal does, and assert that all ports are free afterwards."""
         os.killpg(self._process.pid, signal.SIGINT)
         self._process.wait(timeout=60)
         assert all(is_free(self._port + offset) for offset in range(20))

@@ -1,5 +1,4 @@
-"""Clients as they are on macOS and Windows, and local clusters on macOS, as far as Linux can show that: raftfs does not
-find what these systems lack (tests/support/platform_emulation)."""
+"""Clients on macOS and Windows, and local clusters on macOS, emulated on Linux by tests/support/platform_emulation."""
 
 from __future__ import annotations
 
@@ -42,11 +41,11 @@ LACKING = {
         "fsspec/test_filesystem.py::test_a_path_that_exists_is_no_pattern[a*b]",
     ],
 }
-"""Tests of what does not work there."""
+"""Tests of features that do not work on each platform."""
 
 
 def as_on(system: str, *command: str) -> subprocess.CompletedProcess[str]:
-    """What becomes of a command line of Python on another system."""
+    """Run Python with the given arguments on an emulated platform."""
     paths = os.pathsep.join((str(ROOT / "tests/support/platform_emulation"), str(ROOT)))
     environment = raftfs_environment() | {"PYTHONPATH": paths, "RAFTFS_TEST_SYSTEM": system}
     return subprocess.run(

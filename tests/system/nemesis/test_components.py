@@ -1,4 +1,4 @@
-"""The parts of the nemesis that need no root: its schedule, its bodies, its clock, its command."""
+"""The parts of the nemesis that do not need root: the schedule, file bodies, clock checks and the command."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Short runs of the nemesis: of nodes as they are, and of nodes that are broken on purpose and have to be caught.
+"""Short nemesis runs against unmodified nodes, and against deliberately broken nodes that must be caught.
 
-They need root, and minutes: ``scripts/deep.sh planted``.
+They need root and take minutes: ``scripts/deep.sh planted``.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def _run(tmp_path: Path, kinds: tuple[Kind, ...], duration_s: float, script: Pat
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_broken_node_is_caught(name: str, tmp_path: Path) -> None:
     kinds, duration_s = PLANTED[name]
-    for seed in range(1, 6):  # what a fault meets is chance; so it may take more than one run
+    for seed in range(1, 6):  # fault timing is random, so it may take more than one run
         report = _run(tmp_path, kinds, duration_s, BROKEN / f"{name}.py", seed)
         if report.verdict == "violated" and not any("too few" in one for one in report.complaints):
             return

@@ -1,6 +1,6 @@
-"""The faults `slow-link` and `delay` really slow the traffic down, and end without breaking a connection.
+"""The ``slow-link`` and ``delay`` faults really slow traffic down, and end without breaking connections.
 
-Only lower bounds of times are asserted, which a busy machine cannot violate.
+Only lower bounds on durations are asserted, which a busy machine cannot violate.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def network():
 
 @pytest.fixture
 def fetch(network):
-    """A function by which host a fetches a number of bytes from host b. It returns the seconds that this took."""
+    """A function that makes host a fetch a number of bytes from host b, and returns the elapsed seconds."""
     server = [*network.inside("b"), sys.executable, "-c", SERVER]
     client = [*network.inside("a"), sys.executable, "-c", CLIENT, network.addresses["b"]]
     with subprocess.Popen(server), subprocess.Popen(client, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:

@@ -1,8 +1,8 @@
-"""What tests that mount a file system need."""
+"""The pytest marks for tests that mount a file system."""
 
 from __future__ import annotations
 
 import pytest
 
 ROOT = [pytest.mark.deep, pytest.mark.timeout(1200)]
-"""Root and FUSE: they fail where the machine cannot do it."""
+"""These tests need root and FUSE, and fail on a machine without them."""

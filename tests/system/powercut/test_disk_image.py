@@ -1,4 +1,4 @@
-"""What a power cut may leave of a disk, and what it must: the model alone, without a kernel."""
+"""The disk model without a kernel: which data may survive a power cut, and which must."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SEEDS = range(200)
 
 
 def outcomes(image: Image) -> list[dict[str, bytes | None]]:
-    """What is left, path by path (None: a directory), for each of many seeds."""
+    """Return, for each seed, the surviving content by path (None for a directory)."""
     return [
         {path: None if file is None else bytes(file.data) for path, file in image.survivors(random.Random(seed))}
         for seed in SEEDS
@@ -189,7 +189,7 @@ WRITES = st.lists(
 
 @given(WRITES, st.integers(0, 2**32))
 def test_what_survives_of_a_file_is_made_of_what_it_was(steps: list[tuple[str, int, int]], seed: int) -> None:
-    """Each sector is as it was at some moment since the sync, or was never written to and lies where the file grew."""
+    """Each sector matches some state since the last sync, or lies where the file grew and was never written."""
     file = File()
     states = [b""]
     for number, (what, first, second) in enumerate(steps, start=1):

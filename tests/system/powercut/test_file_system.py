@@ -1,5 +1,5 @@
-"""The file system with the kernel in front of it, without raftfs: what was synced survives a power cut, and what was
-not is lost or torn, also where the kernel still had it."""
+"""The mounted file system without raftfs: synced data survives a power cut, and unsynced data is lost or torn, even if
+the kernel had cached it."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def test_after_the_cut_nobody_is_answered(disk: PowerDisk) -> None:
                 os.pwrite(fd, b"x", number)
                 answered.append(number)
         except OSError:
-            pass  # what waited is told when the file system is gone
+            pass  # the blocked write fails when the file system exits
         finally:
             os.close(fd)
 

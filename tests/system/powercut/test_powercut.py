@@ -1,6 +1,6 @@
-"""Short runs of real nodes whose power goes: of nodes as they are, and of nodes that do not sync what they must.
+"""Short power cut runs against unmodified nodes, and against nodes that skip a required fsync.
 
-They need root, FUSE and minutes: ``scripts/deep.sh power``.
+They need root and FUSE, and take minutes: ``scripts/deep.sh power``.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def _run(tmp_path: Path, rounds: int, script: Path | None, seed: int, *, places:
 
 
 def test_power_cuts_lose_nothing_that_was_acknowledged(tmp_path: Path) -> None:
-    clean_up()  # what dead runs of others have left
+    clean_up()  # leftovers of other, dead runs
     report = _run(tmp_path, ROUNDS, None, SEED)
     print(*report.schedule, sep="\n")
     assert report.verdict == "clean", report.complaints
@@ -44,7 +44,7 @@ def test_power_cuts_lose_nothing_while_chunks_move(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_broken_node_is_caught(name: str, tmp_path: Path) -> None:
-    for seed in range(1, 6):  # what a cut meets is chance; so it may take more than one run
+    for seed in range(1, 6):  # the timing of cuts is random, so it may take more than one run
         report = _run(tmp_path, 6, BROKEN / f"{name}.py", seed)
         if report.verdict == "violated" and not any("too little" in one for one in report.complaints):
             return

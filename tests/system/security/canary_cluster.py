@@ -1,4 +1,4 @@
-"""A cluster with recognizable names planted in everything that a response could reveal, and who may see each."""
+"""A cluster with canary strings planted in everything that a response could reveal, and who may see each canary."""
 
 from __future__ import annotations
 
@@ -64,12 +64,12 @@ PLANTED: Mapping[str, Rule] = {
     "zqTeamLease": _TEAM,
     "zqTeamUpload": needs("writer", "/team"),
 }
-"""Name → the callers that may see it."""
+"""Canary string → the callers that may see it."""
 
 
 @dataclass
 class World:
-    """Sends requests to a node, as the root token unless another one is given."""
+    """Sends requests to a node, with the root token unless another is given."""
 
     session: aiohttp.ClientSession
     url: str
@@ -90,7 +90,7 @@ class World:
             return Answer(response.status, dict(response.headers), data)
 
     async def _read_events(self, response: aiohttp.ClientResponse) -> bytes:
-        """Read a watch up to the last revision of the planting."""
+        """Read a watch stream up to the last revision that ``plant_canaries`` created."""
         data, is_last = b"", False
         async for line in response.content:
             data += line

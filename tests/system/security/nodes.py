@@ -24,25 +24,25 @@ from tests.system.tls.invalid_certificates import issued
 
 @dataclass
 class Doors:
-    """URLs by name, and the folder of the CA."""
+    """The CA's directory, the nodes by name, and the frontend's URL."""
 
     ca: Path
     nodes: dict[str, Node]
     frontend: str
 
     def leader(self) -> str:
-        """Its name."""
+        """Return the leader's name."""
         return next(name for name, node in self.nodes.items() if node.service.cluster.is_leader)
 
     @property
     def urls(self) -> dict[str, str]:
-        """Of the frontend, the leader and a follower."""
+        """The URLs of the frontend, the leader and a follower."""
         leader = self.leader()
         follower = next(name for name in self.nodes if name != leader)
         return {"frontend": self.frontend, "leader": self.nodes[leader].url, "follower": self.nodes[follower].url}
 
     def context(self, name: str | None, ca: Path | None = None) -> ssl.SSLContext:
-        """Of a client that shows a certificate for ``name`` of this CA, or of another one."""
+        """Return a client context with a certificate for ``name``, issued by the cluster's CA or by ``ca``."""
         if name is None:
             return client_context(self.ca / "ca.crt")
         files = issued(ca or self.ca, name)
@@ -79,7 +79,7 @@ async def doors(folder: Path, **settings: Any) -> AsyncIterator[Doors]:
 
 
 async def get(url: str, context: ssl.SSLContext, target: str = "/v1/whoami", **headers: str) -> tuple[int, Any]:
-    """Status and JSON."""
+    """Send a GET request, and return the status and the JSON body."""
     sent = {name.replace("_", "-"): value for name, value in headers.items()}
     async with (
         aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context)) as session,

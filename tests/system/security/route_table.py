@@ -1,4 +1,4 @@
-"""Who may use each route and method. ``test_routes`` sends every row as every role in every scope."""
+"""The expected permissions for each route and method. ``test_routes`` sends every row as every role in every scope."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ Body = bytes | dict[str, Any] | None
 @dataclass(frozen=True)
 class Row:
     """A request, the callers that are ``allowed`` to send it, and the ``status`` that they get. All others must get
-    403, and anonymous ones the status ``anonymous``. ``before``: requests of the root token that prepare it.
+    403, and anonymous callers the status ``anonymous``. ``before`` lists setup requests, sent with the root token.
 
-    ``<n>`` stands for a new number of 32 digits, and other placeholders for ``World.values``.
+    ``<n>`` stands for a new 32-digit number, and other placeholders for ``CanaryCluster.values``.
     """
 
     target: str
@@ -58,7 +58,7 @@ def any_grant(caller: Caller) -> bool:
 
 
 def overlaps_team(caller: Caller) -> bool:
-    """Directories above a caller's scope show the names that lead there."""
+    """Directories above a caller's scope list the names that lead to the scope."""
     return caller.has("reader", "/team") or caller.scope.startswith("/team/")
 
 

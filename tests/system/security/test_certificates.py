@@ -1,4 +1,4 @@
-"""Client certificates as identity: through every door, and by clients that claim another identity."""
+"""Client certificates as identities: on frontends, leaders and followers, and against impersonation."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def test_a_certificate_is_known_through_every_door(cluster: Doors, caplog:
 
 
 async def test_nobody_can_say_that_he_is_somebody_else(cluster: Doors) -> None:
-    """Neither with the headers that forwarders use, nor with a forwarder's own certificate."""
+    """Neither the forwarding headers nor a frontend's certificate are sufficient alone."""
     lies = {"Raftfs_Certificate": "alice", "Raftfs_Forwarded": "1"}
     for door, url in cluster.urls.items():
         for name in (None, "bob", "frontend"):
@@ -56,10 +56,10 @@ async def test_nobody_can_say_that_he_is_somebody_else(cluster: Doors) -> None:
             assert (await get(url, context, Raftfs_Certificate="alice"))[0] == 401, (door, name)
         for name in (None, "bob"):
             assert (await get(url, cluster.context(name), **lies))[0] == 401, (door, name)
-        # An administrator is not made of somebody who is known, either.
+        # An authenticated caller cannot become an administrator either.
         said = await get(url, cluster.context("alice"), Raftfs_Certificate="n1")
         assert (said[0], said[1]["name"]) == (200, "alice")
-    # Who has a frontend's key can say whose certificate it saw, but not that it was a member's.
+    # The holder of a frontend's key can assert a client's certificate name, but not a member's.
     node = cluster.urls["leader"]
     assert (await get(node, cluster.context("frontend"), **lies))[1]["name"] == "alice"
     assert (await get(node, cluster.context("frontend"), **{**lies, "Raftfs_Certificate": "n1"}))[0] == 401
@@ -81,7 +81,7 @@ async def test_wrong_certificates_get_no_connection(cluster: Doors, tmp_path: Pa
 
 
 async def test_a_member_may_do_everything_until_it_is_removed(cluster: Doors) -> None:
-    """Who has its key could do so on the peer port."""
+    """The holder of a member's key could do the same through the peer port."""
     leader = cluster.leader()
     victim, other = (name for name in cluster.nodes if name != leader)
     async with client(cluster, cluster.nodes[other].url, victim) as member:
@@ -96,7 +96,7 @@ async def test_a_member_may_do_everything_until_it_is_removed(cluster: Doors) ->
 async def test_a_certificate_is_revoked_like_a_token(cluster: Doors) -> None:
     async with client(cluster, cluster.frontend, "alice") as alice, client(cluster, cluster.frontend, "n1") as none:
         await alice.write("/alice/f", b"x")
-        with pytest.raises(errors.Unauthorized):  # a frontend does not speak for members
+        with pytest.raises(errors.Unauthorized):  # a frontend cannot vouch for members
             await none.whoami()
         async with AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root:
             await root.token_revoke("alice")

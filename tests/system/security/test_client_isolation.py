@@ -1,4 +1,4 @@
-"""A token cannot interrupt another client's upload, or take all watches of a node."""
+"""A token cannot interrupt another client's upload, or use up all watches of a node."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
 
 
 async def test_a_reader_cannot_interrupt_a_running_upload(cluster: InProcessCluster) -> None:
-    """A new request for an upload normally stops the one before it."""
+    """A new request for an upload normally cancels the previous one."""
     (url,), uploads = cluster.urls, cluster.nodes["n1"].service.uploads
     reader, target, size = await let_in(url, "reader", "reader:/"), f"/v1/uploads/{32 * 'a'}", 2 * limits.CHUNK_BYTES
     created = await ask(url, "POST", f"/v1/uploads?path=/f&upload={32 * 'a'}", ROOT, Upload_Length=str(size))

@@ -1,4 +1,4 @@
-"""The token in a cookie, with which the dashboard lets a browser download by itself."""
+"""The token cookie with which the dashboard lets the browser download files directly."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.system.security.token_requests import AUTH, ROOT, ask, let_in
 
 
 async def test_the_cookie_reads_files_and_does_nothing_else(tmp_path: Path) -> None:
-    """Browsers send cookies along unasked, so it must not open what another site could make them ask for."""
+    """Browsers send cookies automatically, so the cookie must not authorize requests that another site could forge."""
     async with InProcessCluster(tmp_path, nodes=3, auth=AUTH) as cluster:
         assert (await ask(cluster.urls[0], "PUT", "/v1/files/mine/f?parents", ROOT, b"content")).status == 201
         assert (await ask(cluster.urls[0], "PUT", "/v1/files/theirs", ROOT, b"secret")).status == 201

@@ -1,4 +1,4 @@
-"""The host names under which servers without access control can be used. Others accept any name."""
+"""DNS rebinding protection: servers without access control accept only their own host names."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""One rule decides what each client may do. Each way in is asked everything that the rule is about, with all kinds of
-rights."""
+"""Every interface enforces the same permission rule, checked for each operation and each kind of token."""
 
 from __future__ import annotations
 
@@ -53,13 +52,13 @@ _numbers = itertools.count(1)
 
 
 def may(right: str, role: str, path: str) -> bool:
-    """The rule."""
+    """The reference rule that all interfaces must follow."""
     grants = [] if right in ENDED else [grant.split(":") for grant in RIGHTS[right]]
     return any(ROLES.index(has) >= ROLES.index(role) and paths.is_inside(path, top) for has, top in grants)
 
 
 def shown(right: str, path: str) -> set[str] | None:
-    """The names in a directory: those that may be read, and those on the way there. None: it is refused."""
+    """Return the names that are readable or lead to something readable, or None if the listing must be rejected."""
     prefix = "/" if path == "/" else f"{path}/"
     found = {file.removeprefix(prefix).partition("/")[0]: file for file in FILES if file.startswith(prefix)}
     tops = [] if right in ENDED else [grant.split(":")[1] for grant in RIGHTS[right]]
@@ -72,11 +71,11 @@ def _meet(one: str, other: str) -> bool:
 
 
 class Refused(Exception):
-    """The way in says that the caller may not."""
+    """The interface denied permission."""
 
 
 class Way(Protocol):
-    """What one caller does by one way in. Each raises Refused."""
+    """One caller's operations through one interface. Each raises Rejected if permission is denied."""
 
     def read(self, path: str) -> bytes: ...
     def write(self, path: str) -> None: ...
@@ -85,7 +84,7 @@ class Way(Protocol):
 
 
 class Key(NamedTuple):
-    """A token, and what S3 clients sign with."""
+    """A token's name and its S3 secret key."""
 
     name: str
     secret: str
@@ -96,7 +95,7 @@ class Key(NamedTuple):
 
 
 class Http:
-    """Requests to a server, with these headers."""
+    """Sends requests to a server with fixed headers."""
 
     def __init__(self, url: str, **headers: str) -> None:
         self.url, self.headers = url, {name.replace("_", "-"): value for name, value in headers.items()}
@@ -131,7 +130,7 @@ class Api(Http):
 
 
 class Dashboard(Api):
-    """As its page asks, which lets the browser itself download files."""
+    """Sends requests as the dashboard's page does, which lets the browser download files directly."""
 
     def __init__(self, url: str, key: Key) -> None:
         super().__init__(url, key)
@@ -156,7 +155,7 @@ class Webdav(Http):
         self.ask("DELETE", path)
 
     def names(self, path: str) -> set[str]:
-        """Programs and browsers see the same."""
+        """PROPFIND and the HTML listing must show the same names."""
         found = ElementTree.fromstring(self.ask("PROPFIND", path, Depth="1"))
         listed = {(each.text or "").strip("/").rpartition("/")[2] for each in found.iter("{DAV:}href")}
         listed.discard(path.strip("/").rpartition("/")[2])
@@ -208,7 +207,7 @@ class S3:
 
 
 class Command:
-    """In this process."""
+    """Runs the CLI in this process."""
 
     def __init__(self, url: str, key: Key, capture: pytest.CaptureFixture[str]) -> None:
         self._before, self._capture = ["--endpoint", url, "--token", key.token], capture
@@ -236,7 +235,7 @@ class Command:
 
 
 class Mount:
-    """Programs see files. A client without any rights gets no mount."""
+    """Accesses files through a FUSE mount. A client without any permissions cannot mount."""
 
     def __init__(self, url: str, key: Key, folder: Path) -> None:
         token = folder / f"{key.name}.token"
@@ -354,7 +353,7 @@ def test_every_way_in_follows_the_rule(way: str, enter: Callable[[str, str], Way
 
 
 def test_a_mount_follows_the_rule(servers: Servers, tmp_path: Path) -> None:
-    """With fewer rights, as each takes a mount of its own."""
+    """Checks fewer kinds of token, because each needs its own mount."""
     check_can_mount()
     mounts = {
         right: Mount(servers.node, servers.keys[right], tmp_path) for right in ("writer of a part", "reader", "revoked")
@@ -367,7 +366,7 @@ def test_a_mount_follows_the_rule(servers: Servers, tmp_path: Path) -> None:
 
 
 def _compare(callers: Mapping[str, Way]) -> None:
-    """What each right lets its caller do, with what it should."""
+    """Compare what each caller can do with what the rule allows."""
     wrong = []
     for right, caller in callers.items():
         for path in ("/", "/a", "/a/b", "/a/c"):
@@ -385,7 +384,7 @@ def _compare(callers: Mapping[str, Way]) -> None:
 
 
 def _try(call: Callable[[str], Any], path: str) -> Any:
-    """None if it was refused."""
+    """Return None if the call is rejected."""
     try:
         return call(path)
     except Refused:

@@ -1,4 +1,4 @@
-"""A public directory or a share link shows the current state, whatever a request says about revisions."""
+"""A public directory or a share link shows only the current state, whichever revision a request names."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def fs(tmp_path: Path) -> AsyncIterator[AsyncClient]:
 
 @pytest.mark.parametrize("removed", ["before", "after"])
 async def test_no_request_shows_what_was_removed_or_replaced(fs: AsyncClient, removed: str) -> None:
-    """``removed``: before or after the directory was shared."""
+    """``removed`` says whether the files are removed before or after the directory is shared."""
     url, old = fs.options.endpoints[0], await fs.revision()
     await fs.snapshot_create("old")
     if removed == "after":
@@ -67,7 +67,7 @@ async def test_no_request_shows_what_was_removed_or_replaced(fs: AsyncClient, re
 
 
 async def test_a_public_list_continues_after_changes(fs: AsyncClient) -> None:
-    """Even if the directory in which the last page ended is gone."""
+    """Pagination continues even if the directory in which the last page ended has been removed."""
     url, target = fs.options.endpoints[0], "/v1/dirs/site?recursive&limit=3"
     await fs.share("/site", public=True)
     first = (await ask(url, "GET", target)).json

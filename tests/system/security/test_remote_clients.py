@@ -1,4 +1,4 @@
-"""Who comes from a network, and how much of it one address may ask for."""
+"""Access control and per-address rate limits for remote clients."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ LIES = {"Raftfs_Forwarded": "1", "Raftfs_Client": "192.0.2.7"}
 
 
 async def test_who_reaches_a_frontend_over_a_network_is_asked(tmp_path: Path) -> None:
-    """Nodes on loopback may have no access control. A frontend must not open them to other machines."""
+    """Nodes on loopback may run without access control. A frontend must not expose them to other machines."""
     files = issued(tmp_path / "ca", "frontend")
     (port,) = free_ports(1)
-    # 127.1 is loopback, but no address that the configuration knows as such: so it counts as one of a network.
+    # 127.1 is loopback, but the configuration does not recognize it as such, so it counts as a network address.
     values = {"listen": f"127.1:{port}", "tls": FrontendTLS(cert=files.cert, key=files.key)}
     async with InProcessCluster(tmp_path, nodes=1) as cluster:
         for insecure, status in ((False, 403), (True, 201)):
@@ -43,21 +43,21 @@ async def test_who_reaches_a_frontend_over_a_network_is_asked(tmp_path: Path) ->
 
 @pytest.mark.parametrize("door", ["node", "frontend"])
 async def test_an_address_gets_no_more_than_its_share(tmp_path: Path, door: str) -> None:
-    """Whoever it says it is, and whatever it shows: a token that is not known costs a node a round of questions."""
+    """The limit applies whatever identity is claimed, because each unknown token costs a node a quorum round."""
     auth = replace(AUTH, requests_per_s=int(door == "node"))
     async with InProcessCluster(tmp_path, nodes=1, auth=auth) as cluster:
         config = FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=cluster.urls, requests_per_s=1)
         async with Frontend(config) as frontend:
             url = cluster.urls[0] if door == "node" else frontend.url
             while (answer := await ask(url, "GET", "/v1/whoami", make_token(), **LIES)).status == 401:
-                pass  # until two of them come within a second
+                pass  # until two requests arrive within one second
             assert (answer.status, answer.code) == (429, "too_many_requests")
             assert 0 < int(answer.headers["Raftfs-Retry-After-Ms"]) <= 1000
             assert (await ask(url, "GET", "/livez")).status == 200
 
 
 async def test_metrics_of_a_frontend_are_there_while_no_node_answers(tmp_path: Path) -> None:
-    """For those whom a node let in before."""
+    """Only for tokens that a node has authorized before."""
     async with InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster:
         config = FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=cluster.urls)
         async with Frontend(config) as frontend:
@@ -74,7 +74,7 @@ def test_who_is_counted_is_bounded() -> None:
     for who in "bc":
         with pytest.raises(TooManyRequests, match=f"{who} is limited to 1 request per second"):
             rates.take(who, who, 1, 0.5)
-    rates.take("a", "a", 1, 0.5)  # it was forgotten
+    rates.take("a", "a", 1, 0.5)  # "a" was evicted
     rates.take("a", "a", 1, 1.5)
 
 

@@ -26,7 +26,7 @@ from tests.system.security.route_table import TABLE, Row, fill
 from tests.system.security.token_requests import AUTH, Answer
 
 SCOPES = ("/", "/team", "/team/part", "/tea")
-"""Above, at, below and beside the directory on which the rows work."""
+"""Scopes above, at, below and beside the directory that the rows use."""
 _numbers = itertools.count(1)
 
 
@@ -39,15 +39,15 @@ def rows_of(routes: Mapping[str, Route]) -> Iterator[tuple[str, str, Row]]:
 
 
 class Checker:
-    """Sends rows to the server at ``url``. ``seen``: the planted names that callers have rightly been shown."""
+    """Sends rows to the server at ``url``. ``seen`` collects the canaries that authorized callers were shown."""
 
     def __init__(self, world: World, url: str) -> None:
         self._world, self._url = world, url
         self.seen: set[str] = set()
 
     async def problems(self, method: str, row: Row, callers: Sequence[Caller]) -> list[str]:
-        """Send a row as each caller. The forbidden ones come first and share their preparation with the first allowed
-        one, so that its status also shows that they have changed nothing."""
+        """Send a row as each caller, and return the problems. Forbidden callers go first and share their setup with the
+        first allowed caller, whose status therefore also shows that they changed nothing."""
         found, values = list[str](), None
         for caller in sorted(callers, key=row.allowed):
             values = values or await self._prepare(row)

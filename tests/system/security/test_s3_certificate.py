@@ -1,4 +1,4 @@
-"""An S3 endpoint that identifies itself by a client certificate does not lend its own permissions to the keys."""
+"""An S3 gateway that authenticates with a client certificate does not lend its permissions to access keys."""
 
 from __future__ import annotations
 

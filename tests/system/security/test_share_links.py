@@ -1,4 +1,4 @@
-"""Links to shared paths: what a person without a token sees there, and that it is nothing else."""
+"""Share links show the shared path, and nothing else, to callers without a token."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
 
 
 async def share(url: str, path: str, **more: Any) -> str:
-    """The target of a new link."""
+    """Create a share link, and return its request target."""
     secret, asked = link(path, **more)
     assert (await ask(url, "POST", "/v1/shares", ROOT, asked)).status == 201
     return f"/s/{secret}"

@@ -1,5 +1,5 @@
-"""Clients without a token read what is shared, and nothing else. When a share ends, the next request is refused on
-every node."""
+"""Clients without a token can read only what is shared. Once a share is revoked, every node rejects the next
+request."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.system.security.token_requests import AUTH, ROOT, ask, let_in
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
-    """Three nodes, the first of which leads."""
+    """Three nodes, of which the first is the leader."""
     async with InProcessCluster(tmp_path, auth=AUTH) as cluster:
         for path in ("/site/a/f", "/site/g", "/site2/f", "/theirs/f"):
             assert (await ask(cluster.urls[1], "PUT", f"/v1/files{path}?parents", ROOT, path.encode())).status == 201
@@ -31,7 +31,7 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
 
 
 def link(path: str, **more: Any) -> tuple[str, dict[str, Any]]:
-    """A new secret, and the request that shares a path with it."""
+    """Return a new secret, and the request body that shares ``path`` with it."""
     secret = make_share_secret()
     digest = share_digest(secret)
     assert digest is not None
@@ -179,7 +179,7 @@ async def test_a_token_is_revoked_with_its_shares_also_during_an_upgrade(tmp_pat
         await ask(url, "POST", "/v1/shares", await let_in(url, "ci", "writer:/"), link("/")[1])
         (earlier,) = await fs.shares()
         await fs.token_revoke("ci")
-        # Format 4 tells tokens of one name apart by their creation times.
+        # Format 4 distinguishes tokens of the same name by their creation times.
         await until(lambda: time.time() * 1000 > earlier.created_ms + 100)
         await ask(url, "POST", "/v1/shares", await let_in(url, "ci", "writer:/"), link("/")[1])
         assert (len(await fs.shares()), len(await fs.shares(token="ci"))) == (2, 1)

@@ -1,4 +1,4 @@
-"""What a token opens, where it ends, and when: from the next request on, whichever node gets it."""
+"""Token permissions, their scope, and revocation, which takes effect on every node from the next request."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.system.security.token_requests import AUTH, ROOT, ask, let_in
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
-    """Three nodes, the first of which leads."""
+    """Three nodes, of which the first is the leader."""
     async with InProcessCluster(tmp_path, auth=AUTH) as cluster:
         for path in ("/mine/f", "/mine2/f", "/theirs/f"):
             assert (await ask(cluster.urls[1], "PUT", f"/v1/files{path}?parents", ROOT, path.encode())).status == 201
@@ -127,7 +127,7 @@ async def test_a_quota_binds_the_administrators_of_its_directory(cluster: InProc
 
 
 async def test_roles(cluster: InProcessCluster) -> None:
-    url = cluster.urls[2]  # a follower: what is written goes on to the leader, which decides
+    url = cluster.urls[2]  # a follower, which forwards writes to the leader for authorization
     reader = await let_in(url, "r", "reader:/mine")
     both = await let_in(url, "b", "reader:/theirs", "writer:/mine")
     assert (await ask(url, "PUT", "/v1/files/mine/g", reader, b"x")).code == "forbidden"
@@ -165,7 +165,7 @@ async def test_administrators_give_what_they_have_and_no_more(cluster: InProcess
 
 
 async def test_a_revoked_token_is_nothing_from_the_answer_on(cluster: InProcessCluster) -> None:
-    """Also on a node that has not heard of it, but for what such a node may answer without asking."""
+    """The exception is a stale read, which a node may serve without contacting the leader."""
     leader, follower, _ = cluster.urls
     token = await let_in(leader, "ci", "writer:/mine")
     assert (await ask(follower, "GET", "/v1/files/mine/f", token)).status == 200
@@ -229,7 +229,7 @@ async def test_a_rate_is_kept(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
     token = await let_in(url, "slow", "writer:/mine", requests_per_s=1)
     while (answer := await ask(url, "PUT", "/v1/files/mine/g", token, b"x")).status in (200, 201):
-        pass  # until two of them come within a second
+        pass  # until two requests arrive within one second
     assert (answer.status, answer.code, answer.json["outcome"]) == (429, "too_many_requests", "not_applied")
     assert 0 < int(answer.headers["Raftfs-Retry-After-Ms"]) <= 1000
     assert (await ask(url, "GET", "/v1/whoami", ROOT)).status == 200, "others are not held up"
@@ -252,7 +252,7 @@ async def test_whoever_may_read_everything_may_hold_it_for_a_backup(cluster: InP
 
 
 async def test_uploads_are_their_owners(cluster: InProcessCluster) -> None:
-    """Ids of uploads are small numbers, so any client can guess one."""
+    """Upload ids are small numbers, so any client can guess one."""
     service = cluster.nodes["n1"].service
     begun = await service.proposer.propose(UploadBegin("/theirs/big", 60_000))
     assert begun.upload is not None
@@ -296,7 +296,7 @@ async def test_lists_and_refusals_tell_nothing_of_others(cluster: InProcessClust
 
 
 async def test_an_answer_for_which_nobody_was_asked_is_held_back(cluster: InProcessCluster) -> None:
-    """A route that forgets to say which paths it touches, planted."""
+    """Installs a handler that forgets to declare the paths that it accesses."""
 
     async def forgetful(request: Request) -> Response:
         return Response(b"secret")
@@ -310,7 +310,7 @@ async def test_an_answer_for_which_nobody_was_asked_is_held_back(cluster: InProc
 
 
 async def test_the_audit_log(cluster: InProcessCluster, caplog: pytest.LogCaptureFixture) -> None:
-    """A line for each change, from any client, and for each refusal; none that a caller could make up."""
+    """There is one line per change or rejection, and a caller cannot inject lines."""
     caplog.set_level(logging.INFO, logger="raftfs.audit")
     url = cluster.urls[1]
     token = await let_in(url, "ci", "writer:/mine")

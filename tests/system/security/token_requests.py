@@ -1,4 +1,4 @@
-"""Requests with a token, or without one."""
+"""Helpers that send HTTP requests with or without a token."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ROOT = make_token()
 
 
 def sha256(token: str) -> str:
-    """As ``root_tokens`` and the API take it."""
+    """Return a token's digest in the form that ``root_tokens`` and the API expect."""
     digest = digest_of(token)
     assert digest is not None
     return digest.hex()
@@ -40,7 +40,7 @@ async def ask(
     url: str, method: str, target: str, token: str | None = None, body: bytes | dict[str, Any] | None = None,
     **headers: str,
 ) -> Answer:  # fmt: skip
-    """One request; a dict is sent as JSON."""
+    """Send one request. A dict body is sent as JSON."""
     sent = {name.replace("_", "-"): value for name, value in headers.items()}
     if token is not None:
         sent["Authorization"] = f"Bearer {token}"
@@ -54,7 +54,7 @@ async def ask(
 
 
 async def let_in(url: str, name: str, *grants: str, **options: Any) -> str:
-    """Make a token with grants such as ``writer:/a``."""
+    """Create a token with grants such as ``writer:/a``, and return its secret."""
     token = make_token()
     asked = [dict(zip(("role", "prefix"), grant.split(":"), strict=True)) for grant in grants]
     body = {"name": name, "grants": asked, "sha256": sha256(token), **options}

@@ -1,5 +1,5 @@
-"""One real cluster through its main job: the README's tour, then files that come, go and are watched while the leader
-is killed and everything is started again. What else needs real processes is in ``make test-cluster``."""
+"""A smoke test on one real cluster: the README's tour, then writes, deletions and a watch across a leader crash and a
+full restart. The other tests with real processes run in ``make test-cluster``."""
 
 from __future__ import annotations
 

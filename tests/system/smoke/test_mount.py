@@ -1,4 +1,4 @@
-"""One file through two mounts. All else about them takes longer, and is in ``tests/mount``."""
+"""A smoke test of one file through two mounts. The slower mount tests are in ``tests/mount``."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""A node whose disk, whenever its process starts, has lost the last that was fsynced (as if by a power cut). Something
-is left of it: a log that is empty although there was one is noticed, and the node refuses to start."""
+"""A node that loses its most recently fsynced log bytes at every start, as if the disk had ignored the fsyncs. Part of
+the log is left, because a node detects a log that has become empty and does not start."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ segments = sorted((data_dir / "journal").glob("*.segment"))
 if segments:
     shutil.rmtree(data_dir / "state.db-packs", ignore_errors=True)
     for file in data_dir.glob("state.db*"):
-        file.unlink()  # it is made again from the journal, and must not show what the journal has lost
+        file.unlink()  # it is rebuilt from the journal, and must not reveal what the journal lost
     size = len(segments[-1].read_bytes().rstrip(b"\0"))
     os.truncate(segments[-1], max(_HEADER_BYTES, size // 2, size - _LOST_BYTES))
 main()

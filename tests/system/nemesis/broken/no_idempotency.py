@@ -1,4 +1,4 @@
-"""A node that does not remember idempotency keys: what is asked for twice is done twice."""
+"""A node that does not remember idempotency keys, so a retried request is applied twice."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node that knows members by name alone: one that lost its disk is taken for what it was, and votes as such."""
+"""A node that identifies members by name only, so a member that lost its disk is accepted and votes as before."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node that answers linearizable reads from what it knows, and asks no quorum."""
+"""A node that serves linearizable reads from its local state without contacting a quorum."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node that, as leader, takes for granted that it still leads: its reads need no majority's word."""
+"""A node that, as leader, serves reads without confirming its leadership with a majority."""
 
 from __future__ import annotations
 

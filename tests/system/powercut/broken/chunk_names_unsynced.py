@@ -1,4 +1,4 @@
-"""A node that acknowledges chunks whose bytes are durable, and whose names are not."""
+"""A node that acknowledges chunks whose bytes are durable but whose names are not."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node that acknowledges entries which are in the page cache alone."""
+"""A node that acknowledges log entries that are only in the page cache."""
 
 from __future__ import annotations
 

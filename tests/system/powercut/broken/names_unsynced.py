@@ -1,4 +1,4 @@
-"""A node that never syncs a directory: files are safe, and their names are not."""
+"""A node that never syncs a directory, so file contents are durable but names are not."""
 
 from __future__ import annotations
 

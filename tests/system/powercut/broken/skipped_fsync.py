@@ -1,4 +1,4 @@
-"""What the broken nodes have in common: a kernel that does not sync some things, and says that it did."""
+"""Shared by the broken nodes: a kernel that skips some fsyncs but reports success."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from raftfs_cli.main import main
 
 
 class Forgetful(fsync.Kernel):
-    """``data`` and ``directory``: whether the sync of a path is skipped."""
+    """The predicates ``data`` and ``directory`` select the paths whose fsync is skipped."""
 
     def __init__(self, *, data: Callable[[Path], bool] | None = None, directory: Callable[[Path], bool] | None = None):
         self._data, self._directory = data, directory
@@ -25,6 +25,6 @@ class Forgetful(fsync.Kernel):
 
 
 def run(kernel: fsync.Kernel) -> None:
-    """The node, on this kernel."""
+    """Run the node with ``kernel`` handling its fsyncs."""
     with fsync.simulated(kernel):
         main()
