@@ -1,8 +1,10 @@
-"""A second site that follows the first one. A *replicator* is a client of both, without data of its own.
+"""Asynchronous replication. A stateless *replicator* watches a *source* cluster and applies its changes to a *target*
+(a standby cluster or a bucket). Each transaction on a standby also updates the standby *marker*, which records the
+source revision reached. Start reading at ``roles``.
 
-It reads the changes of the *source* by a watch, and makes them at the *target* in transactions, each together with a
-*marker* that names the source's revision. What may never happen here: a change is made twice or left out, readers of
-the target see a tree that the source never had, or something that only one site has is overwritten."""
+This must never happen: a change is applied twice or omitted, readers of the standby see a tree that the source never
+had, or data that only one cluster has is overwritten.
+"""
 
 from raftfs.follow.bandwidth_limit import Rate
 from raftfs.follow.lag import measure_lag

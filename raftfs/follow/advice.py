@@ -1,5 +1,5 @@
-"""The errors with which replication rejects a request. Each names the commands that lead on, ready to run apart from
-credentials. ``tests/follow/test_advice.py`` runs every one of them."""
+"""Builds the errors with which replication rejects a request. Each message suggests commands that resolve the problem,
+ready to run apart from credentials. ``tests/follow/test_advice.py`` runs all of them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def _quote(*words: str) -> str:
 
 
 class Request(NamedTuple):
-    """The arguments of a request for replication: the addresses of both sites, and the paths."""
+    """The arguments of ``raftfs follow``: the addresses of the source and the target, and the replicated paths."""
 
     source: str
     target: str
@@ -30,7 +30,7 @@ class Request(NamedTuple):
 
     @classmethod
     def of(cls, source: AsyncClient, target: AsyncClient | str, tops: Sequence[str] = (paths.ROOT,)) -> Self:
-        """``target``: a cluster, or the URL of a bucket."""
+        """Build the arguments from clients. ``target`` may also be the URL of a bucket."""
         return cls(_address(source), _address(target), tops)
 
     @property
@@ -45,7 +45,7 @@ class Request(NamedTuple):
         return _quote("follow", "--from", self.source, "--to", self.target, *words)
 
     def once(self, *options: str, tops: Sequence[str] | None = None) -> str:
-        """Return the command that catches up. With ``--once``, as none of the options belongs in a service."""
+        """Return a command that catches up and exits. With ``--once``, because these options do not suit a service."""
         return self.command(*options, "--once", *(tops or self.tops))
 
     def back(self, *options: str) -> str:

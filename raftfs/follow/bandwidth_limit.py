@@ -1,4 +1,4 @@
-"""A limit for the bytes that travel in a second, which may depend on the time of day."""
+"""Bandwidth limits for replication, which may depend on the time of day."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from typing import NamedTuple
 
 
 class Rate(NamedTuple):
-    """At most ``bytes_per_s`` from ``begins`` until ``ends``, by this machine's clock and time zone. It may reach over
-    midnight; if both are the same, it holds all day."""
+    """A bandwidth limit for a daily period in local time. The period may span midnight; equal times mean all day."""
 
     bytes_per_s: int
     begins: datetime.time = datetime.time()
@@ -23,13 +22,13 @@ class Rate(NamedTuple):
 
 
 class Pace:
-    """Lets transfers wait so that they keep to the lowest of the rates that hold."""
+    """Delays transfers so that they stay within the lowest limit that currently applies."""
 
     def __init__(self, rates: Sequence[Rate]) -> None:
         self._rates, self._free_s = rates, 0.0
 
     async def wait(self, size: int) -> None:
-        """Return when so many bytes may travel."""
+        """Sleep until ``size`` bytes may be transferred."""
         now = datetime.datetime.now().astimezone().time()
         if rates := [rate.bytes_per_s for rate in self._rates if rate.holds_at(now)]:
             now_s = asyncio.get_running_loop().time()

@@ -1,9 +1,8 @@
-"""Batches: the events of the source that the target makes in one transaction, change by change.
+"""Groups the source's events into batches, each of which the target applies in one transaction.
 
-Renames, copies and removals are *moves*, which the target makes, too. Every other change makes a path *dirty*: it is
-made as the source had it after that event. An event begins the next batch if it would take a version out of the
-target's history, which has nothing that came and went in one transaction, or if it needs a look at a part of the target
-that the batch changes.
+Renames, copies and removals are *moves*, which the target repeats. Any other change marks a path *dirty*, to be copied
+from the source. An event starts a new batch if it has to read a part of the target that the batch changes, or if it
+replaces a version that the batch creates, which would then be missing from the target's history.
 """
 
 from __future__ import annotations
@@ -18,9 +17,9 @@ from raftfs.models import Change, WatchEvent
 from raftfs.paths import StorePath
 
 _ITEMS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory with metadata takes two operations
-_BYTES_MAX: Final = 256 * 1024**2  # so that the marker moves on while large files travel
+_BYTES_MAX: Final = 256 * 1024**2  # so that the marker advances while large files are transferred
 _SENT_AGAIN_BYTES_MAX: Final = 1024 * 1024
-"""A file of this size is sent again, if its rename or copy would take a transaction of its own."""
+"""Files up to this size are sent again if repeating their rename or copy would need a separate transaction."""
 _MOVES: Final = frozenset({"renamed", "copied", "removed"})
 OF_ONE_ENTRY: Final = frozenset({"created", "modified", "metadata"})
 
@@ -30,13 +29,12 @@ def is_followed(path: str, tops: Sequence[str]) -> bool:
 
 
 def outermost(named: Iterable[str]) -> list[str]:
-    """Return those of these paths that are not inside another one."""
     wanted = set(named)
     return sorted(path for path in wanted if wanted.isdisjoint(paths.above(path)))
 
 
 def choose_tops(tops: Iterable[StorePath]) -> list[str]:
-    """Return the paths to follow, as a marker has them. Raises InvalidRequest."""
+    """Return the paths to replicate in the form that a marker stores. Raises InvalidRequest."""
     found = outermost(map(paths.normalize, tops))
     if not 1 <= len(found) <= limits.FOLLOWED_PATHS_MAX:
         raise InvalidRequest(f"specify 1 to {limits.FOLLOWED_PATHS_MAX} paths to replicate, not {len(found)}")
@@ -44,8 +42,7 @@ def choose_tops(tops: Iterable[StorePath]) -> list[str]:
 
 
 def followed_changes(event: WatchEvent, tops: Sequence[str]) -> list[Change]:
-    """Return the changes of an event as they are for the followed paths. "reset" stands for all that has to be looked
-    at again."""
+    """Return the changes of an event that affect ``roots``. A "reset" change marks a subtree that must be compared."""
     found = []
     for change in event.changes:
         is_plain = change.change in OF_ONE_ENTRY or change.change == "removed" or change.source is not None
@@ -59,7 +56,7 @@ def followed_changes(event: WatchEvent, tops: Sequence[str]) -> list[Change]:
 
 
 def changed_paths(change: Change) -> list[str]:
-    """Return the paths at which something else is after a change."""
+    """Return the paths whose entries a change modifies, including the old path of a rename."""
     return _named(change) if change.change == "renamed" else [change.path]
 
 
@@ -73,8 +70,8 @@ def _named(change: Change) -> list[str]:
 
 
 class Dirty(NamedTuple):
-    """A path that is made as the source had it at ``revision``. ``kind``: "created" if the target has nothing there,
-    "modified", "metadata", or "tree" if all at and below it may differ. ``last``: its last change."""
+    """A path whose state at ``revision`` must be copied from the source. ``kind`` is "created" (the target has no entry
+    there), "modified", "metadata", or "tree" (the whole subtree may differ). ``last`` is its latest change."""
 
     kind: str
     revision: int
@@ -82,13 +79,12 @@ class Dirty(NamedTuple):
 
     @property
     def is_small_write(self) -> bool:
-        """True if it is written without a look at the target."""
         is_small = self.last.type == "file" and (self.last.size or 0) <= limits.INLINE_BYTES_MAX
         return is_small and self.kind in ("created", "modified")
 
 
 class _Paths:
-    """A set of paths that tells quickly whether one of them is at, above or below another path."""
+    """A set of paths with fast checks for a member at, above or below a given path."""
 
     def __init__(self) -> None:
         self._own, self._above = set[str](), set[str]()
@@ -105,31 +101,30 @@ class _Paths:
 
 
 class Batch:
-    """The changes of some events, as ``items`` in their order. ``last``: the last of these events. ``is_tangled``: it
-    is the only one, and its changes depend on each other in a way that one transaction cannot repeat.
+    """The changes of consecutive events, in order, as ``items``. ``is_entangled`` is True if the batch has a single
+    event whose changes depend on each other in a way that one transaction cannot repeat.
 
-    ``later``: for each path, how many changes are known to come. ``kept``: how many versions the target keeps of a
-    file; one with more successors need not be in its history.
+    ``upcoming`` counts the known future changes of each path. A version that is followed by more changes than the
+    target retains (``retained``) need not appear in the target's history.
     """
 
     def __init__(self, later: Counter[str], kept: int) -> None:
         self._later, self._kept = later, kept
         self.items: list[Change | Dirty] = []
-        self.changes: list[Change] = []  # as the events have them
+        self.changes: list[Change] = []  # as they appear in the events
         self.last: WatchEvent | None = None
         self.is_tangled = False
         self._bytes = 0
-        self._open: dict[str, int] = {}  # dirty path that no move has concerned since → its place in ``items``
-        self._touched, self._moved = _Paths(), _Paths()  # all changed paths; those of moves and trees
+        self._open: dict[str, int] = {}  # dirty path that no later move affects → its index in ``items``
+        self._touched, self._moved = _Paths(), _Paths()  # all changed paths; the paths of moves and trees
 
     def add(self, event: WatchEvent, changes: Sequence[Change]) -> bool:
-        """Add the followed changes of the next event. Returns False if it has to begin another batch; then this one is
-        as before, and takes no more."""
+        """Add the next event's changes. Return False if they need a new batch; this one is then unchanged and final."""
         is_full = len(self.items) + len(changes) > _ITEMS_MAX or self._bytes >= _BYTES_MAX or self.is_tangled
         if self.last is not None and is_full:
             return False
         length, replaced = len(self.items), dict[int, Change | Dirty]()
-        read = _Paths()  # paths that are read as they are after this event
+        read = _Paths()  # paths that will be read in their state after this event
         if not all(self._add(change, event.revision, read, replaced) for change in changes):
             del self.items[length:]
             for place, item in replaced.items():
@@ -169,7 +164,7 @@ class Batch:
         return True
 
     def _append(self, item: Change | Dirty, moved: Sequence[str]) -> None:
-        """``moved``: the paths below which anything may be different after the item."""
+        """Append an item to the batch. ``moved`` lists the subtrees in which the item may change anything."""
         for path in moved:
             if self._touched.reaches_into(path):
                 self._open = {one: at for one, at in self._open.items() if not paths.is_inside(one, path)}
@@ -182,7 +177,7 @@ class Batch:
         self.items.append(item)
 
     def _add_as_trees(self, revision: int, changes: Sequence[Change]) -> None:
-        """Make the only event by comparing all of its paths, unless it has moves that are worth repeating."""
+        """Replace the batch's only event by a comparison of its paths, or mark it entangled if it has large moves."""
         self.is_tangled = any(map(is_worth_moving, changes))
         self._bytes = _BYTES_MAX
         named = outermost(path for change in changes for path in changed_paths(change))
@@ -190,7 +185,7 @@ class Batch:
 
 
 def make_batches(events: Sequence[WatchEvent], tops: Sequence[str], kept: int, stops: set[int]) -> Iterator[Batch]:
-    """Yield these events as batches. ``kept``: as in Batch. ``stops``: revisions at which a batch has to end."""
+    """Yield the events as batches, ending one at each revision in ``stops``. For ``retained``, see ``EventBatch``."""
     followed = [followed_changes(event, tops) for event in events]
     later = Counter(change.path for changes in followed for change in changes)
     batch = Batch(later, kept)

@@ -1,5 +1,4 @@
-"""Tokens, quotas and settings, which travel if they are asked for. They have no revisions, so the target gets them as
-they are now."""
+"""Optional replication of tokens, quotas and settings. They have no revisions, so their current state is copied."""
 
 from __future__ import annotations
 
@@ -19,18 +18,17 @@ from raftfs.models import TokenEntry, TokenList
 log = logging.getLogger(__name__)
 
 EXTRAS: Final = ("quotas", "settings", "tokens")
-_LATER_MS_MAX: Final = 3_600_000  # a copy ends later than its token by what clocks differ
+_LATER_MS_MAX: Final = 3_600_000  # clock skew can make a replicated token expire later than the original
 
 
 class Extras:
-    """Makes the target's tokens, quotas and settings as the source has them."""
+    """Copies the source's tokens, quotas and settings (the *extras*) to the standby."""
 
     def __init__(self, source: AsyncClient, target: Target) -> None:
         self._source, self._target = source, target
         self._told: set[str] = set()
 
     async def follow(self) -> None:
-        """Handle those that the target's marker asks for."""
         for kind, work in zip(EXTRAS, (self._follow_quotas, self._follow_settings, self._follow_tokens), strict=True):
             if kind in self._target.status.copied.extras:
                 await work()
@@ -43,7 +41,7 @@ class Extras:
         ]
         for path in wanted.keys() | present.keys():
             if (most := wanted.get(path, (None, None))) != present.get(path):
-                with suppress(NotFound, NotADirectory):  # the directory is still on its way
+                with suppress(NotFound, NotADirectory):  # the directory is not replicated yet
                     await target.set_quota(path, files_max=most[0], bytes_max=most[1])
 
     async def _follow_settings(self) -> None:
@@ -51,8 +49,8 @@ class Extras:
             await self._target.client.cluster_configure(wanted.model_dump())
 
     async def _follow_tokens(self) -> None:
-        """The target's own tokens stay, such as that of the replicator. A copy is revoked together with the shares that
-        it created at the target, as the source does not record whether the token was stolen."""
+        """Create and revoke replicated tokens; the standby's own remain. Revoking a token also revokes the share links
+        that it created on the standby, because the source does not record whether the token was stolen."""
         target = self._target
         wanted, present = await _list_tokens(self._source), await _list_tokens(target.client)
         copies = set(target.status.copied.tokens)
@@ -87,7 +85,6 @@ class Extras:
 
 
 async def _list_tokens(client: AsyncClient) -> dict[str, TokenEntry]:
-    """Return the tokens that have not expired, each with its hash."""
     found = (await client._json(Request("GET", "/v1/tokens", query={"hashes": "true"}), TokenList)).tokens
     return {one.name: one for one in found if one.expires_ms is None or one.expires_ms > time.time() * 1000}
 

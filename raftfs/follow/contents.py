@@ -1,5 +1,5 @@
-"""Brings the bytes of files from one cluster to another, ahead of the transaction that makes files of them. Of a file
-that the other cluster has in an older version, only the missing chunks travel."""
+"""Transfers file contents between clusters, ahead of the transaction that turns them into files. If the target has an
+older version of a file, only the missing chunks are transferred."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ from raftfs.follow.bandwidth_limit import Pace
 from raftfs.follow.tree_comparison import Difference, Side
 from raftfs.follow.unreadable_chunks import DIGESTS_MAX, unreadable_chunks
 
-_RUN_CHUNKS_MIN: Final = 16  # that one upload has, so that several travel at the same time
-_RUNS_MAX: Final = 2000  # of one file, so that a transaction can name them
+_RUN_CHUNKS_MIN: Final = 16  # a longer run is split, so that its uploads can proceed in parallel
+_RUNS_MAX: Final = 2000  # per file, so that one transaction can reference them all
 _PROBE_S: Final = 1.0
 
 UNREADABLE: Final = (ChunkUnavailable, CorruptData)
-"""The errors of a source that serves, but cannot deliver one file."""
+"""Errors raised when the source is available but cannot read a particular file."""
 
 Content = bytes | list[Slice | Held]
-"""The bytes of a small file, or the parts of another one."""
+"""The bytes of a small file, or the parts from which the target composes a larger one."""
 
 
 def describe_unreadable(error: RaftfsError) -> str:
@@ -42,14 +42,14 @@ def describe_unreadable(error: RaftfsError) -> str:
 
 
 class Link(NamedTuple):
-    """The way on which bytes come from ``source``: within a rate, and ``jobs`` requests at a time."""
+    """Reads file contents from ``source`` within a bandwidth limit. Callers run up to ``jobs`` requests at a time."""
 
     source: AsyncClient
     pace: Pace
     jobs: int
 
     async def read(self, path: str, revision: int, chunk: Chunk) -> bytes:
-        """Return a chunk of a file. Raises ChunkUnavailable, and CorruptData if it arrives with another digest."""
+        """Read and verify a chunk of a file. Raises ChunkUnavailable, or CorruptData on a digest mismatch."""
         unreadable = unreadable_chunks(self.source)
         try:
             if unreadable:
@@ -67,14 +67,14 @@ class Link(NamedTuple):
         return data
 
     async def require_readable(self, path: str, revision: int, chunks: Iterable[Chunk]) -> None:
-        """Raise ChunkUnavailable if one of these chunks is still unreadable, before the others are sent in vain."""
+        """Raise ChunkUnavailable if one of the chunks is still unreadable, to avoid sending the others in vain."""
         known = unreadable_chunks(self.source)
         for chunk in chunks:
             if chunk.digest in known:
                 await self._probe(path, revision, chunk)
 
     async def _probe(self, path: str, revision: int, chunk: Chunk) -> None:
-        """Raise ChunkUnavailable if the source promptly says so. Other errors are left to the real read."""
+        """Raise ChunkUnavailable if the source reports that quickly. Other errors are left to the actual read."""
         try:
             with suppress(DeadlineExceeded):
                 await self.source.read(
@@ -85,7 +85,6 @@ class Link(NamedTuple):
                 raise
 
     async def read_whole(self, new: TreeEntry, revision: int) -> bytes:
-        """Return the bytes of a small file."""
         if new.data is not None:
             await self.pace.wait(new.size)
             return new.data
@@ -93,7 +92,7 @@ class Link(NamedTuple):
 
 
 class _Run(SeekableBody):
-    """Chunks of a file of the source that follow each other."""
+    """Consecutive chunks of a source file, as the body of one upload."""
 
     def __init__(self, link: Link, path: str, revision: int, chunks: Sequence[Chunk]) -> None:
         self._link, self.path, self._revision, self._chunks = link, path, revision, chunks
@@ -101,7 +100,7 @@ class _Run(SeekableBody):
 
     @property
     def name(self) -> str:
-        """The name of its upload, which is the same for the next replicator: that one goes on with it."""
+        """A deterministic name, so that the next replicator can resume the upload."""
         return blake3(msgspec.msgpack.encode((self.path, self._revision, self._chunks))).hexdigest(16)
 
     async def require_readable(self) -> None:
@@ -117,8 +116,8 @@ class _Run(SeekableBody):
 async def fetch(
     link: Link, target: Side, files: Sequence[Difference], failed: dict[tuple[str, int], str] | None = None
 ) -> list[Content]:
-    """Return the contents of these files, whose missing chunks are uploaded to the target. ``failed`` collects (path,
-    revision) → reason for those that the source cannot read, whose contents are unusable; without it, they raise."""
+    """Upload the chunks that the target lacks, and return the content of each file. If the source cannot read a file,
+    ``failed`` gets (path, revision) → reason and that content is invalid. Without ``failed``, the error is raised."""
 
     @contextmanager
     def isolated(version: tuple[str, int]) -> Iterator[None]:
@@ -177,8 +176,8 @@ async def fetch(
 
 
 def _parts(new: TreeEntry, old: TreeEntry | None, revision: int) -> list[Slice | list[Chunk]]:
-    """Return the parts of a file: ranges of the old one, at this revision of the target, and runs of chunks that have
-    to travel. A run ends with a short chunk, so the target cuts it as the source has."""
+    """Split a file into ranges of ``old`` at the target's ``revision``, and runs of chunks to transfer. A partial chunk
+    ends a run, so that the target gets the same chunk boundaries as the source."""
     chunks = locate_chunks(new.chunks)
     held = {} if old is None else {chunk.digest: chunk.start for chunk in locate_chunks(old.chunks)}
     for known in (held, {}):
@@ -195,6 +194,6 @@ def _parts(new: TreeEntry, old: TreeEntry | None, revision: int) -> list[Slice |
                 parts[-1] = Slice(new.path, last.offset, at + chunk.length - last.offset, revision)
             else:
                 parts.append(Slice(new.path, at, chunk.length, revision))
-        if len(parts) <= _RUNS_MAX:  # else all of it travels, in long runs
+        if len(parts) <= _RUNS_MAX:  # otherwise transfer the whole file, in long runs
             break
     return parts

@@ -1,5 +1,5 @@
-"""Decides what a standby cluster follows: its first marker, the check before each run, and changes of paths and source.
-Nothing here deletes a file that no snapshot keeps."""
+"""Attaches a standby to a source: creates its marker, verifies it before each run, and changes the paths or source.
+Nothing here deletes a file unless a snapshot preserves it."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ log = logging.getLogger(__name__)
 
 
 def evidence_of(target: Target) -> Evidence | None:
-    """None if the target's files are its own, and not yet replaced by the source's."""
+    """Return the standby's ``OriginCheck``, or None while its own files are not yet replaced by the source's."""
     marker = target.marker
     is_own = marker.is_returning or (marker.revision is None and target.status.is_hidden)
     return None if is_own else partial(shares_a_file, target.side, marker.paths)
 
 
 class Enrollment:
-    """The request that ``target`` follows the paths ``tops`` of ``source``."""
+    """Sets up and verifies the replication of the paths ``roots`` from ``source`` to the standby ``target``."""
 
     def __init__(self, source: AsyncClient, target: Target, tops: Sequence[str]) -> None:
         self._source, self._target, self._tops = source, target, [*tops]
         self.request = advice.Request.of(source, target.client, tops)
 
     async def check(self, *, accepts_loss: bool = False) -> None:
-        """Give a new target its marker, or complete that of an older release. Raises Conflict if the target must not
-        be changed, and as ``verify_source``."""
+        """Create the marker of a new standby, or complete one from an older release. Raises Conflict if the standby
+        must not be changed, and the errors of ``verify_source``."""
         target = self._target
         source = await self._read_source()
         if target.status.marker is None:
@@ -50,10 +50,10 @@ class Enrollment:
         marker = await self.verify(accepts_loss=accepts_loss)
         if marker != target.marker and target.status.identity is not None:
             await target.commit(marker)
-        target.status.marker = marker  # format 4 stores only a part of it
+        target.status.marker = marker  # data format 4 stores only some of the fields
 
     async def verify(self, *, accepts_loss: bool = False, any_paths: bool = False) -> Marker:
-        """Check an existing marker without changing anything, and return it completed."""
+        """Verify the existing marker without writing anything, and return it with missing fields filled in."""
         target = self._target
         marker = await verify_source(
             self._source, target.marker, self.request, evidence_of(target), accepts_loss=accepts_loss
@@ -63,7 +63,7 @@ class Enrollment:
         return marker
 
     async def may_start_over(self) -> bool:
-        """Return True if a promoted target is asked for other paths or another source, and has no files to lose."""
+        """Return True if the paths or the source differ from a promoted standby's, and it has no files to lose."""
         marker = self._target.marker
         if self._target.status.is_hidden or await self._find_own([*marker.paths, *self._tops]) is not None:
             return False
@@ -72,8 +72,8 @@ class Enrollment:
         return is_other and not names(source.marker, self._target.status)
 
     async def change_paths(self) -> None:
-        """Follow ``tops`` from now on. Files at dropped paths stay, and become writable. Added paths get a first copy,
-        at the revision that the other paths have."""
+        """Replicate ``roots`` from now on. Files at dropped paths remain and become writable. Added paths get an
+        initial copy at the revision that the other paths have reached."""
         target = self._target
         if target.status.marker is None or target.marker.paths == self._tops:
             return
@@ -96,18 +96,18 @@ class Enrollment:
         await self._warn_of_typos()
 
     async def reseed(self) -> None:
-        """Follow the source whatever the target has or follows. Readers see its old files until the copy is complete,
-        and a snapshot keeps them afterwards."""
+        """Restart replication from this source, whatever the standby contains or replicated before. Readers see the old
+        files until the copy is complete, and a snapshot preserves them afterwards."""
         target = self._target
         source, old = await self._read_source(), target.status.marker
         if old is not None and target.status.is_hidden:
             if names(old, source) and (old.paths, old.revision, old.is_promoted) == (self._tops, None, False):
-                return  # an interrupted run continues
+                return  # resume an interrupted reseed
             await undo_hidden(target, old)
         has_files, before = await self._find_own(self._tops) is not None, target.status.newest
         if has_files:
             await self._keep(before)
-        # The copies of another source's snapshots become the target's own, or they would be deleted.
+        # Snapshots replicated from another source become the standby's own; otherwise they would be deleted.
         copied = None if names(old, source) else target.status.copied.model_copy(update={"snapshots": {}})
         await target.commit(self._first_marker(source), is_hidden=has_files, copied=copied)
         await target.reload_own()
@@ -120,7 +120,7 @@ class Enrollment:
         log.warning("replacing the target's files; its snapshot %s keeps the old files until you delete it", kept.name)
 
     async def _read_source(self) -> FollowStatus:
-        """Return the status of the source. Raises Conflict if it cannot be the source of this target."""
+        """Return the source's status. Raises Conflict if that cluster cannot be the source of this standby."""
         source, own = await read_status(self._source), self._target.status
         if source.cluster_id == own.cluster_id:
             raise advice.same_cluster_id(source.cluster_id)
@@ -139,7 +139,7 @@ class Enrollment:
         return Marker(source=source.cluster_id, source_identity=source.identity, paths=self._tops, turn=turn + 1)
 
     async def _find_own(self, tops: Sequence[str], followed: Sequence[str] = ()) -> str | None:
-        """Return a path inside ``tops`` that replication would overwrite, apart from those that are ``followed``."""
+        """Return a path inside ``roots`` but outside ``replicated``, which replication would overwrite."""
         above = {parent for path in followed for parent in paths.above(path)}
         for top in tops:
             async with aclosing(self._target.side.entries(top)) as entries:

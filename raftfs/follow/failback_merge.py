@@ -1,5 +1,4 @@
-"""Going back: the changes that the old source made after the last common revision are merged into the promoted site,
-before the old source follows that one. A merge that was cut off can be repeated."""
+"""Merges the old source's unreplicated changes into the promoted cluster in a failback. A merge is safe to repeat."""
 
 from __future__ import annotations
 
@@ -37,12 +36,9 @@ _CHANGED_MEANWHILE: Final = (PreconditionFailed, AlreadyExists, IsADirectory, No
 
 
 class Merge:
-    """Merges into ``site`` what the source of ``link`` has at ``revision``. ``common``: the revision of ``site`` with
-    the last tree that both had; None if that is not known, and then nothing is removed or replaced. ``name``: for the
-    names of files that both have changed.
-
-    Clients go on writing to ``site``, so each change there has a condition.
-    """
+    """Merges the old source's tree at ``revision`` into the cluster ``promoted``. Clients keep writing to ``promoted``,
+    so every change is conditional. ``common`` is its revision with the last tree that both clusters had; if that is
+    unknown (None), nothing is removed or replaced. ``name`` is added to the file names of conflict copies."""
 
     def __init__(self, link: Link, revision: int, site: AsyncClient, common: int | None, name: str) -> None:
         self._link, self._old, self._site, self._name = link, Side(link.source, revision), site, name
@@ -78,13 +74,13 @@ class Merge:
         return Side(self._site, await self._site.revision())
 
     async def _remove(self, path: str) -> None:
-        """Remove what the old source has removed, but for all that the site has changed or added."""
+        """Remove what the old source removed, except entries that the promoted cluster has changed or added."""
         if self._common is None:
             return
         directories, removed = [], 0
         async with aclosing(self._common.entries(path)) as entries:
             async for entry in entries:
-                if too_long(entry.path):  # it stays, like a file that the site has changed
+                if too_long(entry.path):  # it remains, like a file that the promoted cluster has changed
                     continue
                 if entry.type == "directory":
                     directories.append(entry.path)
@@ -99,9 +95,9 @@ class Merge:
         log.info("%s deleted %s: deleted %d files on the other cluster%s", self._name, path, removed, kept)
 
     async def _merge_directory(self, new: TreeEntry, old: TreeEntry | None) -> None:
-        """A key of the metadata that both have changed stays as the site has it."""
+        """Create the directory and merge its metadata. If both clusters changed a key, the promoted cluster wins."""
         before = {} if old is None else old.metadata
-        with suppress(NotFound, *_CHANGED_MEANWHILE):  # its files find another place
+        with suppress(NotFound, *_CHANGED_MEANWHILE):  # its files will be written under another path
             await self._site.mkdir(new.path, parents=True, exist_ok=True)
             theirs = await self._site.stat(new.path)
             keys = [key for key in before.keys() | new.metadata.keys() if theirs.metadata.get(key) == before.get(key)]
@@ -121,11 +117,11 @@ class Merge:
             while True:
                 with suppress(*_CHANGED_MEANWHILE):
                     return await self._place(new, old)
-        except (*UNREADABLE, InvalidPath) as error:  # the name for a second version can be too long
+        except (*UNREADABLE, InvalidPath) as error:  # the name of a conflict copy can be too long
             self._skip(new.path, error.detail)
 
     async def _place(self, new: TreeEntry, old: TreeEntry | None) -> None:
-        """Write a file at its path if the site has not changed that, else beside it."""
+        """Write a file at its own path, or as a conflict copy if the promoted cluster has changed that path too."""
         now = await self._now()
         for number in itertools.count():
             path = await self._path(now, new.path, number)
@@ -151,8 +147,8 @@ class Merge:
             log.warning("both clusters changed %s: the version from %s is saved as %s", new.path, self._name, path)
 
     async def _path(self, now: Side, path: str, attempt: int) -> str:
-        """Return the path for a file at this attempt: its own, then others beside it. If the site has a file in the
-        place of a directory above it, that directory gets another name."""
+        """Return the file's own path for attempt 0, and conflict names for later attempts. If the promoted cluster has
+        a file where a parent directory should be, that directory gets a conflict name."""
         for above in [*paths.above(path)][-2::-1]:
             for number in itertools.count():
                 entry = await now.entry(other := self._beside(above, number))
@@ -166,7 +162,7 @@ class Merge:
         return paths.with_note(path, self._name if number == 1 else f"{self._name} {number}") if number else path
 
     async def _is_alike(self, new: TreeEntry, side: Side, theirs: TreeEntry) -> bool:
-        """Return True if two files differ at most in how they are cut into chunks."""
+        """Return True if two files differ at most in their chunk boundaries."""
         if is_same(new, theirs):
             return True
         if (new.type, new.size, new.content_type, new.metadata) != (

@@ -1,7 +1,8 @@
-"""The files that a replicator has skipped, and when it retries them.
+"""Tracks the files that a replicator has skipped, and schedules their retries.
 
-An entry means that the target may differ from the source at and below its path, so a retry compares that subtree. This
-bounds the list without forgetting a file: when it is full, entries are merged into their common directory."""
+An entry means that the target may differ from the source at and below its path, so a retry compares that subtree. When
+the list is full, entries are merged into their common directory, which bounds its size without losing a file.
+"""
 
 from __future__ import annotations
 
@@ -22,12 +23,12 @@ from raftfs.models.replication import FailedPath
 
 log = logging.getLogger(__name__)
 
-_PATH_BYTES_MAX: Final = 32 * 1024  # of all entries together, as the list is part of a transaction
-_PAUSE_TIMES: Final = 20  # the least pause after a retry, in durations of that retry
+_PATH_BYTES_MAX: Final = 32 * 1024  # for all entries, because the list is part of a transaction
+_PAUSE_TIMES: Final = 20  # the backoff after a retry is at least this many times its duration
 
 
 def too_long(path: str) -> str | None:
-    """Return the reason why no request can name this path; None if one can."""
+    """Return an explanation if the path is too long for a request, otherwise None."""
     if (size := len(path.encode())) <= limits.PATH_BYTES_MAX:
         return None
     return (
@@ -37,7 +38,7 @@ def too_long(path: str) -> str | None:
 
 
 def _addressable(path: str) -> str:
-    """Return the path, or the nearest directory above it that a request can name."""
+    """Return the path, or its nearest ancestor that is valid in a request."""
     if len(path) > limits.PATH_BYTES_MAX:
         path = paths.split(path[: limits.PATH_BYTES_MAX + 1])[0]
     while True:
@@ -48,7 +49,7 @@ def _addressable(path: str) -> str:
 
 
 class FailureList:
-    """The skipped files below the replicated paths ``tops``. No entry is inside another one."""
+    """The skipped files below the replicated paths ``roots``. No entry is inside another one."""
 
     def __init__(self, tops: Sequence[str], entries: Iterable[FailedPath] = ()) -> None:
         self._tops = tops
@@ -69,23 +70,22 @@ class FailureList:
         self._entries.pop(path, None)
 
     def clear(self, trees: Collection[str]) -> None:
-        """Remove the entries in subtrees that are about to be compared."""
+        """Remove the entries inside subtrees that are about to be compared."""
         for path in [path for path in self._entries if any(one in trees for one in (path, *paths.above(path)))]:
             del self._entries[path]
 
     def covering(self, path: str) -> FailedPath | None:
-        """Return the entry at or above a path."""
         return next((self._entries[one] for one in (path, *paths.above(path)) if one in self._entries), None)
 
     def is_affected_by(self, change: Change) -> bool:
-        """Return True if a change builds on something that the target may lack."""
+        """Return True if a change depends on a file that the target may lack."""
         named = [path for path in (change.path, change.source) if path is not None] if self._entries else []
         if any(map(self.covering, named)):
             return True
         return change.change not in OF_ONE_ENTRY and any(is_followed(path, named) for path in self._entries)
 
     def apply(self, change: Change) -> None:
-        """Update the entries for a rename, copy or removal that the target repeats."""
+        """Update the entries after a rename, copy or removal on the target."""
         moved = []
         if (source := change.source) is not None:
             above = self.covering(source)
@@ -113,7 +113,7 @@ class FailureList:
             self._merge(max(shared, key=lambda path: (len(paths.components(path)), counts[path])), reason, 0)
 
     def _merge(self, path: str, reason: str, files: int) -> None:
-        """Replace the entries at and below a path by one, which keeps the first reason."""
+        """Replace the entries at and below a path with a single entry that keeps the first reason."""
         merged = [self._entries.pop(one) for one in [*self._entries] if paths.is_inside(one, path)]
         reason = merged[0].reason if merged else reason[: limits.FAILURE_REASON_CHARACTERS_MAX]
         self._entries[path] = FailedPath(path=path, reason=reason, files=files + sum(one.files for one in merged))
@@ -124,7 +124,7 @@ def count_files(entries: Iterable[FailedPath] | None) -> int:
 
 
 class RetrySchedule:
-    """Exponential backoff for the whole list. The failures of an earlier replicator are due at once."""
+    """Exponential backoff for retrying all skipped files. An earlier replicator's failures are due immediately."""
 
     def __init__(self, source: AsyncClient) -> None:
         self._source = source
@@ -138,7 +138,7 @@ class RetrySchedule:
         return time.monotonic() >= self._due_s
 
     def postpone(self) -> None:
-        """Note that all files have just been tried."""
+        """Restart the backoff timer, because all files have just been tried."""
         self._due_s = time.monotonic() + self._pause_s
 
     @contextmanager

@@ -1,5 +1,5 @@
-"""The events of the source. A recovery can make it lose changes and give their revisions to others, so before each
-connection the replicator checks that the source still has the history up to its position."""
+"""The source's change feed. After a recovery, the source may have lost changes and reused their revision numbers, so
+before each connection the replicator checks that the source still has the history up to the replicator's position."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from raftfs.errors import Diverged, Pruned, Unavailable
 from raftfs.models import Bookmark, WatchEvent
 from raftfs.models.replication import Marker
 
-_AHEAD_MAX: Final = 10_000  # changes that are read while the replicator is busy
+_AHEAD_MAX: Final = 10_000  # buffered while the replicator is busy
 
 
 async def time_of(source: AsyncClient, revision: int) -> int | None:
-    """Return the time at which the source got a revision; None if it has dropped the event."""
+    """Return the commit time of a source revision, or None if its event has been pruned."""
     if not revision:
         return None
     with suppress(Pruned):
@@ -31,19 +31,19 @@ async def time_of(source: AsyncClient, revision: int) -> int | None:
 
 
 async def require_kept(source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None) -> None:
-    """Raise Diverged if the source has lost the revision that it got at this time, or on this timeline."""
+    """Raise Diverged if the source no longer has the revision with this timeline or, without one, this commit time."""
     now = await source.bookmark(Bookmark(revision=revision, timeline=timeline))
     if timeline is None and (found_ms := await time_of(source, revision)) is not None:
         if found_ms > (time_ms or 0):
             raise Diverged.at(revision, now.revision)
-        if found_ms != time_ms:  # its clock was set back, or it is another cluster
+        if found_ms != time_ms:  # the source's clock was set back, or this is another cluster
             raise Unavailable(
                 f"the timestamp of revision {revision} at the source has changed: verifying the source again"
             )
 
 
 async def has_reached_marker(site: AsyncClient, marker: Marker) -> bool:
-    """Return True if it is certain that the marker's revision is part of a site's history."""
+    """Return True only if the marker's revision is certainly part of the cluster's history."""
     if marker.revision is None:
         return False
     try:
@@ -58,8 +58,8 @@ async def has_reached_marker(site: AsyncClient, marker: Marker) -> bool:
 async def events_after(
     source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None
 ) -> AsyncGenerator[list[WatchEvent], None]:
-    """Yield the events after a revision, which came at this time; an empty list every few seconds without any. Raises
-    Pruned, Diverged if the source has lost changes, and the errors of a watch."""
+    """Yield the events after ``revision``, which was committed at ``time_ms``, and an empty list every few seconds
+    while idle. Raises Pruned, Diverged if the source has lost changes, and the errors of a watch."""
     while True:
         await require_kept(source, revision, time_ms, timeline)
         async with aclosing(source._watch_once(paths.ROOT, Bookmark(revision=revision, timeline=timeline))) as told:
@@ -71,7 +71,7 @@ async def events_after(
 
 
 async def events_until(source: AsyncClient, marker: Marker, goal: int) -> AsyncGenerator[WatchEvent, None]:
-    """Yield the events after the revision of a marker, up to a later one. Raises as ``events_after``."""
+    """Yield the events after the marker's revision, up to ``goal``. Raises the errors of ``events_after``."""
     async with aclosing(events_after(source, marker.revision or 0, marker.time_ms, marker.timeline)) as told:
         async for events in told:
             for event in events:
@@ -82,7 +82,7 @@ async def events_until(source: AsyncClient, marker: Marker, goal: int) -> AsyncG
 
 
 async def read_ahead(told: AsyncGenerator[list[WatchEvent], None]) -> AsyncGenerator[list[WatchEvent], None]:
-    """Yield the same events, each time all that have arrived while the caller was busy."""
+    """Read ``stream`` in the background, and yield as one list all events that arrived while the caller was busy."""
     waiting, changes = list[WatchEvent](), 0
     arrived, taken = asyncio.Event(), asyncio.Event()
 

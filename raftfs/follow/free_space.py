@@ -1,4 +1,4 @@
-"""Frees space on a full standby cluster, with requests that need none."""
+"""Frees space on a full standby cluster, using only requests that need no free space."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from raftfs.follow.tree_comparison import Side, differences
 from raftfs.models import UploadList
 from raftfs.models.replication import Marker
 
-_REMOVALS_MAX: Final = 100  # in one transaction, so that the longest paths fit
+_REMOVALS_MAX: Final = 100  # per transaction, so that even the longest paths fit
 
 
 async def remove_absent(wanted: Side, target: Target, marker: Marker) -> None:
-    """Remove what the target has and ``wanted`` lacks. Each transaction stores ``marker``."""
+    """Remove the standby's entries that are missing from ``expected``. Each transaction stores ``marker``."""
     asked = Transaction()
     async with pinned_revision(target.client, target.status.newest):
         before = target.side
@@ -37,8 +37,8 @@ async def remove_absent(wanted: Side, target: Target, marker: Marker) -> None:
 
 
 async def delete_ahead(source: Side, target: Target) -> None:
-    """Apply the source's deletions before its writes. Unless they are hidden, the target then shows no revision of the
-    source, so it counts as an incomplete copy until it has caught up."""
+    """Apply the source's deletions before its writes. Unless they are hidden from readers, the standby then matches no
+    source revision, so it counts as an incomplete copy until it has caught up."""
     marker = target.marker
     if marker.revision is None or not target.status.is_hidden:
         timeline = (await source.client._bookmark_at(source.revision, marker.bookmark)).timeline
@@ -47,7 +47,7 @@ async def delete_ahead(source: Side, target: Target) -> None:
 
 
 async def drop_obsolete_uploads(source: Side, target: Target) -> None:
-    """Delete the uploads that replicators have left for files which the source no longer has."""
+    """Delete the uploads that replicators left behind for files that the source no longer has."""
     for top in target.marker.paths:
         after: str | None = ""
         while after is not None:

@@ -1,4 +1,4 @@
-"""The lag of a target behind its source, counted from the changes that it lacks, and its reports to both sites."""
+"""Measures the replication lag from the changes that the target lacks, and reports it to both clusters."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 
 
 class _Lacked(NamedTuple):
-    """Events with changes at the followed paths, up to ``revision``. ``time_ms``: that of the first one."""
+    """A summary of unreplicated events, up to ``revision``. ``time_ms`` is the commit time of the first event."""
 
     revision: int
     time_ms: int
@@ -36,15 +36,15 @@ class _Lacked(NamedTuple):
 
 
 class Meter:
-    """Measures the lag again and again, and reads each event only once."""
+    """Measures the lag repeatedly, reading each event only once."""
 
     def __init__(self, source: AsyncClient) -> None:
         self._source, self._read, self._begun_ms = source, 0, time.time_ns() // 10**6
         self._lacked: deque[_Lacked] = deque()
 
     async def measure(self, marker: Marker, target: AsyncClient | None = None) -> Lag:
-        """Return how far a target with this marker is behind. If the events cannot tell, as during the first copy, the
-        bytes are those that the source has more than ``target``. Raises Diverged if the source has lost changes."""
+        """Return the lag of a target with this marker. Without usable events, as during the initial copy, the bytes are
+        the size difference between the source and ``target``. Raises Diverged if the source has lost changes."""
         newest = await self._source.revision()
         if marker.revision is not None:
             if marker.revision > newest:
@@ -62,7 +62,7 @@ class Meter:
         return Lag(seconds=seconds, revisions=newest - (marker.revision or 0), bytes=max(0, size))
 
     async def _read_events(self, marker: Marker, newest: int) -> None:
-        if self._read > newest:  # the source has lost changes, and the target has followed
+        if self._read > newest:  # the source was rolled back, and the target has accepted that
             self._read, self._lacked = 0, deque()
         self._read = max(self._read, marker.revision or 0)
         if self._read >= newest:
@@ -75,7 +75,7 @@ class Meter:
                         size = sum(one.size or 0 for one in changes if one.change in ("created", "modified"))
                         found.append(_Lacked(event.revision, event.time_ms, event.revision - self._read, size))
                     self._read = event.revision
-                if found:  # together, so that a long lag takes little memory
+                if found:  # aggregated, so that a long lag needs little memory
                     revisions, size = sum(one.revisions for one in found), sum(one.size for one in found)
                     self._lacked.append(_Lacked(found[-1].revision, found[0].time_ms, revisions, size))
                 if self._read >= newest:
@@ -95,15 +95,15 @@ async def _size(client: AsyncClient, tops: Sequence[str]) -> int:
 
 
 async def measure_lag(source: AsyncClient, marker: Marker, target: AsyncClient | None = None) -> Lag:
-    """Return how far a target with this marker is behind. ``target``: makes the bytes more exact during the first copy.
-    Raises Conflict if it follows another cluster, and Diverged if it has changes that the source has lost."""
+    """Return the lag of a target with this marker. Passing ``target`` improves the byte count during the initial copy.
+    Raises Conflict if the marker names another cluster, and Diverged if the source has lost replicated changes."""
     evidence = None if target is None else evidence_of(await Target.load(target))
     await verify_source(source, marker, advice.Request.of(source, target or "TARGET", marker.paths), evidence)
     return await Meter(source).measure(marker, target)
 
 
 async def has_reached(source: AsyncClient, marker: Marker | None, revision: int) -> bool:
-    """Return True if a target with this marker has all that the source had at a revision. Raises as ``measure_lag``."""
+    """Return True if a target with this marker has all changes up to ``revision``. Raises like ``measure_lag``."""
     if marker is None or marker.revision is None:
         return False
     lag = await measure_lag(source, marker)
@@ -111,8 +111,8 @@ async def has_reached(source: AsyncClient, marker: Marker | None, revision: int)
 
 
 async def report_divergence(source: AsyncClient, target: AsyncClient | None, name: str, marker: Marker) -> None:
-    """Report to both sites that the source has lost changes. Arguments as for ``reporting``. A site with data format 4
-    would store that as a report without lag, so it gets none, and shows a silent replicator instead."""
+    """Report to both clusters that the source has lost changes; for the arguments, see ``reporting_lag``. A cluster
+    with data format 4 would store this as zero lag, so it gets no report and shows a silent replicator instead."""
     for site in filter(None, (target, source)):
         with suppress(RaftfsError):
             if (await read_status(site)).identity is not None:
@@ -120,7 +120,7 @@ async def report_divergence(source: AsyncClient, target: AsyncClient | None, nam
 
 
 async def report_lag(site: AsyncClient, source: str, target: str, lag: Lag | None) -> None:
-    """Tell a site how far a target is behind; None deletes the report."""
+    """Send a lag report to a cluster. With ``lag`` None, delete the stored report."""
     asked = change("POST", "/v1/follow/lag", LagRequest(source=source, target=target, lag=lag), None)
     sent = Request(asked.method, asked.target, frozenset({204}), headers=asked.headers, body=asked.body, mutation=True)
     await site._transport.send(sent, read_answer)
@@ -131,8 +131,8 @@ async def reporting(
     source: AsyncClient, target: AsyncClient | None, name: str, marker: Callable[[], Marker],
     failures: Callable[[], Iterable[FailedPath] | None],
 ) -> AsyncIterator[None]:  # fmt: skip
-    """Report the lag to both sites while the ``with`` block lasts, and at its end. ``target``: None if it is a bucket;
-    ``name``: its cluster id or URL."""
+    """Report the lag to both clusters periodically during the ``with`` block, and once more at its end. ``target`` is
+    None for a bucket. ``name`` is the target's cluster ID or URL."""
 
     meter = Meter(source)
 
@@ -143,7 +143,7 @@ async def reporting(
             for site in filter(None, (target, source)):
                 await report_lag(site, marker().source, name, lag)
         except RaftfsError as error:
-            log.debug("could not report the replication lag: %s", error)  # the age of the last report shows it
+            log.debug("could not report the replication lag: %s", error)  # the age of the last report reveals this
 
     async def report_always() -> None:
         while True:

@@ -1,5 +1,5 @@
-"""Makes changes of the source at the target: a batch, all changes up to a revision, or whatever a comparison finds.
-Each is one step, after which the target's marker names that revision."""
+"""Applies the source's changes to a standby: a batch of events, all changes up to a revision, or the result of a tree
+comparison. Each is one step, after which the standby marker has the new source revision."""
 
 from __future__ import annotations
 
@@ -26,15 +26,14 @@ from raftfs.models import Bookmark, Change
 from raftfs.models.replication import Marker
 
 REFUSED: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
-"""The errors of a change that does not fit the target's tree."""
-_TOGETHER_MIN: Final = 4  # small files that are asked for in one request
-_TREES_MAX: Final = 5000  # with more changed paths, a comparison of all is quicker
+_TOGETHER_MIN: Final = 4  # fewer small files are read individually
+_TREES_MAX: Final = 5000  # above this, comparing the whole tree is faster
 
 
 async def make_batch(link: Link, target: Target, batch: Batch) -> None:
-    """Raises Pruned if the source has dropped a version that the batch needs."""
+    """Apply a batch as one step. Raises Pruned if the source has pruned a version that the batch needs."""
     assert batch.last is not None
-    # Repeating a change would spread what the target has in the place of a skipped file.
+    # Repeating such a change would propagate the stale contents that the standby has for a skipped file.
     if batch.is_tangled or any(map(target.failures().is_affected_by, batch.changes)):
         return await skip_to(link, target, batch.last.revision)
     step = Step(link, target, batch.last.revision)
@@ -44,8 +43,8 @@ async def make_batch(link: Link, target: Target, batch: Batch) -> None:
 
 
 async def skip_to(link: Link, target: Target, goal: int) -> None:
-    """Make all changes up to a revision, without the versions between. The renames and copies of large things are
-    repeated as far as they can be, and then the changed paths are compared. Raises Pruned if events are gone."""
+    """Bring the standby to revision ``goal`` without intermediate versions: repeat the renames and copies of large
+    files and directories where possible, then compare the changed paths. Raises Pruned if events are missing."""
     marker, named, time_ms, timeline = target.marker, set[str](), None, None
     async with aclosing(feed.events_until(link.source, marker, goal)) as events:
         async for event in events:
@@ -65,7 +64,7 @@ async def retry_failures(link: Link, target: Target) -> None:
 
 
 async def _compare_trees(link: Link, target: Target, trees: Sequence[str], marker: Marker) -> None:
-    """Make these subtrees as the source has them at the revision of ``marker``, and end with that marker."""
+    """Update the subtrees to match the source at the revision of ``marker``, then store that marker."""
     goal = marker.revision
     assert goal is not None
     async with pinned_revision(target.client, target.status.newest):
@@ -79,35 +78,35 @@ async def _try_move(target: Target, change: Change, goal: int) -> None:
     assert change.source is not None
     asked = Transaction()
     (asked.rename if change.change == "renamed" else asked.copy)(change.source, change.path, replace=True, parents=True)
-    with suppress(*REFUSED, InvalidRequest):  # it needs a change that was left out
+    with suppress(*REFUSED, InvalidRequest):  # the move depends on a change that was omitted
         await target.commit(target.marked(goal=goal), asked, is_hidden=True)
 
 
 async def compare(link: Link, target: Target, goal: int | None, *, accepts_loss: bool = False) -> None:
-    """Make the target as the source is at a revision (None: now), whatever it has. Raises Pruned, and unless
-    ``accepts_loss``, Diverged."""
+    """Compare the whole tree, and update the standby to match the source at revision ``goal`` (None for the latest).
+    Raises Pruned, and Diverged unless ``accepts_loss`` is set."""
     async with pinned_revision(link.source, goal) as goal, pinned_revision(target.client, target.status.newest):
         known = Bookmark(revision=0) if accepts_loss else target.marker.bookmark
         timeline = (await link.source._bookmark_at(goal, known)).timeline
-        if target.marker.revision is None:  # a partial copy depends on this history, too
+        if target.marker.revision is None:  # a partial initial copy also depends on this timeline
             await target.commit(target.marked(goal=goal, timeline=timeline))
         marker, step = target.marker, Step(link, target, goal)
         step.failures.clear([paths.ROOT])
         for top in marker.paths:
             await step.add_tree(Side(link.source, goal, marker.revision or 0), top)
         time_ms = await feed.time_of(link.source, goal)
-        if time_ms is None:  # then the source had the revision at this time or later
+        if time_ms is None:  # the event was pruned, so use a lower bound for its commit time
             await step.save()
             time_ms = max(step.newest_ms, marker.time_ms or 0)
-        await link.source.bookmark(Bookmark(revision=goal, timeline=timeline))  # so all was read from one history
+        await link.source.bookmark(Bookmark(revision=goal, timeline=timeline))  # all reads saw one timeline
         await step.finish(target.reached(goal, time_ms, timeline))
 
 
 async def _add_items(link: Link, target: Target, step: Step, items: Sequence[Change | Dirty]) -> None:
-    """Add moves and dirty paths. What both sites have at the dirty ones is asked for first, many at a time."""
+    """Add moves and dirty paths to a step. The dirty paths are first looked up concurrently on both clusters."""
     dirty, tops = {at: item for at, item in enumerate(items) if isinstance(item, Dirty)}, target.marker.paths
     written: dict[tuple[str, int | None], TreeEntry] = {}
-    with suppress(*UNREADABLE):  # then each file is read alone
+    with suppress(*UNREADABLE):  # each file is then read individually
         written = await _read_written(link, target, [item for item in dirty.values() if item.is_small_write])
     found: dict[int, Difference | None] = {}
 
@@ -133,8 +132,8 @@ async def _add_items(link: Link, target: Target, step: Step, items: Sequence[Cha
 
 
 async def _read_written(link: Link, target: Target, wanted: Sequence[Dirty]) -> dict[tuple[str, int | None], TreeEntry]:
-    """Return versions of small files with their bytes, by path and revision: those wanted, if there are many of them
-    and few others among them."""
+    """Return the small files in ``items``, with their data, by path and revision. Return nothing if there are too few
+    of them, or too many other revisions in between."""
     if len(wanted) < _TOGETHER_MIN:
         return {}
     first, until = min(one.last.revision or 0 for one in wanted) - 1, max(one.revision for one in wanted)
@@ -151,7 +150,7 @@ async def _read_written(link: Link, target: Target, wanted: Sequence[Dirty]) -> 
 
 
 async def _look(link: Link, target: Target, step: Step, item: Dirty) -> Difference | None:
-    """Return what both sites have at a dirty path; None if the trees there have to be compared."""
+    """Return the entries of both clusters at a dirty path, or None if the subtrees have to be compared."""
     path, difference = item.last.path, partial(Difference, revision=item.revision)
     new = await Side(link.source, item.revision, None if item.kind == "metadata" else 0).entry(path)
     if item.kind != "tree" and (new is None or new.type != item.last.type):
@@ -159,7 +158,7 @@ async def _look(link: Link, target: Target, step: Step, item: Dirty) -> Differen
     if item.kind == "created" or item.is_small_write:
         return difference(new, None)
     if item.kind == "modified" and new is not None and new.size > limits.INLINE_BYTES_MAX:
-        # The target may have cut the same bytes into other chunks, so the source's old version tells more.
+        # The standby may have other chunk boundaries, so the source's old version is the better base for a delta.
         assert target.marker.revision is not None
         with suppress(Pruned):
             if (old := await Side(link.source, target.marker.revision).entry(path)) is not None:
@@ -170,7 +169,7 @@ async def _look(link: Link, target: Target, step: Step, item: Dirty) -> Differen
 
 
 async def _add_parent(step: Step, source: Side, path: str, tops: Sequence[str]) -> None:
-    """Make the directory that is left of a file which came and went: it may have been made with the file."""
+    """Add the directory left behind by a file that was created and removed; it may have been created with the file."""
     for parent in paths.above(path):
         if is_followed(parent, tops) and (new := await source.entry(parent)) is not None:
             if new.type == "directory" and await step.before.entry(parent) is None:

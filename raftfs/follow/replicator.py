@@ -1,4 +1,4 @@
-"""The replicator between two clusters: compares the trees if it has to, and then makes each change of the source."""
+"""The replicator between two clusters. It compares the trees if necessary, then applies each change of the source."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ from raftfs.models import SnapshotEntry
 
 log = logging.getLogger(__name__)
 
-_IDLE_S: Final = 60.0  # while only other paths change, the marker moves on so often, or it would become too old
+_IDLE_S: Final = 60.0  # advance the marker even if only other paths change, or it gets too old
 
 
 class Replicator:
-    """Works while it has the lease. ``tops``: the paths to follow. ``extras``: what travels besides; None: the same as
-    so far. ``accepts_loss``: it has to compare the trees, even if the source has lost changes that the target has."""
+    """Replicates the paths ``roots`` while the caller holds the lease. ``extras`` are as for ``follow``. With
+    ``accepts_loss``, it starts by comparing the trees, even if the source has lost changes that the standby has."""
 
     def __init__(
         self, link: Link, target: Target, tops: Sequence[str], extras: Collection[str] | None, *, accepts_loss: bool
@@ -44,11 +44,10 @@ class Replicator:
         self.enrollment = Enrollment(link.source, target, tops)
         self._retries = RetrySchedule(link.source)
         self._is_full = False  # the last attempt failed for lack of space
-        self._freed_at: int | None = None  # the revision of the source for which ``_free_space`` last ran
+        self._freed_at: int | None = None  # the source revision at which ``_free_space`` last ran
 
     async def run(self, until: int | None = None) -> None:
-        """Follow until the target is promoted, or has the source's revision ``until``. Raises Conflict if the target
-        must not be changed."""
+        """Replicate until promotion or the source revision ``until``. Raises Conflict if the standby is unsuitable."""
         if await self._may_run():
             try:
                 await self._follow(until)
@@ -62,12 +61,12 @@ class Replicator:
                 ) from None
 
     async def merge(self) -> None:
-        """Do only the first part of a failback, which gives the source new revisions."""
+        """Run only the merge phase of a failback, which creates new revisions on the source."""
         if await self._may_run() and self._target.marker.is_returning:
             await self._return()
 
     async def delete_before(self) -> None:
-        """Apply the source's deletions now, ahead of the writes that came before them."""
+        """Apply the source's deletions now, ahead of the writes that preceded them."""
         link, target = self._link, self._target
         await self.merge()
         if target.status.is_hidden and not target.marker.is_promoted:
@@ -77,7 +76,7 @@ class Replicator:
                 await free_space.delete_ahead(Side(link.source, goal), target)
 
     async def has_other_work(self) -> bool:
-        """Return True unless the target is known to have the source's snapshots, tokens, quotas and settings."""
+        """Return True unless the standby is known to have the source's snapshots, tokens, quotas and settings."""
         copied, wanted = self._target.status.copied, await snapshots.list_travelling(self._link.source)
         if copied.extras or self._wanted_extras or copied.snapshots != {one.name: one.revision for one in wanted}:
             return True
@@ -98,7 +97,7 @@ class Replicator:
         if self._wanted_extras is not None and (extras := sorted(self._wanted_extras)) != copied.extras:
             await target.commit(target.marker, copied=copied.model_copy(update={"extras": extras}))
         name = target.status.cluster_id
-        for report in target.status.lags:  # that of an earlier source would raise an alert for ever
+        for report in target.status.lags:  # a report about an earlier source would keep an alert firing forever
             if report.target == name and report.source != target.marker.source:
                 await report_lag(target.client, report.source, name, None)
         async with reporting(link.source, target.client, name, lambda: target.marker, lambda: target.status.failures):
@@ -114,14 +113,14 @@ class Replicator:
                     return await self._watch(until)
                 except Pruned as error:
                     await self._skip(f"the source no longer retains one of them: {error}")
-                except UploadNotFound:  # it has expired, or another replicator has taken it
+                except UploadNotFound:  # the upload has expired, or another replicator has consumed it
                     raise
                 except replay.REFUSED as error:
                     log.warning("comparing the trees, because a change cannot be applied to the target: %s", error)
                     self._must_compare = True
 
     async def _free_space(self) -> None:
-        """Drop the parts of an unfinished step that the source has deleted since."""
+        """Discard the parts of an unfinished step that the source has deleted in the meantime."""
         link, target = self._link, self._target
         if await link.source.revision() == self._freed_at:
             return
@@ -132,7 +131,7 @@ class Replicator:
         self._freed_at = now
 
     async def _next_snapshot(self) -> int | None:
-        """Return the revision of the source's first snapshot that the target has not reached."""
+        """Return the revision of the oldest source snapshot that the standby has not reached."""
         return self._first_ahead(await snapshots.list_travelling(self._link.source))
 
     def _first_ahead(self, wanted: Sequence[SnapshotEntry]) -> int | None:
@@ -141,7 +140,7 @@ class Replicator:
         return min((one.revision for one in wanted if one.revision >= first), default=None)
 
     async def _return(self) -> None:
-        """Merge what only the target has into the source, and make the target as both were at last."""
+        """Merge the standby's own changes into the source, then reset the standby to their last common tree."""
         link, target, name = self._link, self._target, self._target.status.cluster_id
         source = await read_status(link.source)
         if source.marker is None:
@@ -155,7 +154,7 @@ class Replicator:
         async with AsyncExitStack() as stack:
             common = None
             with suppress(Pruned):
-                # Else the target has been restored or made anew, and all that it lacks would count as removed.
+                # Otherwise the standby was restored or rebuilt, and every file it lacks would count as deleted.
                 if names(source.marker, target.status) and await feed.has_reached_marker(target.client, source.marker):
                     common = await stack.enter_async_context(pinned_revision(link.source, source.shown))
             if common is None:
@@ -166,7 +165,7 @@ class Replicator:
             back = link._replace(source=target.client)
             await Merge(back, target.status.newest, link.source, common, name).run(self._tops)
             there = {one.name: one.revision for one in await link.source.snapshot_list()}
-            copies = {one: there.get(one, 0) for one in source.copied.snapshots}  # the target has them, too
+            copies = {one: there.get(one, 0) for one in source.copied.snapshots}  # the standby has these snapshots too
             copied = source.copied.model_copy(update={"snapshots": copies})
             await target.commit(target.marked(is_returning=False, goal=common), is_hidden=True, copied=copied)
             await replay.compare(link, target, common)
@@ -174,12 +173,12 @@ class Replicator:
             await link.source.snapshot_delete(f"promoted-at-r{source.shown}")
 
     async def _compare(self) -> None:
-        """End a step that was cut off. Else compare with each snapshot that is ahead, and then with the present."""
+        """Finish an interrupted step, or else compare at each unreached snapshot and then at the latest revision."""
         link, target = self._link, self._target
         marker = target.marker
         if not self.accepts_loss and marker.revision is not None:
             await feed.require_kept(link.source, marker.revision, marker.time_ms, marker.timeline)
-        # The goal may have a file that does not fit and was deleted since, or a rollback may have removed the goal.
+        # The goal may include a file that does not fit and was deleted since, or a rollback may have removed the goal.
         is_wanted = not self._must_compare and not self._is_full
         if is_wanted and marker.goal is not None and marker.goal <= await link.source.revision():
             with suppress(Pruned):
@@ -197,7 +196,7 @@ class Replicator:
                 return
 
     async def _skip(self, reason: str) -> None:
-        """Continue at the next snapshot of the source, or at its present, without the versions in between."""
+        """Advance to the source's next snapshot or latest revision, without intermediate versions."""
         link, target = self._link, self._target
         if target.status.is_hidden or (reached := target.marker.revision) is None:
             return
@@ -213,7 +212,7 @@ class Replicator:
             self._must_compare = True
 
     async def _watch(self, until: int | None) -> None:
-        """Make the changes after the marker's revision."""
+        """Watch the source, and apply the changes after the marker's revision."""
         link, target = self._link, self._target
         reached, saved_s, looked_s = target.marker.revision or 0, time.monotonic(), -math.inf
         ahead = feed.events_after(link.source, reached, target.marker.time_ms, target.marker.timeline)
@@ -224,7 +223,7 @@ class Replicator:
                     if target.marker.is_promoted:
                         return
                     kept, looked_s = (await target.client.cluster_settings()).history_versions, time.monotonic()
-                # Asked after the events: a snapshot that was taken between two of them is in the list.
+                # Listed after the events were read, so that snapshots taken between two of them are included.
                 wanted = await snapshots.list_travelling(link.source)
                 await self._snapshots.follow(wanted, reached)
                 stops = {one.revision for one in wanted}

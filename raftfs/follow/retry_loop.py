@@ -1,4 +1,4 @@
-"""How a replicator keeps running: it waits for the lease, and tries again after errors that may pass."""
+"""Keeps a replicator running: waits for the lease, and retries after transient errors."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 LEASE: Final = "/.raftfs-follow"
-_PAUSE_S: Final = 1.0  # after an error that may pass, and between two looks at the lease
-_QUIET_S: Final = 60.0  # an error that stays is logged again after so long
+_PAUSE_S: Final = 1.0  # after a transient error, and between attempts to acquire the lease
+_QUIET_S: Final = 60.0  # a persistent error is logged again after this interval
 
 
 async def keep_trying(attempt: Callable[[], Awaitable[T | None]]) -> T:
-    """Return the first result of ``attempt`` that is not None. Raises the errors that waiting does not mend."""
+    """Call ``attempt`` until it returns something other than None. Errors that are not transient are raised."""
     said, said_s, time_s = "", 0.0, asyncio.get_running_loop().time
     while True:
         try:
             if (result := await attempt()) is not None:
                 return result
-        except PreconditionFailed:  # another replicator is at work
+        except PreconditionFailed:  # another replicator is active
             pass
         except RaftfsError as error:
             may_pass = error.status >= 500 or isinstance(error, Unavailable | Pruned | UploadNotFound)
@@ -53,7 +53,7 @@ async def keep_trying(attempt: Callable[[], Awaitable[T | None]]) -> T:
 async def run_with_lease(
     site: AsyncClient, name: str, work: Callable[[HeldLease], Coroutine[None, None, None]]
 ) -> bool:
-    """Do the work under a lease. Returns False if another replicator has the lease, or if it is lost meanwhile."""
+    """Run ``work`` under a lease. Return False if another replicator holds the lease, or if it is lost meanwhile."""
     is_done = False
     with suppress(LeaseHeld, LeaseLost):
         async with site.lease(name, ttl_s=limits.REPLICATOR_LEASE_S, timeout=0) as lease:
@@ -64,7 +64,7 @@ async def run_with_lease(
 
 
 async def take_over(site: AsyncClient, name: str, work: Callable[[], Coroutine[None, None, None]]) -> None:
-    """Do some work under a lease, which is taken from another replicator if necessary."""
+    """Run ``work`` under a lease, taking the lease from another replicator if necessary."""
 
     async def attempt() -> bool | None:
         await end_lease(site, name)
@@ -74,6 +74,5 @@ async def take_over(site: AsyncClient, name: str, work: Callable[[], Coroutine[N
 
 
 async def end_lease(site: AsyncClient, name: str) -> None:
-    """Take the lease from the replicator that has it."""
     with suppress(NotFound, LeaseLost):
         await site.lease_release(name)

@@ -1,4 +1,4 @@
-"""Two clusters and their roles: following, promoting, and going back."""
+"""The operations on a source and its standby: replication, promotion (failover), failback and switchover."""
 
 from __future__ import annotations
 
@@ -47,20 +47,20 @@ async def follow(
     jobs: int = _JOBS, extras: Collection[str] | None = None, compare: bool = False, once: bool = False,
     change_paths: bool = False, reseed: bool = False, delete_before: bool = False,
 ) -> Marker:  # fmt: skip
-    """Keep the paths ``tops`` of ``target`` as they are at ``source``, until the target is promoted; then return its
-    marker. It waits while another replicator has the lease, and while a cluster cannot be reached.
+    """Replicate the paths ``roots`` from ``source`` to ``target`` until the target is promoted, then return its marker.
+    Wait while another replicator holds the lease or a cluster is unreachable.
 
-    - ``rates``: limits for the bytes of files. ``jobs``: how many parts of files travel at the same time.
-    - ``extras``: those of "tokens", "quotas" and "settings" that travel, too; None: the same as so far.
-    - ``compare``: begin by comparing the trees, as the source has lost changes.
-    - ``once``: return when the target has all that the source has now.
-    - ``change_paths``: the target has followed other paths so far. Files at dropped paths stay, and become writable.
-    - ``reseed``: replace the target's files, whatever it has or follows. A snapshot keeps them.
-    - ``delete_before``: begin with the source's deletions, to free space on a full target.
+    - ``rates``: bandwidth limits for file contents. ``jobs``: the number of concurrent transfers.
+    - ``extras``: which of "tokens", "quotas" and "settings" to replicate as well; None keeps the previous choice.
+    - ``compare``: start by comparing the trees, accepting that the source has lost changes.
+    - ``once``: return when the target has caught up with the source's current revision.
+    - ``change_paths``: replace the replicated paths. Files at dropped paths remain and become writable.
+    - ``reseed``: replace the target's files, wherever they came from. A snapshot preserves them.
+    - ``delete_before``: apply the source's deletions first, to free space on a full target.
 
-    Raises Conflict if both are one cluster, if the target has files of its own there, if it follows another cluster or
-    other paths, or with ``once`` if it is promoted and lacks changes; Diverged if the source has lost changes; and the
-    errors that a retry does not resolve, such as Forbidden.
+    Raises Conflict if both are the same cluster, if the target has its own files at these paths or replicates another
+    cluster or other paths, or with ``once`` if it is promoted and lacks changes. Raises Diverged if the source has lost
+    changes, and errors that a retry cannot resolve, such as Forbidden.
     """
     if unknown := sorted(set(extras or ()) - set(EXTRAS)):
         raise InvalidRequest(f"{', '.join(unknown)} cannot be replicated; choose from: {', '.join(EXTRAS)}")
@@ -85,7 +85,7 @@ async def follow(
 
 
 async def _take_over(site: Target, work: Callable[[], Awaitable[None]]) -> None:
-    """Do some work under the lease, with the marker as the previous replicator has left it."""
+    """Take the lease, reload the marker that the previous replicator left, and run ``work``."""
 
     async def reload_and_work() -> None:
         await site.reload()
@@ -100,7 +100,7 @@ async def _keep_following(site: Target, replicator: Replicator) -> Marker:
         if _is_promoted(site):
             log.info("%s", advice.promoted(replicator.enrollment.request).detail)
             return site.marker
-        if replicator.accepts_loss:  # it would wait for ever behind one that does not compare
+        if replicator.accepts_loss:  # otherwise it would wait forever for a replicator that does not compare
             await end_lease(site.client, LEASE)
         return site.marker if await run_with_lease(site.client, LEASE, lambda _: replicator.run()) else None
 
@@ -108,7 +108,7 @@ async def _keep_following(site: Target, replicator: Replicator) -> Marker:
 
 
 async def _catch_up(source: AsyncClient, site: Target, replicator: Replicator) -> Marker:
-    """Return when the target has all that the source has now, whichever replicator brings it."""
+    """Return when the standby has the source's current revision, no matter which replicator gets it there."""
     target, until = site.client, None
 
     async def attempt() -> Marker | None:
@@ -117,7 +117,7 @@ async def _catch_up(source: AsyncClient, site: Target, replicator: Replicator) -
         is_returning = site.status.marker is not None and site.marker.is_returning
         if is_returning and not await run_with_lease(target, LEASE, lambda _: replicator.merge()):
             return None
-        if until is None:  # after the merge, whose files have to come back
+        if until is None:  # read after the merge, whose files must be replicated back
             until = await source.revision()
         if replicator.accepts_loss:
             await end_lease(target, LEASE)
@@ -131,14 +131,14 @@ async def _catch_up(source: AsyncClient, site: Target, replicator: Replicator) -
             return None
         if not await replicator.has_other_work():
             return site.marker
-        await end_lease(target, LEASE)  # the marker does not show when the other replicator has done that
+        await end_lease(target, LEASE)  # the marker does not show when the other replicator finishes that work
         return site.marker if await run_with_lease(target, LEASE, lambda _: replicator.run(until)) else None
 
     return await keep_trying(attempt)
 
 
 async def _lacks_nothing(source: AsyncClient, site: Target, replicator: Replicator, until: int) -> bool:
-    """Return True if a promoted target has what was asked for, and has not changed it since."""
+    """Return True if a promoted standby has reached revision ``until`` and has not been modified since."""
     if site.status.newest != site.status.shown:
         return False
     try:
@@ -148,7 +148,7 @@ async def _lacks_nothing(source: AsyncClient, site: Target, replicator: Replicat
 
 
 async def _require_admin(site: AsyncClient) -> bool:
-    """Raise Forbidden now, and not with the first change, if the client may not change the marker."""
+    """Raise Forbidden up front, rather than on the first change, if the client may not change the marker."""
     me = await site.whoami()
     if not any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in me.grants):
         raise Forbidden(
@@ -163,14 +163,12 @@ def _is_promoted(site: Target) -> bool:
 
 
 async def promote(target: AsyncClient) -> Marker:
-    """Make a target a store of its own, and return its marker, which says what it has of the source. No replicator
-    changes it after that, even one that still runs. The source is not needed.
-
-    Hidden changes of an unfinished step are undone; a snapshot keeps them. Raises NotFound if it has never followed.
-    """
+    """Make a standby writable, and return its marker, which shows how far it has replicated. No replicator can change
+    the cluster afterwards, even one that is still running. The source need not be available. An unfinished step is
+    undone, and preserved in a snapshot. Raises NotFound if the cluster was never a standby."""
     site = await Target.load(target)
     while site.marker and site.status.is_read_only:
-        with suppress(PreconditionFailed):  # a replicator was quicker
+        with suppress(PreconditionFailed):  # a replicator changed the marker first
             await _promote(site)
         await site.reload()
     if failures := site.status.failures:
@@ -182,7 +180,7 @@ async def promote(target: AsyncClient) -> Marker:
 
 async def _promote(site: Target) -> None:
     marker = site.marked(is_promoted=True, is_returning=False, goal=None)
-    if marker.revision is None and (site.marker.is_returning or site.status.is_hidden):  # it does not go back after all
+    if marker.revision is None and (site.marker.is_returning or site.status.is_hidden):  # abandons the failback
         marker.turn = 0
     await site.commit(marker)
     if site.status.is_hidden:
@@ -192,7 +190,7 @@ async def _promote(site: Target) -> None:
             "rolling back a partially replicated change%s", f"; the snapshot {kept} preserves it" if kept else ""
         )
         try:
-            await remove_absent(Side(site.client, site.status.shown), site, marker)  # first, as it needs no space
+            await remove_absent(Side(site.client, site.status.shown), site, marker)  # needs no space
             await undo_hidden(site, marker)
         except StorageFull as error:
             raise advice.too_full_to_promote(site.client, kept, error) from None
@@ -201,8 +199,8 @@ async def _promote(site: Target) -> None:
 
 
 async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Marker:
-    """End replication for good: promote the target, delete the snapshot that is kept for a failback, and let ``source``
-    forget the target. The source stays writable. Raises NotFound, and Conflict if ``source`` is another cluster."""
+    """End replication permanently: promote the standby, delete its failback snapshot, and delete the lag reports on
+    both clusters. The source stays writable. Raises NotFound, or Conflict if ``source`` is the wrong cluster."""
     site = await Target.load(target)
     if source is not None and not names(site.marker, status := await read_status(source)):
         raise advice.other_source(advice.Request.of(source, target, site.marker.paths), site.marker, status)
@@ -217,11 +215,11 @@ async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Mark
 
 
 async def go_back(source: AsyncClient, target: AsyncClient, *, force: bool = False) -> list[str]:
-    """Make ``target``, which was the source, read-only, so that it follows the promoted ``source`` from now on. Returns
-    the paths. ``follow`` then merges what only the target has into the source, and needs ``admin:/`` at both.
+    """Make the old source (``target``) a read-only standby of the promoted ``source``, and return the replicated paths.
+    ``follow`` then merges the target's unreplicated changes into the source, which needs ``admin:/`` on both.
 
-    Raises Conflict unless ``source`` was promoted last, and ``target`` is the cluster that it has followed, a restored
-    copy of that one, or empty. With ``force``, it may be any cluster.
+    Raises Conflict unless ``source`` was promoted last and ``target`` is its former source, a restored copy of that
+    cluster, or empty. With ``force``, ``target`` may be any cluster.
     """
     promoted, site = await Target.load(source), await Target.load(target)
     if promoted.status.is_read_only:
@@ -232,7 +230,7 @@ async def go_back(source: AsyncClient, target: AsyncClient, *, force: bool = Fal
 
 
 async def _turn(new: Target, old: Target, *, force: bool = False) -> None:
-    """Give the old source the marker of a target that returns."""
+    """Give ``old`` a marker that makes it a standby of ``new``, with a failback merge pending."""
     request, present = advice.Request.of(new.client, old.client), old.status.marker
     if new.status.cluster_id == old.status.cluster_id:
         raise advice.same_cluster_id(new.status.cluster_id)
@@ -253,19 +251,19 @@ async def _turn(new: Target, old: Target, *, force: bool = False) -> None:
 
 
 async def _is_old_source(new: Target, old: Target) -> bool:
-    """Return True if ``old`` is the cluster that ``new`` has followed, or stands in for it."""
+    """Return True if ``old`` is the former source of ``new``, a restored copy of it, or empty."""
     marker = new.marker
     if names(marker, old.status) and (marker.source_identity or await has_reached_marker(old.client, marker)):
         return True
-    if names(marker, old.status) and marker.revision is None:  # in format 4, with nothing to compare
+    if names(marker, old.status) and marker.revision is None:  # data format 4, with nothing to compare
         return True
     return await is_restored_copy(old.side, marker.paths, [Side(new.client, new.status.shown), new.side])
 
 
 async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = _JOBS) -> Marker:
-    """Promote a target without any loss: the source becomes read-only, the target gets the rest, and is promoted. Then
-    ``follow`` goes the other way. Returns the target's marker. A change that was cut off can be repeated.
-    Raises Conflict, with the source still writable, if replication has skipped files."""
+    """Swap the roles without data loss: make the source read-only, replicate the remaining changes, promote the
+    standby, and return its marker. ``follow`` then runs in the opposite direction. An interrupted switchover can be
+    repeated. Raises Conflict, leaving the source writable, if replication has skipped files."""
     old, site = await Target.load(source), await Target.load(target)
     if site.marker.is_promoted:
         await promote(target)
@@ -274,7 +272,7 @@ async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = 
         return site.marker
     tops = site.marker.paths
     await _require_admin(source)
-    await follow(source, target, tops, jobs=jobs, once=True)  # while the source still takes writes
+    await follow(source, target, tops, jobs=jobs, once=True)  # while the source still accepts writes
     await old.reload()
     await site.reload()
     if site.status.failures and not old.status.is_read_only:
@@ -290,7 +288,7 @@ async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = 
 
 
 async def forget_target(source: AsyncClient, name: str) -> None:
-    """Delete a source's report about a target that does not follow any more. Raises NotFound."""
+    """Delete the source's lag report for a target that no longer replicates. Raises NotFound."""
     status = (await Target.load(source)).status
     names = [report.target for report in status.lags if report.source == status.cluster_id]
     if name not in names:

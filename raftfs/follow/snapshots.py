@@ -1,8 +1,5 @@
-"""Snapshots that travel: the target gets one of the same name, which shows the same files at a revision of its own.
-
-The source's snapshots are listed after each group of events, so the list includes every snapshot taken between those
-events, and a batch can end at its revision.
-"""
+"""Snapshot replication: the standby gets a snapshot with the same name and files, at one of its own revisions.
+Snapshots are listed after each group of events, so a batch can end at any snapshot taken between those events."""
 
 from __future__ import annotations
 
@@ -28,8 +25,7 @@ _OWN: Final = re.compile(r"(promoted|unfinished|returned|replaced)-at-r[0-9]+")
 
 
 async def keep(client: AsyncClient, occasion: str, revision: int) -> str | None:
-    """Keep a revision of a site that changes its role, in a snapshot that does not travel. Returns its name; None if
-    it cannot be made."""
+    """Create an unreplicated snapshot for a change of roles. Return its name, or None if it cannot be created."""
     name = f"{occasion}-at-r{revision}"
     assert _OWN.fullmatch(name)
     try:
@@ -45,21 +41,21 @@ async def keep(client: AsyncClient, occasion: str, revision: int) -> str | None:
 
 
 async def list_travelling(source: AsyncClient) -> list[SnapshotEntry]:
-    """Return the snapshots of people, the oldest revision first."""
+    """Return the snapshots to replicate, ordered by revision."""
     found = await source.snapshot_list()
     found = [one for one in found if not one.name.startswith(HOLD_PREFIX) and not _OWN.fullmatch(one.name)]
     return sorted(found, key=lambda one: one.revision)
 
 
 class Snapshots:
-    """Makes and deletes the target's snapshots as the source has."""
+    """Creates and deletes snapshots on the standby to match the source."""
 
     def __init__(self, link: Link, target: Target) -> None:
         self._link, self._target = link, target
-        self._done: dict[str, SnapshotEntry] = {}  # as the source had them when they were handled
+        self._done: dict[str, SnapshotEntry] = {}  # the source's entries at the time they were handled
 
     async def follow(self, wanted: list[SnapshotEntry], reached: int) -> None:
-        """Handle the source's snapshots up to the revision ``reached``, at which it had what the target has now."""
+        """Replicate the ``listed`` source snapshots up to ``reached``, the source revision that the standby matches."""
         target, revisions = self._target, {one.name: one.revision for one in wanted}
         for name, revision in target.status.copied.snapshots.items():
             if revisions.get(name) != revision:
@@ -81,14 +77,14 @@ class Snapshots:
             self._done[one.name] = one
 
     async def _note(self, name: str, revision: int | None) -> None:
-        """Note at the target that a snapshot is a copy, or (None) gone."""
+        """Record on the standby that a snapshot is replicated or, with ``revision`` None, deleted."""
         copied = self._target.status.copied
         snapshots = {key: value for key, value in (copied.snapshots | {name: revision}).items() if value is not None}
         if snapshots != copied.snapshots:
             await self._target.commit(self._target.marker, copied=copied.model_copy(update={"snapshots": snapshots}))
 
     async def _make(self, one: SnapshotEntry, present: int | None) -> None:
-        """``present``: the revision that it has at the target, if it is there and only its end may differ."""
+        """Create a snapshot on the standby. If it exists already, at revision ``present``, only update its expiry."""
         target, marker = self._target, self._target.marker
         left_s = None if one.expires_ms is None else max(1.0, one.expires_ms / 1000 - time.time())
         try:
@@ -102,7 +98,7 @@ class Snapshots:
             await undo_hidden(target, marker)
 
     async def _go_back_to(self, revision: int) -> None:
-        """Make the target, hidden, as the source was at a revision that it has passed."""
+        """Rewind the standby to an earlier source revision, hidden from readers."""
         source, target = self._link.source, self._target
         async with pinned_revision(source, revision):
             step = Step(self._link, target, target.marker.revision)

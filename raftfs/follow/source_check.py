@@ -1,7 +1,7 @@
-"""Verifies that a cluster is the source that a marker names, and that it still has the history up to the marker.
+"""Verifies that a cluster is the source named in a marker, and that it still has the history up to the marker.
 
-Identity and timeline decide that. A marker has neither if an older release wrote it, or while a site uses data format
-4. Then the source must have the marker's event with the same timestamp, or else a file that the target has replicated.
+The source's identity and timeline normally decide this. Markers from older releases or in data format 4 have neither.
+The source must then have the marker's event with the same timestamp, or a file that the target has replicated.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from raftfs.models.replication import FollowStatus, Marker
 _SAMPLE_FILES: Final = 200
 
 Evidence = Callable[[Sequence[Side]], Awaitable[bool]]
-"""Gets the source at some revisions, and returns False if the target's files came from another cluster."""
+"""Takes the source's tree at several revisions, and returns False if the target's files came from another cluster."""
 
 
 def names(marker: Marker | None, site: FollowStatus) -> bool:
-    """Return True if a marker's source has this site's name and, if one is recorded, its identity."""
+    """Return True if the marker's source has this cluster's ID and, if one is recorded, its identity."""
     return marker is not None and marker.source == site.cluster_id and marker.source_identity in (None, site.identity)
 
 
@@ -34,8 +34,8 @@ async def verify_source(
     source: AsyncClient, marker: Marker, request: advice.Request, evidence: Evidence | None, *,
     accepts_loss: bool = False,
 ) -> Marker:  # fmt: skip
-    """Return the marker, completed with the source's identity and timeline. Raises Conflict if it names another
-    cluster, and unless ``accepts_loss``, Diverged if the source has lost changes."""
+    """Return the marker with the source's identity and timeline filled in. Raises Conflict if it names another cluster,
+    and Diverged if the source has lost changes, unless ``accepts_loss`` is set."""
     status = await read_status(source)
     if not names(marker, status):
         raise advice.other_source(request, marker, status)
@@ -51,7 +51,7 @@ async def verify_source(
     except Diverged:
         raise advice.lost_changes(request, marker) from None
     if marker.timeline is None and marker.revision is not None:
-        # An earlier time is no loss: the source's clock was set back.
+        # An earlier timestamp does not indicate lost changes, only that the source's clock was set back.
         if (time_ms := await feed.time_of(source, marker.revision)) is not None and time_ms > (marker.time_ms or 0):
             raise advice.lost_changes(request, marker)
         completed.timeline, completed.time_ms = timeline, time_ms or marker.time_ms
@@ -67,7 +67,7 @@ async def files_of(side: Side, tops: Sequence[str]) -> AsyncGenerator[TreeEntry,
 
 
 async def versions_at(sides: Sequence[Side], path: str) -> list[TreeEntry]:
-    """Return the files that these revisions have at a path, as far as they are not pruned."""
+    """Return the file at ``path`` in each of the trees that has one and is not pruned."""
     found = []
     for side in sides:
         with suppress(Pruned, NotADirectory):
@@ -76,7 +76,7 @@ async def versions_at(sides: Sequence[Side], path: str) -> list[TreeEntry]:
 
 
 async def shares_a_file(target: Side, tops: Sequence[str], source: Sequence[Side]) -> bool:
-    """The ``Evidence`` of a cluster: replication preserves the creation time of a file, to the millisecond."""
+    """An ``OriginCheck``: True if the standby is empty, or one of its files has the source file's creation time."""
     is_empty = True
     async with aclosing(files_of(target, tops)) as files:
         async for file in files:
@@ -87,8 +87,8 @@ async def shares_a_file(target: Side, tops: Sequence[str], source: Sequence[Side
 
 
 async def is_restored_copy(site: Side, tops: Sequence[str], original: Sequence[Side]) -> bool:
-    """Return True if a site has no files, or if most of its first files exist in ``original``, some of them unchanged.
-    A restore preserves neither name, identity nor dates, so only the files can show where they came from."""
+    """Return True if ``tree`` has no files, or if most of a sample exist in ``original``, at least one unchanged. A
+    restore preserves neither cluster ID, identity nor timestamps, so only the files can show their origin."""
     count = known = unchanged = 0
     async with aclosing(files_of(site, tops)) as files:
         async for file in files:

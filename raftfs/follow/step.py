@@ -1,5 +1,5 @@
-"""One step of the target from a revision of the source to another one: a single transaction if the changes fit into
-one, else several, of which readers see nothing until the last."""
+"""Advances a standby from one source revision to another. A step is a single transaction if its changes fit; otherwise
+it is several, which are hidden from readers until the last one commits."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from raftfs.models import Change
 from raftfs.models.replication import Marker
 from raftfs.models.transactions import RevertOperation, WriteOperation
 
-_GROUP: Final = 250  # differences whose bytes are fetched at the same time
-_GROUP_BYTES: Final = 1024**3  # a step that takes several transactions anyway makes one after so many
-_COMPOSED_MAX: Final = 100  # files that the leader puts together, one after the other, for one transaction
-_OPERATION_BYTES: Final = 300  # of JSON, besides paths and metadata; and of three parts of a file
+_GROUP: Final = 250  # queued changes whose contents are fetched together
+_GROUP_BYTES: Final = 1024**3  # also the commit interval of a step that is split anyway
+_COMPOSED_MAX: Final = 100  # per transaction, because the leader composes them sequentially
+_OPERATION_BYTES: Final = 300  # excluding paths and metadata; also the size of three parts of a file
 _ROOM_BYTES: Final = limits.TRANSACTION_BODY_BYTES_MAX * 3 // 4
 
 
 class Step:
-    """Collects changes for the target. ``goal``: the revision of the source at which a replicator that finds the step
-    unfinished ends it. ``newest_ms``: the latest date of all that it has written. ``failures``: the target's list
-    of skipped files as it is after the step, which has ``skipped`` so many."""
+    """Collects changes and commits them to the standby. ``goal``: the source revision at which the next replicator
+    completes the step after an interruption. ``newest_ms``: the latest modification time written. ``failures``: the
+    standby's skipped files after the step. ``skipped``: the number of files that this step skipped."""
 
     def __init__(self, link: Link, target: Target, goal: int | None) -> None:
         self._link, self._target, self._goal = link, target, goal
@@ -48,7 +48,7 @@ class Step:
         self._json_bytes = self._file_bytes = self._composed = 0
 
     async def add(self, item: Change | Difference) -> None:
-        """Add a rename, a copy or a removal, or a difference. They are made in this order."""
+        """Queue a rename, copy, removal or differing entry. Items are applied in the order in which they are added."""
         entry = item.new or item.old if isinstance(item, Difference) else None
         if entry is not None and (reason := too_long(entry.path)):
             return self._skip(entry.path, reason, InvalidPath)
@@ -59,7 +59,7 @@ class Step:
         return None
 
     def _skip(self, path: str, reason: str, kind: type[RaftfsError]) -> None:
-        """Raises ``kind`` if the target cannot record it. Undoing a step continues, as a promotion must not fail."""
+        """Record a skipped file; raise ``kind`` if the standby cannot. An undo never raises: promotion must succeed."""
         if self._target.status.failures is None and self._link.source is not self._target.client:
             raise kind(
                 f"cannot replicate {path}: {reason}. To skip such files, finish the upgrade of the target, which needs "
@@ -69,18 +69,18 @@ class Step:
         self.failures.add(path, reason)
 
     async def add_tree(self, source: Side, path: str) -> None:
-        """Add all that differs at and below a path, which the step has not changed so far."""
+        """Add all differences at and below a path. The step must not have changed that subtree yet."""
         async with aclosing(differences(source, self.before, path)) as found:
             async for difference in found:
                 await self.add(difference)
 
     async def save(self) -> None:
-        """Make all changes so far, hidden. Only the first copy is seen while it grows."""
+        """Commit the changes so far, hidden from readers. Only the initial copy is visible while incomplete."""
         await self._add_waiting()
         await self._save()
 
     async def finish(self, marker: Marker) -> None:
-        """Make the last transaction, with this marker."""
+        """Commit the last transaction together with ``marker``, which makes the whole step visible."""
         await self._add_waiting()
         failures = None if self._target.status.failures in (None, entries := self.failures.entries) else entries
         if failures:
@@ -128,14 +128,14 @@ class Step:
             how(change.source, change.path, replace=change.replaced, parents=True)
 
     async def _add_labels(self, new: TreeEntry, old: TreeEntry | None) -> None:
-        """Add a directory, or the content type and the metadata of a file whose bytes stay."""
+        """Add a directory, or the content type and metadata of a file whose contents are unchanged."""
         gone = dict.fromkeys(key for key in (old.metadata if old else ()) if key not in new.metadata)
         has_labels = bool(new.metadata) or new.type == "file"
         count = (old is None) + bool(gone) + has_labels
         await self._make_room(count, len(msgspec.json.encode((count * [new.path], gone, new.metadata))))
         if old is None:
             self._asked.mkdir(new.path, parents=True, exist_ok=True)
-        if gone:  # alone, as old and new keys together may be more than one operation takes
+        if gone:  # a separate operation, because old and new keys together may exceed the limit of one
             self._asked.set_metadata(new.path, gone)
         if has_labels:
             self._asked.set_metadata(new.path, new.metadata, content_type=new.content_type)
@@ -144,7 +144,7 @@ class Step:
         path, kind, metadata = new.path, new.content_type, new.metadata
         size = len(msgspec.json.encode((path, kind, metadata)))
         if isinstance(content, bytes):
-            # While the step may be a single transaction, contents that the request has no room for become uploads.
+            # While the step may still be a single transaction, contents that do not fit in the request become uploads.
             await self._make_room(1, size + len(content) * self._is_divided)
             self._asked.write(path, content, content_type=kind, metadata=metadata, parents=True)
         elif self._is_undo and isinstance(old := content[0], Slice) and old.revision is not None:
@@ -163,7 +163,7 @@ class Step:
         self._file_bytes += new.size
 
     async def _make_room(self, operations: int, json_bytes: int) -> None:
-        """Make the transaction if these operations would not fit."""
+        """Commit the current transaction first if these operations would not fit into it."""
         json_bytes += operations * _OPERATION_BYTES
         is_full = len(self._asked.operations) + operations > limits.TRANSACTION_OPERATIONS_MAX
         is_full |= self._json_bytes + json_bytes > _ROOM_BYTES or self._composed >= _COMPOSED_MAX
@@ -181,7 +181,7 @@ def _has_new_bytes(item: Change | Difference) -> bool:
 
 
 async def undo_hidden(target: Target, marker: Marker) -> None:
-    """Make the target again as its readers see it, out of its own history, and end with this marker."""
+    """Revert the standby to the tree that its readers see, using its own history, and store ``marker``."""
     shown = Side(target.client, target.status.shown)
     step = Step(Link(target.client, Pace(()), 1), target, target.marker.goal)
     for top in marker.paths:

@@ -1,5 +1,5 @@
-"""A cluster as the target of a replicator. Each of its transactions requires the marker that the replicator has read,
-and replaces it; so of two replicators, or two attempts, only one makes a change."""
+"""The replicator's handle on a standby cluster. Every transaction replaces the standby marker with a compare-and-set,
+so only one of two concurrent replicators or repeated attempts can apply a change."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from raftfs.models.replication import Copied, FailedPath, FollowStatus, Marker, 
 
 
 async def read_status(client: AsyncClient) -> FollowStatus:
-    """Return a cluster's marker, and the reports about it as a source and as a target."""
+    """Return a cluster's replication status: its standby marker, and its lag reports as a source and as a target."""
     try:
         return await client._json(Request("GET", "/v1/follow"), FollowStatus)
     except NoSuchRoute:
@@ -26,7 +26,7 @@ async def read_status(client: AsyncClient) -> FollowStatus:
 
 
 class Target:
-    """A cluster, and its ``status`` as of the last ``reload`` or ``commit``."""
+    """A client for a standby cluster, with the cluster's ``status`` as of the last ``reload`` or ``commit``."""
 
     def __init__(self, client: AsyncClient, status: FollowStatus) -> None:
         self.client, self.status = client, status
@@ -39,7 +39,7 @@ class Target:
         self.status = await read_status(self.client)
 
     async def reload_own(self) -> None:
-        """Raises PreconditionFailed if another replicator has changed the marker, and not by a promotion."""
+        """Reload the status. Raises PreconditionFailed if the marker was changed, other than by a promotion."""
         version = self.status.version
         await self.reload()
         if self.status.version != version and not self.marker.is_promoted:
@@ -47,14 +47,14 @@ class Target:
 
     @property
     def marker(self) -> Marker:
-        """Raises NotFound if the cluster has none."""
+        """The standby marker. Raises NotFound if the cluster was never a standby."""
         if self.status.marker is None:
             raise NotFound(f"the cluster {self.status.cluster_id} is not a standby, and never has been")
         return self.status.marker
 
     @property
     def side(self) -> Side:
-        """The tree with all hidden changes."""
+        """The tree including changes that are still hidden from readers."""
         return Side(self.client, self.status.newest)
 
     def failures(self) -> FailureList:
@@ -62,11 +62,10 @@ class Target:
         return FailureList(self.marker.paths, self.status.failures or ())
 
     def marked(self, **changes: object) -> Marker:
-        """Return the marker with other values."""
         return self.marker.model_copy(update=changes)
 
     def reached(self, revision: int, time_ms: int | None, timeline: str | None) -> Marker:
-        """Return the marker at the end of a step."""
+        """Return the marker for a completed step that ends at this source revision."""
         return self.marked(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
     async def commit(
@@ -74,8 +73,8 @@ class Target:
         copied: Copied | None = None, dates: Sequence[tuple[int, int, int]] = (),
         failures: list[FailedPath] | None = None,
     ) -> None:  # fmt: skip
-        """Replace the marker, together with these changes. ``is_hidden``, ``copied``, ``failures``: None leaves it as
-        it is. Raises PreconditionFailed if another replicator has changed the marker."""
+        """Commit ``txn`` and the new marker atomically. None for ``is_hidden``, ``copied`` or ``failures`` keeps the
+        current value. Raises PreconditionFailed if another replicator has changed the marker."""
         before, asked = self.status, asked or Transaction()
         is_hidden = before.is_hidden if is_hidden is None else is_hidden
         asked.marker = MarkerChange(

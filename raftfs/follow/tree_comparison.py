@@ -1,4 +1,4 @@
-"""Compares the trees of source and target at a path, by their exports: memory does not grow with the tree."""
+"""Compares the source's and the target's trees by streaming their exports, in constant memory."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from raftfs.errors import NotFound
 
 
 class Side(NamedTuple):
-    """A store at one revision. ``data_since``: small files that changed after this one come with their bytes."""
+    """A cluster's tree at one revision. Entries of small files changed after revision ``data_since`` include data."""
 
     client: AsyncClient
     revision: int
     data_since: int | None = None
 
     async def entries(self, path: str, *, is_tree: bool = True) -> AsyncGenerator[TreeEntry, None]:
-        """Yield what is at a path, and for a tree all below it, in the order of paths and each with all its chunks."""
+        """Yield the entry at a path and, with ``is_tree``, its descendants, in path order with full chunk lists."""
         limit = limits.EXPORT_PAGE_ENTRIES_DEFAULT if is_tree else 1
         pages = self.client.export_pages(path, revision=self.revision, data_since=self.data_since, limit=limit)
         begun: TreeEntry | None = None
@@ -44,8 +44,8 @@ class Side(NamedTuple):
 
 
 class Difference(NamedTuple):
-    """The entries at one path: the source's (None: it has none), and the target's (None: none that is of use).
-    ``revision``: that of the source at which ``new`` can be read."""
+    """The source's entry (``new``) and the target's (``old``) at one path. None means that there is no entry or, for
+    ``old``, no reusable one. ``revision`` is the source revision at which ``new`` can be read."""
 
     new: TreeEntry | None
     old: TreeEntry | None
@@ -66,8 +66,7 @@ def _order(entry: TreeEntry) -> list[bytes]:
 
 
 async def differences(source: Side, target: Side, path: str) -> AsyncGenerator[Difference, None]:
-    """Yield all that differs at and below a path, in the order in which it can be made. A directory that has to go is
-    one difference, with all that is in it."""
+    """Yield the differences in a subtree, in the order to apply them. A removed directory is a single difference."""
     async with aclosing(target.entries(path)) as olds:
         old, at = await anext(olds, None), source.revision
         async with aclosing((source._replace(data_since=0) if old is None else source).entries(path)) as news:

@@ -1,7 +1,6 @@
-"""The chunks that a replicator could not read from a cluster.
-
-A client retries such a read until its deadline, as the chunk's holders may return. While one is known, the replicator
-gives up sooner, or each further file with a lost chunk would delay replication by a whole deadline."""
+"""Remembers the chunks that a replicator could not read. A client retries such a read until its deadline, as a replica
+owner may return. Once one is known, the replicator gives up sooner, to avoid one deadline of delay per affected
+file."""
 
 from __future__ import annotations
 
@@ -16,5 +15,5 @@ _known: Final = WeakKeyDictionary[AsyncClient, set[str]]()
 
 
 def unreadable_chunks(client: AsyncClient) -> set[str]:
-    """Return their digests, as a set that the caller updates."""
+    """Return the digests of the cluster's unreadable chunks, as a set that the caller updates."""
     return _known.setdefault(client, set())

@@ -1,4 +1,4 @@
-"""A WebDAV request with all that its method needs: its parsed headers, a client for the store, and the locks."""
+"""The request context that every WebDAV method handler receives."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ _XML_BYTES_MAX: Final = 1024 * 1024
 
 
 class Call:
-    """A WebDAV request. ``path`` is its path in the store; ``is_folder`` is True if it was written with a slash at the
-    end. The constructor raises DavError and InvalidPath."""
+    """A parsed WebDAV request with its store client and lock manager. The constructor raises DavError and
+    InvalidPath."""
 
     def __init__(self, asked: http.Request, store: DoorClient, keeper: LockKeeper, caller: str, space: Space) -> None:
         self.method, self.headers, self.body = asked.method, asked.headers, asked.body
@@ -33,12 +33,10 @@ class Call:
         self.if_header = IfHeader(self.header("If"))
 
     def header(self, name: str) -> str:
-        """Return the value of a header; an empty string if it is missing."""
         return self.headers.get(name, "")
 
     def depth(self, *allowed: str) -> str:
-        """Return the header Depth, which must be one of ``allowed``; the first of these if it is missing. Raises
-        DavError."""
+        """Return the Depth header, which must be in ``allowed`` and defaults to its first item. Raises DavError."""
         found = self.header("Depth").strip().lower() or allowed[0]
         if found not in allowed:
             raise DavError(400, f"the Depth header must be {' or '.join(allowed)} for this request, not {found!r}")
@@ -46,7 +44,7 @@ class Call:
 
     @property
     def destination(self) -> str:
-        """The path in the header Destination. Raises DavError and InvalidPath."""
+        """The store path in the Destination header. Raises DavError and InvalidPath."""
         text = self.header("Destination").strip()
         if not text:
             raise DavError(400, "the Destination header is missing")
@@ -59,31 +57,28 @@ class Call:
         return path_of(text)[0]
 
     async def document(self) -> Element | None:
-        """Return the root element of the request's XML body; None if there is no body. Raises DavError and TooLarge."""
+        """Return the root element of the body, or None if the body is empty. Raises DavError and TooLarge."""
         body = await self.body.read_all(_XML_BYTES_MAX)
         return xml.parse(body) if body.strip() else None
 
     async def require_entry(self) -> Entry:
-        """Return the entry at the request's path, for methods that only read. Raises DavError if there is none."""
+        """Return the entry at the request's path, for read-only methods. Raises DavError (404) if there is none."""
         return self.require(await view.find(self.store, self.path))
 
     def require(self, entry: Entry | None) -> Entry:
-        """Return ``entry``, which was found at the request's path. Raises DavError if it is None."""
         if entry is None:
             raise DavError(404, f"{self.path} does not exist")
         return entry
 
     async def find_locks(self) -> Locks:
-        """Return the present locks."""
         return Locks(await self.keeper.list_locks(), self.caller, self.if_header.tokens)
 
     async def find_with_locks(self) -> tuple[Entry | None, Locks]:
-        """Return the entry at the request's path, if there is one, and the locks, for methods that change something."""
+        """Return the entry at the request's path (or None) and the current locks, for methods that write."""
         return await asyncio.gather(view.find(self.store, self.path), self.find_locks())
 
     async def check(self, entry: Entry | None, locks: Locks | None = None) -> None:
-        """Raise DavError unless all conditions of the request hold. ``entry`` is the one at its path. Methods that only
-        read pass no ``locks``."""
+        """Raise DavError if a precondition fails for ``entry``, the request's target. Reads pass no ``locks``."""
         conditions.check(self.headers, entry, reading=locks is None)
         if not self.if_header.lists:
             return
@@ -98,13 +93,12 @@ class Call:
 
     @property
     def wants_version(self) -> bool:
-        """True if the request may only change the version of the file that its client has seen."""
+        """True if the request may change only the file version that its client has seen."""
         return conditions.wants_version(self.headers) or self.if_header.is_about_etags
 
 
 def path_of(url: str) -> tuple[str, bool]:
-    """Return the path in the store for a URL or for the path of a URL, and True if it ends with a slash. Raises
-    InvalidPath."""
+    """Return the store path of a URL or URL path, and whether it ends with a slash. Raises InvalidPath."""
     place = _URL.match(url)
     raw = (url if place is None else url[place.end() :]).partition("?")[0] or paths.ROOT
     decoded = decode_path(raw)
@@ -112,6 +106,6 @@ def path_of(url: str) -> tuple[str, bool]:
 
 
 def _host(text: str) -> str:
-    """Return a host's name in lower case without the port, which some proxies do not pass on."""
+    """Return the host name in lower case, without the port, which some proxies do not forward."""
     name = text.rpartition("@")[2].lower()
     return name.partition("]")[0] if name.startswith("[") else name.partition(":")[0]

@@ -1,5 +1,4 @@
-"""Clients of the WebDAV server, and access to the store with their rights: a client's password is a token, which is
-sent to the nodes."""
+"""Authenticates WebDAV clients. A client's password is a token, which the gateway forwards to the nodes."""
 
 from __future__ import annotations
 
@@ -23,7 +22,7 @@ _token: ContextVar[str | None] = ContextVar("token", default=None)
 
 
 class _CallersOptions(Options):
-    """Options of a client library that sends the token of the request that is being answered."""
+    """Client options that supply the token of the request being handled."""
 
     def read_token(self) -> str | None:
         return _token.get()
@@ -37,13 +36,13 @@ class _CallersClient(DoorClient):
 
 
 class Callers:
-    """Finds out which client sends a request. ``options`` say how this server reaches the cluster. They may contain a
-    token of its own, which is never used for clients."""
+    """Identifies the caller of each request. ``options`` configure the gateway's connection to the cluster. A token in
+    them is the gateway's own, and is never used on behalf of a caller."""
 
     def __init__(self, options: Options) -> None:
         self.endpoints = options.endpoints
         self.store: DoorClient = _CallersClient.from_options(options)
-        """A client library that uses the token which ``enter`` found for the present request."""
+        """A client that sends the token that ``authenticate`` found for the current request."""
         self.own = None if options.token is None else DoorClient.from_options(options)
         self._shows_certificate = options.cert is not None
         self._is_overheard = any(map(in_the_clear, options.endpoints))
@@ -54,34 +53,30 @@ class Callers:
             )
 
     async def enter(self, authorization: str) -> str:
-        """Use the token in the header Authorization from now on, in this task.
-
-        Returns a name for the client, derived from its token. It is empty for a client without a token, which nodes
-        with access control refuse. Raises Unauthorized.
-        """
+        """Use the token in the Authorization header for the rest of this task, and return a caller ID derived from it.
+        The ID is empty without a token; nodes with access control reject such callers. Raises Unauthorized."""
         token = None if self._is_overheard else _token_in(authorization)
         digest = None if token is None else digest_of(token)
         if digest is not None:
             _token.set(token)
             return digest.hex()[:16]
         _token.set(None)
-        # The nodes accept this server's certificate, and would accept a client without a token because of it.
+        # The nodes would otherwise authorize a caller without a token by the gateway's own certificate.
         if self._shows_certificate and await self.are_asked():
             raise Unauthorized("authentication required: use an access token as the password")
         return ""
 
     async def are_asked(self) -> bool:
-        """Return True if the nodes have access control. Raises Unauthorized if they do not accept the present
-        client."""
+        """Ask the nodes whether access control is enabled. Raises Unauthorized if they reject the current caller."""
         return (await self.store.whoami()).name is not None
 
     async def find_fault(self) -> str | None:
-        """Return why the cluster does not answer now; None if it does."""
+        """Return the reason why the cluster is not responding, or None if it responds."""
         _token.set(None)
         try:
             await (self.own or self.store).stat("/", timeout=_READY_S_MAX)
         except (Unauthorized, Forbidden):
-            return None  # an answer, so the cluster works
+            return None  # a rejection is a response, so the cluster is up
         except RaftfsError as error:
             return error.detail
         return None
@@ -93,8 +88,7 @@ class Callers:
 
 
 def _token_in(authorization: str) -> str | None:
-    """Return the password of basic authentication, whatever the user name is, or a bearer token; None if there is
-    neither."""
+    """Return the bearer token or the Basic authentication password (ignoring the user name), or None."""
     scheme, _, given = authorization.strip().partition(" ")
     if scheme.lower() == "bearer":
         return given.strip()

@@ -1,4 +1,4 @@
-"""Conditional requests, with the ETags and dates of HTTP and the header ``If`` of WebDAV."""
+"""Conditional requests: HTTP's ETag and date preconditions, and WebDAV's ``If`` header."""
 
 from __future__ import annotations
 
@@ -20,19 +20,18 @@ _OF_ETAG: Final = ("If-Match", "If-None-Match", "If-Unmodified-Since")
 
 
 def etag(entry: Entry) -> str:
-    """Return the ETag of an entry. It only changes with a file's content, as RFC 4918 demands."""
+    """Return the ETag of an entry. It changes only with a file's contents, as RFC 4918 requires."""
     return f'"r{entry.contents_revision}"'
 
 
 def matches(text: str, entry: Entry | None) -> bool:
-    """Return True if a list of ETags contains that of ``entry``, or if it is ``*`` and there is an entry."""
+    """Return True if the entry exists, and ``text`` is ``*`` or an ETag list that includes the entry's ETag."""
     if entry is None:
         return False
     return text.strip() == "*" or etag(entry) in (each.strip().removeprefix("W/") for each in text.split(","))
 
 
 def date_of(text: str | None) -> datetime | None:
-    """Return the date in a header; None if it is missing or invalid."""
     try:
         found = parsedate_to_datetime(text or "")
     except (ValueError, TypeError, IndexError, OverflowError):
@@ -41,13 +40,12 @@ def date_of(text: str | None) -> datetime | None:
 
 
 def modified(entry: Entry) -> datetime:
-    """Return the time of the last change in whole seconds, as in headers."""
+    """Return the modification time, truncated to whole seconds like an HTTP date."""
     return datetime.fromtimestamp(entry.modified_ms // 1000, UTC)
 
 
 def check(headers: Mapping[str, str], entry: Entry | None, *, reading: bool = False) -> None:
-    """Raise DavError unless the headers' conditions hold for ``entry``, which is at the request's path now. With
-    ``reading``, If-None-Match is left to ``is_known``."""
+    """Raise DavError if an HTTP precondition fails. With ``reading``, If-None-Match is left to ``is_not_modified``."""
     wanted, unwanted = headers.get("If-Match"), headers.get("If-None-Match")
     if wanted is not None and not matches(wanted, entry):
         raise DavError(412, "the If-Match precondition failed")
@@ -59,7 +57,7 @@ def check(headers: Mapping[str, str], entry: Entry | None, *, reading: bool = Fa
 
 
 def is_known(headers: Mapping[str, str], entry: Entry) -> bool:
-    """Return True if the client already has this version of the file, so that the answer is 304."""
+    """Return True if the client already has this version of the file, so that the response is 304."""
     if (unwanted := headers.get("If-None-Match")) is not None:
         return matches(unwanted, entry)
     date = date_of(headers.get("If-Modified-Since"))
@@ -67,7 +65,7 @@ def is_known(headers: Mapping[str, str], entry: Entry) -> bool:
 
 
 class Condition(NamedTuple):
-    """A lock's ``token`` or an ``etag`` that must exist, or, if ``negated``, must not exist."""
+    """One condition of an ``If`` header: a lock ``token`` or ``etag`` that must match, or not if ``negated``."""
 
     negated: bool
     token: str | None
@@ -75,11 +73,8 @@ class Condition(NamedTuple):
 
 
 class IfHeader:
-    """The parsed header ``If``.
-
-    ``lists`` contains lists of conditions, each with the URL to which it applies; None is the request's URL. The header
-    holds if all conditions of one list hold. The constructor raises DavError for a malformed header.
-    """
+    """The parsed ``If`` header. Each item of ``lists`` is a URL (None for the request's) and its conditions. The header
+    is satisfied if all conditions of any one list are. The constructor raises DavError for a malformed header."""
 
     def __init__(self, text: str) -> None:
         self.lists: list[tuple[str | None, list[Condition]]] = []
@@ -114,17 +109,15 @@ class IfHeader:
 
     @property
     def tokens(self) -> frozenset[str]:
-        """All tokens of locks in the header, in whatever condition. By naming them, a client shows that it knows of its
-        locks."""
+        """All lock tokens in the header, even negated ones. A client submits a token to show that it knows the lock."""
         return frozenset(one.token for _, conditions in self.lists for one in conditions if one.token is not None)
 
     @property
     def is_about_etags(self) -> bool:
-        """True if a condition has an ETag."""
         return any(one.etag is not None for _, conditions in self.lists for one in conditions)
 
     async def holds(self, locks: Locks, look: Callable[[str | None], Awaitable[tuple[str, Entry | None]]]) -> bool:
-        """Return True if the header holds. ``look`` returns the path for a URL, and the entry there."""
+        """Evaluate the header. ``resolve`` maps a URL to its store path and the entry at that path."""
         for url, conditions in self.lists:
             path, entry = await look(url)
             for one in conditions:
@@ -140,7 +133,7 @@ class IfHeader:
 
 
 def wants_version(headers: Mapping[str, str]) -> bool:
-    """Return True if the headers limit a write to the version of the file that the client has seen."""
+    """Return True if the headers restrict a write to the file version that the client has seen."""
     return any(name in headers for name in _OF_ETAG)
 
 

@@ -1,5 +1,4 @@
-"""Verifies the digests of its body that a PUT may contain. A body with another digest is refused. So is a digest of an
-unknown algorithm, as its client relies on the check."""
+"""Verifies the body digests in a PUT's headers. Unknown algorithms are rejected, as the client relies on the check."""
 
 from __future__ import annotations
 
@@ -46,7 +45,7 @@ _OF_FIELD: Final = re.compile(r"\s*([\w-]+)\s*=\s*:?([A-Za-z0-9+/]+=*):?\s*")
 
 
 class Digests:
-    """The digests in one request: those of HTTP (RFC 9530 and older headers) and those of ownCloud's clients."""
+    """Checks a body against the digests in its request's headers: RFC 9530, older HTTP headers, and ownCloud's."""
 
     def __init__(self, headers: Mapping[str, str]) -> None:
         """Raises DavError if a digest cannot be verified."""
@@ -73,13 +72,12 @@ class Digests:
             raise DavError(400, f"{name}: {text!r} is not a valid digest") from None
 
     def update(self, data: bytes) -> bytes:
-        """Add a piece of the body to the digests, and return it."""
+        """Hash a piece of the body, and return the piece."""
         for _, found, _ in self._wanted:
             found.update(data)
         return data
 
     def check(self) -> None:
-        """Raise DavError if the body does not match a digest."""
         for name, found, wanted in self._wanted:
             if found.digest() != wanted:
                 raise DavError(400, f"the request body does not match the digest in {name}; nothing was stored")

@@ -1,4 +1,4 @@
-"""Errors of WebDAV: a status, and the name of the condition that failed, if RFC 4918 defines one."""
+"""WebDAV errors: an HTTP status, and the name of the failed condition if RFC 4918 defines one."""
 
 from __future__ import annotations
 
@@ -14,12 +14,11 @@ _OTHERWISE: Final[tuple[tuple[type[RaftfsError], int, str], ...]] = (
     (errors.IsADirectory, 405, ""),
     (errors.DeadlineExceeded, 503, ""),
 )
-"""Errors that have another status here than in the store's own API. The names of conditions are from RFC 4331."""
+"""Errors whose status differs from the one in the store's own API. The condition names are from RFC 4331."""
 
 
 class DavError(Exception):
-    """An error of WebDAV. ``condition`` is the local name of an element in the namespace DAV: that stands for the
-    failed condition. ``hrefs`` are the paths that it is about."""
+    """An error response. ``condition`` names the failed condition's DAV: element; ``hrefs`` are the affected paths."""
 
     def __init__(self, status: int, detail: str = "", condition: str = "", hrefs: Sequence[str] = ()) -> None:
         super().__init__(detail)
@@ -28,7 +27,6 @@ class DavError(Exception):
 
 
 def from_store(error: RaftfsError) -> DavError:
-    """Return the DavError for an error of the store."""
     for kind, status, condition in _OTHERWISE:
         if isinstance(error, kind):
             return DavError(status, error.detail, condition)

@@ -1,4 +1,4 @@
-"""Answers WebDAV requests: identifies the client, calls the function for the method, and turns errors into answers."""
+"""Handles WebDAV requests: authenticates the caller, dispatches on the method, and turns errors into responses."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ _ANSWERS: Final[Mapping[str, Callable[[Call], Awaitable[Response]]]] = {
 }  # fmt: skip
 _MESSAGE: Final = "{urn:raftfs}message"
 _HEALTH: Final = ("/?livez", "/?readyz")
-"""Requests of monitoring and load balancers. They have a query, because every path could be that of a file."""
+"""For monitoring and load balancers. They use a query string because any path could name a file."""
 
 _SHORT_BYTES_MAX: Final = 64 * 1024
 
 
 class Gateway:
-    """Answers WebDAV requests from a cluster. Requests with a host name that is not in ``hosts`` are only answered if
-    the cluster has access control. With None, every host name is accepted."""
+    """The HTTP application of the WebDAV server. Unless the cluster has access control, it rejects requests whose host
+    name is not in ``hosts``. If ``hosts`` is None, every host name is accepted."""
 
     audited = False
 
@@ -46,7 +46,7 @@ class Gateway:
         self._keeper = LockKeeper(callers.store, callers.own)
 
     async def respond(self, asked: http.Request) -> Response:
-        """Return the answer to a request, also for errors. Raises ConnectionError."""
+        """Handle a request, converting errors into responses. Raises ConnectionError."""
         try:
             response = await self._answer(asked)
         except DavError as error:
@@ -79,8 +79,7 @@ class Gateway:
 
 
 async def _read_short_rest(body: Body) -> None:
-    """Read the rest of a body that is not needed, if it is short, so that the connection can be used again. A long one
-    is not read, and the connection is closed."""
+    """Read the unused rest of a short body, so that the connection can be reused. After a long body it is closed."""
     if not body.complete and body.size is not None and body.size <= _SHORT_BYTES_MAX:
         with suppress(RaftfsError):
             await body.buffer()
@@ -90,7 +89,7 @@ def _error_response(asked: http.Request, error: DavError) -> Response:
     response = Response(status=error.status, headers=error.headers)
     if error.condition:
         about = "".join(dav("href", quoted(path)) for path in error.hrefs)
-        # Only a full disk or quota needs more explanation than the name of its condition.
+        # Only a full disk or an exceeded quota needs more explanation than the condition name.
         message = xml.element(_MESSAGE, xml.escape(error.detail)) if error.status == 507 else ""
         response.body = xml.document("error", dav(error.condition, about) + message)
         response.headers["Content-Type"] = reading.XML_TYPE

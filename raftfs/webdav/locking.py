@@ -1,4 +1,4 @@
-"""The methods LOCK and UNLOCK."""
+"""The LOCK and UNLOCK methods."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from raftfs.webdav.reading import XML_TYPE
 from raftfs.webdav.xml import DAV, dav
 
 _LASTS_S_DEFAULT: Final = 600.0
-_LASTS_S_MAX: Final = 3600.0  # clients renew their locks, so the lock of a client that crashed ends soon
+_LASTS_S_MAX: Final = 3600.0  # clients refresh their locks, so a crashed client's lock can expire soon
 _SECONDS: Final = re.compile(r"second-([0-9]{1,10})", re.I)
 
 
 async def lock(call: Call) -> Response:
-    """Take a lock, or without a body, renew one. A lock on a path without a file creates an empty file."""
+    """Acquire a lock, or refresh one if there is no body. Locking a nonexistent path creates an empty file."""
     document, lasts_s = await call.document(), _parse_timeout(call.header("Timeout"))
     depth = call.depth("infinity", "0")
     entry, locks = await call.find_with_locks()
@@ -56,7 +56,6 @@ async def lock(call: Call) -> Response:
 
 
 def _parse_lock(call: Call, document: Element, *, deep: bool) -> Lock:
-    """Return the lock that a request asks for. Raises DavError."""
     scope, kind = document.find(DAV + "lockscope"), document.find(DAV + "locktype")
     scopes = [] if scope is None else [child.tag for child in scope]
     if document.tag != DAV + "lockinfo" or kind is None or [child.tag for child in kind] != [DAV + "write"]:
@@ -68,7 +67,7 @@ def _parse_lock(call: Call, document: Element, *, deep: bool) -> Lock:
 
 
 async def _refresh(call: Call, locks: Locks, lasts_s: float) -> Lock:
-    """Renew the lock that the header If names. Raises DavError."""
+    """Refresh the lock named in the If header. Raises DavError."""
     held = [found for token in call.if_header.tokens if (found := locks.named(token, call.path)) is not None]
     if len(held) != 1 or held[0].caller != call.caller:
         raise DavError(
@@ -78,7 +77,7 @@ async def _refresh(call: Call, locks: Locks, lasts_s: float) -> Lock:
 
 
 def _parse_timeout(text: str) -> float:
-    """Return the duration of a lock: the first one in the header Timeout that is valid, within the server's limits."""
+    """Return a lock's TTL: the first valid value in the Timeout header, clamped to the server's limits."""
     for wish in text.split(","):
         if (seconds := _SECONDS.fullmatch(wish.strip())) is not None:
             return min(max(1.0, float(seconds[1])), _LASTS_S_MAX)
@@ -94,7 +93,6 @@ def _answer(lock: Lock, status: int, *, is_new: bool = False) -> Response:
 
 
 async def unlock(call: Call) -> Response:
-    """Release a lock."""
     token, locks = call.header("Lock-Token").strip(), await call.find_locks()
     if not (token.startswith("<") and token.endswith(">")):
         raise DavError(400, "the Lock-Token header must contain the lock token in angle brackets")

@@ -1,9 +1,8 @@
-"""WebDAV locks, which are stored as leases. So they hold at every server, and expire by themselves.
+"""WebDAV locks, stored as leases so that they apply on every gateway and expire automatically.
 
-The lease of a lock on ``/a/b`` is named ``/a/b/webdav-lock-UUID``. A client that may write at a path may therefore lock
-it, and the name never conflicts with leases for other purposes. As each lock has its own lease, two requests can get
-leases for the same path at the same time. Then the lease with the smaller fencing token counts, so that both requests
-come to the same result. Until that is decided, a new lease has only a short lifetime.
+The lease of a lock on ``/a/b`` is named ``/a/b/webdav-lock-UUID``, so write permission on a path is enough to lock it,
+and the name never collides with other leases. Two requests can get leases for one path concurrently; both then agree
+that the smaller fencing token wins. Until that is decided, a new lease has only a short TTL.
 """
 
 from __future__ import annotations
@@ -31,16 +30,13 @@ _SCHEME: Final = "opaquelocktoken:"
 _NAME: Final = re.compile("webdav-lock-([0-9a-f-]{36})")
 _HOLDER: Final = re.compile(r"(exclusive|shared) (0|infinity) ([0-9a-f]*|-) (.*)")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]+")
-_UNDECIDED_S: Final = 10.0  # a lease expires after this time if its lock was refused and it could not be released
+_UNDECIDED_S: Final = 10.0  # limits the life of a lease whose lock was rejected but could not be released
 
 
 class Lock(NamedTuple):
-    """A lock on the path ``root``, and if ``deep``, on all paths below it.
-
-    ``caller`` is the client that has it, as ``raftfs.webdav.callers`` names it. ``owner`` is the client's description
-    of itself, as XML. ``is_hidden`` is True if the present client may not see the lock. Below a path where a client may
-    write, it sees all locks.
-    """
+    """A lock on the path ``root`` and, if ``deep``, on everything below it. ``caller`` is the holder's ID from
+    ``CallerAuth``, and ``owner`` the holder's self-description as XML. ``is_hidden`` is True if the current caller may
+    not see the lock; callers see all locks below a path where they may write."""
 
     root: str
     exclusive: bool
@@ -54,31 +50,27 @@ class Lock(NamedTuple):
 
     @property
     def token(self) -> str:
-        """The lock's name for clients."""
         return _SCHEME + self.id
 
     @property
     def lease(self) -> str:
-        """The name of its lease."""
         return paths.join(self.root, f"webdav-lock-{self.id}")
 
     @property
     def holder(self) -> str:
-        """The text that is stored as the holder of its lease. It contains all else that must be known of the lock."""
+        """The lease's holder field, which encodes everything about the lock that the lease name does not."""
         kind, depth = "exclusive" if self.exclusive else "shared", "infinity" if self.deep else "0"
         return f"{kind} {depth} {self.caller or '-'} {self.owner}"
 
     def covers(self, path: str) -> bool:
-        """Return True if the lock applies to ``path``."""
         return path == self.root or (self.deep and paths.is_inside(path, self.root))
 
     def excludes(self, other: Lock) -> bool:
-        """Return True if both locks cannot exist together."""
         return (self.exclusive or other.exclusive) and (self.covers(other.root) or other.covers(self.root))
 
 
 def _lock_of(lease: LeaseEntry) -> Lock | None:
-    """Return the lock that a lease stands for; None for a lease with another purpose."""
+    """Decode a lease into a lock. Return None for a lease that is not a WebDAV lock."""
     root, name = paths.split(lease.name)
     named, held = _NAME.fullmatch(name), _HOLDER.fullmatch(lease.holder)
     if named is None or held is None:
@@ -90,7 +82,7 @@ def _lock_of(lease: LeaseEntry) -> Lock | None:
 
 
 def owner_of(asked: Element | None) -> str:
-    """Return a client's description of itself, shortened to the space that there is."""
+    """Return the content of a LOCK request's owner element, truncated to fit into the lease's holder field."""
     if asked is None:
         return ""
     most = LEASE_HOLDER_BYTES_MAX - len(Lock("", True, True, "f" * 16, "", "").holder)
@@ -103,7 +95,7 @@ def owner_of(asked: Element | None) -> str:
 
 
 class Claim(HeldLease):
-    """A lock in the form that the client library's writes accept. The store checks whether it still holds."""
+    """A lock as a lease that can be passed to the client's write methods. The store checks that it is still held."""
 
     def __init__(self, lock: Lock) -> None:
         super().__init__(lock.lease)
@@ -115,38 +107,34 @@ class Claim(HeldLease):
 
 
 class Locks:
-    """All locks at one moment. ``caller`` is the client that sent the request, and ``named`` are the tokens in it."""
+    """All locks at one moment, for one request. ``submitted`` are the lock tokens that ``caller`` sent in it."""
 
     def __init__(self, found: Iterable[Lock], caller: str, named: Collection[str]) -> None:
         self._found = sorted(found, key=lambda lock: lock.fencing)
         self._caller, self._named = caller, named
 
     def covering(self, path: str) -> list[Lock]:
-        """Return the locks that apply to a path."""
+        """Return the effective locks that apply to a path."""
         return self._in_force([lock for lock in self._found if lock.covers(path)])
 
     def at_or_below(self, path: str) -> list[Lock]:
-        """Return the locks on a path and on paths below it."""
+        """Return the visible locks whose root is at or below a path."""
         return [lock for lock in self._found if not lock.is_hidden and paths.is_inside(lock.root, path)]
 
     def named(self, token: str, path: str) -> Lock | None:
-        """Return the lock with this token if it applies to the path, else None."""
+        """Return the lock with this token if it applies to the path, otherwise None."""
         return next((lock for lock in self.covering(path) if lock.token == token), None)
 
     def against(self, wanted: Lock) -> Lock | None:
-        """Return an earlier lock that excludes ``wanted``; None if there is none."""
+        """Return an earlier lock that conflicts with ``new``, or None."""
         seen = (lock for lock in self._found if not lock.is_hidden or lock.covers(wanted.root))
         earlier = (lock for lock in seen if lock.fencing < wanted.fencing or not wanted.fencing)
         return next((lock for lock in earlier if lock.excludes(wanted)), None)
 
     def require(self, path: str, *, name: bool = False, below: bool = False) -> Claim | None:
-        """Check that no lock prevents the client from changing the entry at ``path``, and return the lease under which
-        to write.
-
-        With ``name``, the entry is created or removed, which also changes the directory above it. With ``below``, all
-        entries inside of it change, too. Raises DavError if a lock of another client applies, or one that the request
-        does not name.
-        """
+        """Return the lease under which to change the entry at ``path``, if any. Raises DavError if a lock applies that
+        belongs to another caller or that the request did not submit. Pass ``name`` if the entry is created or removed,
+        which also changes its parent directory, and ``below`` if everything inside it changes too."""
         covering = self.covering(path)
         wanted = [*covering]
         if name and path != paths.ROOT:
@@ -158,7 +146,7 @@ class Locks:
         missing = []
         for root, locks in groupby(
             sorted(wanted), key=lambda lock: lock.root
-        ):  # of several shared locks, one is enough
+        ):  # holding one of several shared locks is enough
             if not any(lock in held for lock in locks):
                 missing.append(root)
         if missing:
@@ -166,19 +154,18 @@ class Locks:
         return Claim(held[0]) if held else None
 
     def _is_held(self, lock: Lock) -> bool:
-        """Return True if the client has this lock and named it. Tokens of locks are no secret, so both count."""
+        """Return True if the caller owns the lock and submitted its token. The token alone is not a secret."""
         return lock.token in self._named and lock.caller == self._caller
 
     @staticmethod
     def _in_force(found: Sequence[Lock]) -> list[Lock]:
-        """Return the locks without those that an earlier one excludes. These were taken too late, and will soon be
-        released."""
+        """Drop the locks that conflict with an earlier one. They lost a race and will soon be released."""
         at, below = defaultdict[str, set[Lock]](set), defaultdict[str, set[Lock]](set)
         force = []
         for lock in found:
             kind = lock._replace(
                 root="", caller="", owner="", id="", fencing=0, expires_ms=0
-            )  # all that matters here, so that there are few different ones
+            )  # only scope and depth matter here, which keeps the sets small
             way = [lock.root, *paths.above(lock.root)]
             earlier = {one for path in way for one in at[path] if one.deep or path == lock.root}
             if lock.deep:
@@ -192,20 +179,19 @@ class Locks:
 
 
 def locked(condition: str, roots: Iterable[str]) -> DavError:
-    """Return the error for locked paths."""
     roots = list(roots)
     return DavError(423, f"locked: {', '.join(roots)}", condition, roots)
 
 
 class LockKeeper:
-    """Takes, renews and releases locks for the client of the present request. ``own`` is a client library with the
-    server's own token, if it has one. With it, the server sees locks that the client must respect but may not see."""
+    """Acquires, renews and releases locks on behalf of the current caller. ``own`` is a client with the gateway's own
+    token, if it has one. It reveals locks that the caller must respect but may not see."""
 
     def __init__(self, store: AsyncClient, own: AsyncClient | None) -> None:
         self._store, self._own = store, own
 
     async def list_locks(self) -> list[Lock]:
-        """Return all locks that the client or the server may see."""
+        """Return all locks that are visible to the caller or to the gateway."""
         leases, more = await asyncio.gather(self._store.lease_list(), self._list_hidden())
         known = {lease.name: lease for lease in (*more, *leases)}
         seen = {lease.name for lease in leases}
@@ -215,11 +201,11 @@ class LockKeeper:
     async def _list_hidden(self) -> list[LeaseEntry]:
         try:
             return [] if self._own is None else await self._own.lease_list()
-        except Unauthorized:  # the server's token was revoked or has expired, which must not fail the request
+        except Unauthorized:  # the gateway's token was revoked or has expired, which must not fail the request
             return []
 
     async def take(self, wanted: Lock, lasts_s: float) -> Lock:
-        """Take a lock and return it. Raises DavError if another lock excludes it."""
+        """Acquire a lock and return it. Raises DavError if it conflicts with an earlier lock."""
         wanted = wanted._replace(id=str(uuid.uuid4()))
         taken = await self._store.lease_acquire(wanted.lease, ttl_s=_UNDECIDED_S, holder=wanted.holder)
         wanted = wanted._replace(fencing=taken.token)
@@ -233,12 +219,12 @@ class LockKeeper:
             raise
 
     async def renew(self, lock: Lock, lasts_s: float) -> Lock:
-        """Renew a lock and return it. Raises LeaseLost."""
+        """Extend a lock, and return it with its new expiry. Raises LeaseLost."""
         renewed = await self._store.lease_renew(lock.lease, lock.fencing, ttl_s=lasts_s)
         return lock._replace(expires_ms=renewed.expires_ms)
 
     async def release(self, locks: Iterable[Lock]) -> None:
-        """Release locks. Those for which this fails expire by themselves."""
+        """Release locks, ignoring errors: a lock that cannot be released will expire."""
         for lock in locks:
             with suppress(RaftfsError):
                 await self._store.lease_release(lock.lease, lock.fencing)

@@ -1,10 +1,8 @@
-"""WebDAV properties: those that every file and directory has, and those that clients add.
+"""WebDAV properties: *live* ones that raftfs computes, and *dead* ones that clients set (the terms of RFC 4918).
 
-Added properties are stored as metadata with the name ``{namespace}local``, so that they are visible through all
-protocols. Plain text is stored as it is. Values with elements or a language are stored as XML, which begins with ``<``.
-
-Changing a property leaves the ETag unchanged. davfs2 relies on this: it sets a property between two PUTs, and sends the
-ETag of the first with the second.
+Dead properties are stored as metadata under the key ``{namespace}local``, so every protocol can see them. Plain text is
+stored as is. Values with child elements or a language are stored as XML, which starts with ``<``. Changing a property
+does not change the ETag: davfs2 sets a property between two PUTs, and sends the first one's ETag with the second.
 """
 
 from __future__ import annotations
@@ -35,7 +33,7 @@ _ADDED: Final = re.compile(rf"\{{[^{{}}]*\}}[{_LETTERS}][{_LETTERS}0-9.\xb7\u030
 
 
 class Subject(NamedTuple):
-    """The file or directory whose properties are asked for. ``room`` is None for a file, or if no property needs it."""
+    """A file or directory whose properties are requested. ``space`` is None for files, and if no property needs it."""
 
     entry: Entry
     locks: Locks
@@ -79,16 +77,14 @@ _KNOWN: Final[Mapping[str, Callable[[Subject], str | None]]] = {
     DAV + "quota-available-bytes": _of_room(lambda room: room.free),
     DAV + "quota-used-bytes": _of_room(lambda room: room.used),
 }
-"""The properties that raftfs defines, each with a function that returns its value as XML, or None if the entry does not
-have it."""
+"""Name → a function that returns the property's value as XML, or None if the entry does not have the property."""
 
 QUOTAS: Final = frozenset({DAV + "quota-available-bytes", DAV + "quota-used-bytes"})
-"""Properties that are only shown if a request names them (RFC 4331)."""
+"""These are returned only if a request names them (RFC 4331)."""
 _USUAL: Final = [name for name in _KNOWN if name not in QUOTAS]
 
 
 def active(lock: Lock) -> str:
-    """Return a lock in the form in which clients see it."""
     lasts_s = max(0, round(lock.expires_ms / 1000 - datetime.now(UTC).timestamp()))
     return dav("activelock", "".join((
         dav("locktype", dav("write")), dav("lockscope", dav("exclusive" if lock.exclusive else "shared")),
@@ -98,15 +94,9 @@ def active(lock: Lock) -> str:
     )))  # fmt: skip
 
 
-# Reading
-
-
 class Wanted:
-    """The properties that a PROPFIND asks for.
-
-    ``names`` are those it names; None stands for all, and then ``more`` has the names of additional ones. With
-    ``values`` False, only names are wanted. The constructor raises DavError.
-    """
+    """The parsed body of a PROPFIND. ``names`` lists the requested properties; None means all, plus ``included``. The
+    constructor raises DavError."""
 
     def __init__(self, document: Element | None) -> None:
         self.names: list[str] | None = None
@@ -128,16 +118,14 @@ class Wanted:
 
     @property
     def locks(self) -> bool:
-        """True if the answer needs the locks."""
         return self.values and (self.names is None or DAV + "lockdiscovery" in self.names)
 
     @property
     def room(self) -> bool:
-        """True if the answer needs quotas and free disk space."""
         return not QUOTAS.isdisjoint(self.names or self.more)
 
     def answer(self, subject: Subject) -> str:
-        """Return the element ``response`` for one file or directory."""
+        """Return the ``response`` element for one file or directory."""
         found, missing = list[str](), list[str]()
         names = self.names
         if names is None:
@@ -153,7 +141,7 @@ class Wanted:
 
 
 def response(entry: Entry, results: Mapping[int, Sequence[str]]) -> str:
-    """Return the element ``response`` for an entry. ``results`` contains its properties, as XML, by their status."""
+    """Return the ``response`` element for an entry. ``results`` maps each status to its properties, as XML."""
     shown = {status: found for status, found in results.items() if found} or {200: ()}
     stats = "".join(
         dav("propstat", dav("prop", "".join(found)) + dav("status", f"HTTP/1.1 {status} {_REASONS[status]}"))
@@ -168,23 +156,22 @@ _REASONS: Final = {
 
 
 def href(entry: Entry) -> str:
-    """Return the URL path of an entry; that of a directory ends with a slash."""
+    """Return the URL path of an entry, with a trailing slash for a directory."""
     path = quoted(entry.path)
     return path if entry.type == "file" or path == "/" else path + "/"
 
 
 def named(found: Element) -> str:
-    """Return an element's name in the form of properties: ``{namespace}local``."""
+    """Return an element's name as ``{namespace}local``."""
     return found.tag if found.tag.startswith("{") else "{}" + found.tag
 
 
 def added(entry: Entry) -> Iterator[str]:
-    """Return the names of the properties that clients have added to an entry."""
     return filter(can_change, entry.metadata)
 
 
 def _show_property(subject: Subject, name: str) -> str | None:
-    """Return a property as an element; None if the entry does not have it."""
+    """Return a property as an XML element, or None if the entry does not have it."""
     if name in _KNOWN:
         value = _KNOWN[name](subject)
         return None if value is None else xml.element(name, value)
@@ -200,18 +187,15 @@ def _show_property(subject: Subject, name: str) -> str | None:
     return xml.element(name, escape(kept))
 
 
-# Changing
-
-
 class Change(NamedTuple):
-    """A change of one property. ``value`` None removes it."""
+    """A PROPPATCH instruction that sets a property, or removes it if ``value`` is None."""
 
     name: str
     value: str | None
 
 
 def changes(document: Element | None) -> list[Change]:
-    """Return the changes in the body of a PROPPATCH, in its order. Raises DavError."""
+    """Return the updates in document order. Raises DavError."""
     if document is None or document.tag != DAV + "propertyupdate":
         raise DavError(400, "the request body must be a propertyupdate element")
     found = []
@@ -227,13 +211,11 @@ def changes(document: Element | None) -> list[Change]:
 
 
 def _check_number(count: int) -> None:
-    """Raise DavError if a request names too many properties."""
     if count > PROPERTIES_MAX:
         raise DavError(413, f"the request names {count} properties; the limit is {PROPERTIES_MAX}")
 
 
 def _stored_text(asked: Element, language: str | None) -> str:
-    """Return the text to store for a property's element."""
     text = asked.text or ""
     if not len(asked) and language is None and not text.startswith("<"):
         return text
@@ -243,5 +225,5 @@ def _stored_text(asked: Element, language: str | None) -> str:
 
 
 def can_change(name: str) -> bool:
-    """Return True if clients can add a property with this name."""
+    """Return True if clients can set a property with this name."""
     return name not in _KNOWN and _ADDED.fullmatch(name) is not None

@@ -1,4 +1,4 @@
-"""Methods that change nothing: GET, HEAD, PROPFIND and OPTIONS."""
+"""The read-only methods: GET, HEAD, PROPFIND and OPTIONS."""
 
 from __future__ import annotations
 
@@ -29,20 +29,18 @@ _HTML_TYPE: Final = "text/html; charset=utf-8"
 _RANGE: Final = re.compile(r"bytes=([0-9]{1,18})?-([0-9]{1,18})?")
 _AT_ONCE_CHARACTERS_MAX: Final = 1024 * 1024
 _SAFE: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
-"""Headers that keep a browser from running scripts in stored files, which would have the rights of the user who opens
-them."""
+"""These stop browsers from running scripts in stored files with the permissions of the user who opens them."""
 
 
 async def options(call: Call) -> Response:
-    """Return the supported methods, which are the same for all paths. Explorer only asks its user for a password if
-    this request demands one, so the nodes check the token."""
+    """Return the supported methods. Checks the token, because Explorer prompts for a password only on OPTIONS."""
     await call.store.whoami()
     headers = {"DAV": "1, 2, 3", "MS-Author-Via": "DAV", "Allow": ", ".join(METHODS), "Accept-Ranges": "bytes"}
     return Response(headers=headers)
 
 
 async def get(call: Call) -> Response:
-    """Return a file, or a part of it; for a directory, an HTML page with its entries."""
+    """Return a file or a byte range of it, or an HTML listing for a directory."""
     if call.path == paths.ROOT:
         return await _show_directory(call)
     part = await _requested_range(call)
@@ -70,7 +68,6 @@ async def get(call: Call) -> Response:
 
 
 async def head(call: Call) -> Response:
-    """Like ``get``, without the body."""
     entry = await call.require_entry()
     await call.check(entry)
     headers = _describe(entry)
@@ -94,8 +91,7 @@ def _not_modified(headers: dict[str, str]) -> Response:
 
 
 async def _requested_range(call: Call) -> str | None:
-    """Return the header Range if it has a single range, else None. For several ranges, the client gets the whole file,
-    as HTTP allows."""
+    """Return the Range header if it applies and has a single range. Otherwise HTTP allows sending the whole file."""
     match = _RANGE.fullmatch(call.header("Range").strip())
     if match is None or (match[1] is None and match[2] is None):
         return None
@@ -108,7 +104,7 @@ async def _requested_range(call: Call) -> str | None:
 
 
 async def propfind(call: Call) -> Response:
-    """Return the properties of an entry, and depending on the header Depth, of the entries in it or of all below it."""
+    """Return the properties of an entry and, depending on the Depth header, of its children or all descendants."""
     depth, wanted = call.depth("infinity", "0", "1"), Wanted(await call.document())
     entry = await call.require_entry()
     await call.check(entry)
@@ -128,7 +124,7 @@ async def propfind(call: Call) -> Response:
 
 
 async def _show_directory(call: Call) -> Response:
-    """Return an HTML page with links to all entries, for users who open a directory in a browser."""
+    """Return an HTML page that lists a directory, for users who open it in a browser."""
     entry = await call.require_entry()
     await call.check(entry)
     title = html.escape(call.path)
@@ -146,7 +142,7 @@ async def _show_directory(call: Call) -> Response:
 
 
 async def _stream(pieces: AsyncGenerator[str, None], status: int, headers: dict[str, str]) -> Response:
-    """Return a short answer at once, with its length. Stream a long one, so that little of it is in memory."""
+    """Return a short response in one piece, with its length. Stream a long one to limit memory use."""
     held, size = list[str](), 0
     while size <= _AT_ONCE_CHARACTERS_MAX and (piece := await anext(pieces, None)) is not None:
         held.append(piece)

@@ -1,4 +1,4 @@
-"""The WebDAV endpoint as a server."""
+"""The WebDAV server and its configuration."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ from raftfs.webdav.gateway import Gateway
 
 
 class WebdavConfig(NamedTuple):
-    """Configuration of a WebDAV server. ``listen`` is host:port, with port 0 for any free port. Without ``tls``, the
-    port does not use TLS. ``host_names`` are additional names under which clients reach the server."""
+    """Server settings. ``listen`` is host:port (0 for any port). ``host_names`` are additional names of the server."""
 
     listen: str
     tls: Credentials | None = None
@@ -24,7 +23,7 @@ class WebdavConfig(NamedTuple):
 
 
 class WebdavServer(GatewayServer):
-    """Serves WebDAV. ``callers`` identifies clients by their passwords."""
+    """Serves WebDAV. ``auth`` identifies clients by their passwords."""
 
     name = "WebDAV server"
     route = "webdav"

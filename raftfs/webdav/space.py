@@ -1,4 +1,4 @@
-"""The free space for a directory: what its quotas leave, and what the cluster can hold."""
+"""Computes the free space in a directory from its quotas and the cluster's capacity."""
 
 from __future__ import annotations
 
@@ -11,26 +11,24 @@ from raftfs.client import AsyncClient
 from raftfs.errors import Forbidden, NotFound
 from raftfs.models import Quota
 
-_KNOWN_S: Final = 10.0  # file managers ask often, and each question goes to all members
+_KNOWN_S: Final = 10.0  # file managers poll often, and each query goes to all members
 
 
 class Room(NamedTuple):
-    """The bytes used by a directory with all entries below it, and the free bytes there. None if they are unknown, or
-    if the client may not see them."""
+    """The used and free bytes of a directory tree. A value is None if it is unknown or the caller may not see it."""
 
     used: int | None
     free: int | None
 
 
 class Space:
-    """Remembers the free disk space of the cluster for a few seconds."""
+    """Measures used and free space. The cluster's free disk space is cached for a few seconds."""
 
     def __init__(self) -> None:
         self._asked_s = float("-inf")
         self._free: int | None = None
 
     async def measure(self, store: AsyncClient, directory: str) -> Room:
-        """Return the space used and free for a directory. Raises the errors of the store."""
         names = paths.components(directory)
         upwards = ["/" + "/".join(names[:length]) for length in range(len(names), -1, -1)]
         free = await self._look_at_disks(store)
@@ -40,7 +38,7 @@ class Space:
         return Room(quotas[0].bytes if quotas[0] else None, max(0, min(known)) if known else None)
 
     async def _look_at_disks(self, store: AsyncClient) -> int | None:
-        """Return how many more bytes of files the cluster can hold; None if too few members answer."""
+        """Return how many more bytes of files the cluster can store, or None if too few members respond."""
         if time.monotonic() - self._asked_s >= _KNOWN_S:
             self._asked_s = time.monotonic()
             self._free = (await store.cluster_status()).free_bytes
@@ -48,7 +46,7 @@ class Space:
 
 
 async def _quota(store: AsyncClient, path: str) -> Quota | None:
-    """Return the quota of a directory; None if the client may not see it."""
+    """Return the quota of a directory, or None if the caller may not see it."""
     try:
         return await store.quota(path)
     except (Forbidden, NotFound):

@@ -1,4 +1,4 @@
-"""Functions that read the tree with the rights of the present client."""
+"""Helpers that read the tree with the permissions of the current caller."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from raftfs.models import Entry
 
 
 async def find(store: AsyncClient, path: str) -> Entry | None:
-    """Return the entry at a path; None if there is none."""
     try:
         return await store.stat(path)
     except (NotFound, NotADirectory):
@@ -18,7 +17,7 @@ async def find(store: AsyncClient, path: str) -> Entry | None:
 
 
 async def pages(store: AsyncClient, path: str, *, recursive: bool = False) -> AsyncGenerator[list[Entry], None]:
-    """Yield the entries of a directory, or all below it, page by page and at one revision."""
+    """Yield a directory's entries, or with ``recursive`` all its descendants, page by page at one revision."""
     page = await store.list_page(path, recursive=recursive)
     while True:
         yield page.entries

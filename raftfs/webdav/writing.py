@@ -1,8 +1,5 @@
-"""Methods that change files and directories: PUT, MKCOL, DELETE, COPY, MOVE and PROPPATCH.
-
-Each makes one change of the store, or none. If the client has a lock on the file, the change is made under the lock's
-lease. If the lease was lost meanwhile, nothing changes.
-"""
+"""The methods that write: PUT, MKCOL, DELETE, COPY, MOVE and PROPPATCH. Each makes one atomic change. If the caller has
+locked the file, the change is made under the lock's lease, and fails if that lease was lost in the meantime."""
 
 from __future__ import annotations
 
@@ -37,9 +34,8 @@ from raftfs.webdav.reading import XML_TYPE
 
 
 def _retry_when_changed(change: Callable[[Call], Awaitable[Response]]) -> Callable[[Call], Awaitable[Response]]:
-    """Repeat a change if the file had another revision by then. Each change reads the entry first, and passes its
-    revision to the store. The conditions of the request may still hold after another client has only changed the
-    metadata."""
+    """Rerun a handler if the entry's revision changed between the handler's read and its conditional write. The
+    request's preconditions may still be satisfied if the other client changed only the metadata."""
 
     @wraps(change)
     async def changed(call: Call) -> Response:
@@ -55,8 +51,8 @@ def _retry_when_changed(change: Callable[[Call], Awaitable[Response]]) -> Callab
 
 
 async def put(call: Call) -> Response:
-    """Create or replace a file, which keeps its properties. The file becomes visible when all its data have arrived."""
-    for name in ("Content-Range", "Content-Encoding"):  # ignoring these headers would store a wrong file
+    """Create or replace a file, preserving its properties. The file becomes visible once all its data has arrived."""
+    for name in ("Content-Range", "Content-Encoding"):  # ignoring these headers would store the wrong contents
         if call.header(name).lower() not in ("", "identity"):
             raise DavError(400 if name == "Content-Range" else 415, f"PUT with {name} is not supported")
     digests = Digests(call.headers)
@@ -88,8 +84,7 @@ async def put(call: Call) -> Response:
 
 
 async def _write(call: Call, data: bytes | None, upload: str, seen: Entry | None, claim: Claim | None) -> int:
-    """Replace the file ``seen``, or create one, with ``data`` or with the data of ``upload``. Returns the new
-    revision."""
+    """Create the file, or replace ``seen``, with ``data`` or the contents of ``upload``. Return the new revision."""
     content_type = call.header("Content-Type") or encoding.guess_type(call.path)
     kept = {} if seen is None else {name: seen.metadata[name] for name in properties.added(seen)}
     if_match = None if seen is None else seen.revision
@@ -111,7 +106,7 @@ async def _write(call: Call, data: bytes | None, upload: str, seen: Entry | None
 
 
 async def _find_old_file(call: Call) -> tuple[Entry | None, Claim | None]:
-    """Return the file that a PUT replaces, and the lease under which to write. Raises DavError."""
+    """Check a PUT's preconditions and locks, and return the file it replaces and the lease to use. Raises DavError."""
     entry, locks = await call.find_with_locks()
     if call.is_folder or (entry is not None and entry.type == "directory"):
         raise DavError(405, f"{call.path} is a directory")
@@ -120,8 +115,7 @@ async def _find_old_file(call: Call) -> tuple[Entry | None, Claim | None]:
 
 
 def _check_size(call: Call) -> None:
-    """Raise DavError if less data arrived than announced. Finder sends no Content-Length, but announces the size in
-    another header."""
+    """Raise DavError if the body is shorter than X-Expected-Entity-Length, which Finder sends for Content-Length."""
     text, came = call.header("X-Expected-Entity-Length"), call.body.read_bytes
     if is_digits(text) and came < int(text):
         raise DavError(400, f"received only {came} of the expected {text} bytes")
@@ -132,7 +126,6 @@ def _no_directory(path: str) -> DavError:
 
 
 async def mkcol(call: Call) -> Response:
-    """Create a directory."""
     if await call.body.buffer() != b"":
         raise DavError(415, "MKCOL with a request body is not supported")
     entry, locks = await call.find_with_locks()
@@ -150,7 +143,6 @@ async def mkcol(call: Call) -> Response:
 
 @_retry_when_changed
 async def delete(call: Call) -> Response:
-    """Remove a file, or a directory with all its entries."""
     if call.path == paths.ROOT:
         raise DavError(403, "the root directory cannot be deleted")
     found, locks = await call.find_with_locks()
@@ -167,7 +159,7 @@ async def delete(call: Call) -> Response:
 
 @_retry_when_changed
 async def transfer(call: Call) -> Response:
-    """Copy or move a file or directory inside the store, without sending its data."""
+    """Copy or move a file or directory on the server side, without transferring its data."""
     moves = call.method == "MOVE"
     target, (found, locks) = call.destination, await call.find_with_locks()
     source = call.require(found)
@@ -206,7 +198,7 @@ async def transfer(call: Call) -> Response:
 
 @_retry_when_changed
 async def proppatch(call: Call) -> Response:
-    """Change properties, either all that the request names or none."""
+    """Update properties atomically: all that the request names, or none."""
     asked = properties.changes(await call.document())
     found, locks = await call.find_with_locks()
     entry = call.require(found)

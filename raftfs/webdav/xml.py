@@ -1,4 +1,4 @@
-"""Parses the XML of requests, and builds that of answers."""
+"""Parses request XML and builds response XML."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _ESCAPED: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\r": 
 
 
 class _Builder(ElementTree.TreeBuilder):
-    """Refuses document types, and documents that are too deep or too long."""
+    """Rejects document type declarations, and documents that are too deep or too large."""
 
     _depth = _count = 0
 
@@ -42,7 +42,7 @@ class _Builder(ElementTree.TreeBuilder):
 
 
 def parse(document: bytes | str) -> Element:
-    """Return the root element of a document. Raises DavError."""
+    """Parse a document and return its root element. Raises DavError."""
     try:
         return ElementTree.fromstring(document, ElementTree.XMLParser(target=_Builder()))
     except (ElementTree.ParseError, ValueError, LookupError) as error:
@@ -50,30 +50,29 @@ def parse(document: bytes | str) -> Element:
 
 
 def escape(text: str) -> str:
-    """Return a text in the form for elements and attributes. Characters that XML does not allow are replaced."""
+    """Escape text for use in elements and attributes. Characters that XML does not allow are replaced with U+FFFD."""
     return _SPECIAL.sub(lambda found: _ESCAPED.get(found[0], "\ufffd"), text)
 
 
 def unbroken(content: str) -> str:
-    """Return XML without line breaks and tabs, but with the same meaning."""
+    """Replace line feeds and tabs with equivalent character references."""
     return content.replace("\n", "&#10;").replace("\t", "&#9;")
 
 
 def element(name: str, content: str = "") -> str:
-    """Return an element. ``name`` is ``{namespace}local``, and ``content`` is XML. Answers always use the prefix D for
-    the namespace DAV:."""
+    """Return the element ``name`` (``{namespace}local``) with XML ``content``. The DAV: namespace has the prefix D."""
     namespace, _, local = name[1:].rpartition("}")
     tag, declared = (f"D:{local}", "") if namespace == "DAV:" else (local, f' xmlns="{escape(namespace)}"')
     return f"<{tag}{declared}>{content}</{tag}>" if content else f"<{tag}{declared}/>"
 
 
 def dav(local: str, content: str = "") -> str:
-    """Return an element of the namespace DAV:."""
+    """Return an element in the DAV: namespace."""
     return f"<D:{local}>{content}</D:{local}>" if content else f"<D:{local}/>"
 
 
 def document(root: str, content: str) -> bytes:
-    """Return a whole document with a root element of the namespace DAV:."""
+    """Return a complete document whose root element is in the DAV: namespace."""
     return f"{begin(root)}{content}{end(root)}".encode()
 
 
@@ -86,18 +85,16 @@ def end(root: str) -> str:
 
 
 def copied(found: Element) -> str:
-    """Return an element with its content as XML that declares all its namespaces, so that it can be used in any
-    document."""
+    """Return an element as XML that declares all its namespaces, so that it can be embedded in any document."""
     return "".join(_copied(found))
 
 
 def inside(found: Element) -> str:
-    """Return the content of an element, in the same form as ``copied``."""
     return "".join(_inside(found))
 
 
 def safe(content: str) -> str:
-    """Return XML that ``inside`` made earlier, after checking it, as other clients may have changed it since."""
+    """Validate stored XML content, which another client may have changed, and escape it if it is not well-formed."""
     try:
         return inside(parse(f"<a>{content}</a>"))
     except DavError:

@@ -1,4 +1,4 @@
-"""Helps long work on an event loop to let other tasks run."""
+"""Keeps long loops from blocking the event loop."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 async def in_turns(items: Iterable[T]) -> AsyncIterator[T]:
-    """Yield the same items. After each TURN_S_MAX of work on them, let other tasks run first."""
+    """Yield the items, letting other tasks run whenever the loop has used up its time slice."""
     began_s = time.monotonic()
     for item in items:
         yield item

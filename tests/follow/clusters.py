@@ -16,7 +16,7 @@ from tests.follow.standby_checker import tree, wait_for_status
 
 
 class Clusters(AsyncExitStack):
-    """Each cluster has one node, and is represented by its client."""
+    """Creates single-node clusters, each of which is represented by its client."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__()
@@ -24,7 +24,7 @@ class Clusters(AsyncExitStack):
         self._made: dict[AsyncClient, tuple[InProcessCluster, str, int]] = {}
 
     async def new(self, name: str, *files: str, version: int = FORMAT_VERSION) -> AsyncClient:
-        """Each of the files contains its own path."""
+        """Start a cluster with these files, each of which contains its own path."""
         cluster = InProcessCluster(self._folder / str(len(self._made)), nodes=1, cluster_id=name, version=version)
         await self.enter_async_context(cluster)
         client = await self.enter_async_context(AsyncClient(cluster.urls[0]))
@@ -37,7 +37,7 @@ class Clusters(AsyncExitStack):
         return len(self._made[site][0].log.entries)
 
     async def rolled_back(self, site: AsyncClient, log_length: int) -> AsyncClient:
-        """Return the cluster as it starts from an older copy of its disk. It must have only small files."""
+        """Return a copy of the cluster as if started from an older disk image. It must have only small files."""
         old, name, version = self._made[site]
         client = await self.new(name, version=version)
         log = self._made[client][0].log
@@ -47,7 +47,7 @@ class Clusters(AsyncExitStack):
         return client
 
     async def restored(self, site: AsyncClient, name: str) -> AsyncClient:
-        """Return a new cluster into which a backup was restored."""
+        """Return a new cluster restored from a backup of ``site``."""
         client, folder = await self.new(name), self._folder / f"backup-{len(self._made)}"
         await backup.create(site, folder)
         source = backup.open_source(str(folder))
@@ -59,7 +59,7 @@ class Clusters(AsyncExitStack):
         await self._made[site][0].nodes["n1"].service.proposer.propose(SwitchVersion(4, 5, str(id(site)).encode()))
 
     def set_full(self, site: AsyncClient, is_full: bool = True) -> None:
-        """Leave a cluster nothing but its reserve, or give it free space again."""
+        """Use up a cluster's free space except for its reserve, or free the space again."""
         node = self._made[site][0].nodes["n1"]
         node.service.context.space.measure()
         node.volume.free_bytes = 0 if is_full else 2**39
@@ -71,8 +71,8 @@ async def files(site: AsyncClient) -> dict[str, bytes]:
 
 
 async def interrupt_large_change(source: AsyncClient, target: AsyncClient, top: str) -> None:
-    """Replace the followed directory ``top`` by a larger one, of which the target gets only a part, hidden. The file
-    ``0`` is overwritten, and all others are removed."""
+    """Replace the replicated directory ``root`` with a larger one, and stop replication while the change is partial and
+    hidden. The change overwrites the file ``0`` and removes all others."""
     async with source.transaction() as asked:
         asked.write("/staging/0", b"", parents=True)
         asked.write("/staging/~large", bytes(2 * limits.CHUNK_BYTES))

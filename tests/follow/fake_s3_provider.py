@@ -1,4 +1,4 @@
-"""A small S3 provider in memory, with the quirks that a test chooses."""
+"""A small in-memory S3 provider with configurable quirks."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Object(NamedTuple):
 
 
 class Rejected(Exception):
-    """Its arguments are the status and the error code."""
+    """An error response. The arguments are the HTTP status and the S3 error code."""
 
 
 def etag_of(data: bytes) -> str:
@@ -48,8 +48,8 @@ def etag_of(data: bytes) -> str:
 
 
 class Provider:
-    """``conditions``: "enforced", "ignored" or "rejected". ``rule`` sees each request first, and may raise Rejected.
-    ``written``: each (key, bytes) that a reader could ever have seen."""
+    """``conditions`` is "enforced", "ignored" or "rejected". ``rule`` sees each request first, and may raise
+    S3Rejection. ``written`` lists every (key, bytes) that was ever visible to readers."""
 
     def __init__(self) -> None:
         self.conditions = "enforced"

@@ -1,7 +1,7 @@
-"""``python -m tests.follow.nemesis``: two sites of three nodes under the nemesis, and a broken network between them.
+"""``python -m tests.follow.nemesis``: injects faults into two three-node clusters and the network between them.
 
-The second site follows the first one, and is promoted while the link is cut and clients go on writing. Then the first
-site goes back, and the same happens the other way. It needs root (docs/design/replication.md).
+The standby is promoted while it is partitioned from the source and clients keep writing. The old source then fails
+back, and the same happens in the other direction. It needs root (docs/design/replication.md).
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ QUIET_S_MAX = 240
 
 
 class SiteNetwork:
-    """The hosts of one site, by the names that they have in a run of the nemesis."""
+    """The part of the network that belongs to one site, addressed by the host names that the nemesis uses."""
 
     def __init__(self, network: Network, site: str) -> None:
         self._network = network
@@ -69,7 +69,7 @@ class SiteNetwork:
 
 
 class Site:
-    """A cluster, its nemesis, and a client. ``acknowledged``: files that are written once, and must never be lost."""
+    """A cluster with its nemesis and a client. ``acknowledged`` has the write-once files that must never be lost."""
 
     def __init__(self, name: str, servers: Servers) -> None:
         self.name, self.servers, self.watch = name, servers, Watch(servers)
@@ -91,7 +91,7 @@ class Site:
             await self.nemesis.run(fault)
 
         async with asyncio.TaskGroup() as tasks:
-            for fault in draw(seed, NODES, seconds, SITE_FAULTS)[::2]:  # else both sites would seldom work together
+            for fault in draw(seed, NODES, seconds, SITE_FAULTS)[::2]:  # or both sites would rarely be up at once
                 tasks.create_task(later(fault))
             tasks.create_task(asyncio.sleep(seconds))
 
@@ -113,7 +113,7 @@ class Site:
             await self.write_once()
         elif kind < 0.21:
             await client.compose("/large", [Slice("/large", 0, limits.CHUNK_BYTES), dice.randbytes(1_500_000)])
-        elif kind < 0.225:  # more than a transaction of the target takes
+        elif kind < 0.225:  # too large for one transaction on the standby
             await client.undelete("/many", f"/{dice.choice('cd')}", replace=True)
         else:
             asked = Transaction()
@@ -123,7 +123,7 @@ class Site:
 
 
 class Run:
-    """``program``: the words that stand for ``raftfs`` in the replicators."""
+    """One nemesis run. ``program`` is the command that replicators run as ``raftfs``."""
 
     def __init__(self, network: Network, folder: Path, dice: random.Random, program: Sequence[str]) -> None:
         self._network, self._folder, self._dice, self._program = network, folder, dice, program
@@ -154,7 +154,7 @@ class Run:
         assert not (odd := [*a.watch.odd, *b.watch.odd, *a.servers.ended, *b.servers.ended]), odd
 
     async def _lose(self, source: Site, target: Site, seconds: float, how: Sequence[str]) -> None:
-        """Let the target follow under faults, cut the link, and promote it."""
+        """Replicate under faults, cut the replicators off from the source, and promote the standby."""
         witness, words = Witness(source.client, target.client), ["--from", source.urls, "--to", target.urls]
         for host in REPLICATORS:
             self._start(host, [*words, *(how if host == REPLICATORS[0] else ["--jobs", "2"])])
@@ -239,7 +239,7 @@ class Run:
         }.get(kind, [])
         victims = [*self._replicators.values()]
         network.drop(drops)
-        if kind == "freeze":  # for longer than its lease, so that it wakes up beside the next one
+        if kind == "freeze":  # for longer than the lease, so that it resumes while its successor runs
             victims, lasts_s = await self._holder(target), limits.REPLICATOR_LEASE_S + lasts_s
         for process in victims if kind in ("kill", "freeze") else ():
             process.send(signal.SIGKILL if kind == "kill" else signal.SIGSTOP)
@@ -257,7 +257,7 @@ class Run:
             process.send(signal.SIGCONT)
 
     async def _holder(self, target: Site) -> list:
-        """Return the replicator that has the lease, if that can be found out."""
+        """Return the replicator processes that hold the lease, or none if that cannot be determined."""
         with suppress(*PASSING):
             holders = " ".join(lease.holder for lease in await target.client.lease_list(timeout=2))
             return [process for process in self._replicators.values() if str(process.pid) in holders]
@@ -269,7 +269,7 @@ def _between(some: Sequence[str], others: Sequence[str]) -> list[tuple[str, str]
 
 
 def run(seed: int, seconds: float, folder: Path, script: Path | None = None) -> Counter:
-    """Return what has happened. Raises AssertionError for a violation. ``script``: runs in place of the replicators."""
+    """Return event counts. Raises AssertionError on a violation. ``script`` replaces the replicator program."""
     check_machine()
     claim, servers = Claim(), {}
     network = Network(claim.run, [*(site + host for site in "ab" for host in (*NODES, *FRONTENDS)), *REPLICATORS])

@@ -1,4 +1,4 @@
-"""Random changes for a source, and a witness that holds the target against it."""
+"""Generates random changes on a source, and checks that the standby matches it at every marker."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def add_any(asked: Transaction, draw: random.Random) -> None:
 
 
 async def tree(client: AsyncClient, tops=("/",), revision=None, known=None) -> dict:
-    """``known``: the bytes that were read from this client before, by their chunks."""
+    """Return path → (type, content type, metadata, bytes). ``known`` caches file contents by their chunk lists."""
     found, known = {}, {} if known is None else known
     for top in tops:
         with suppress(errors.NotFound):
@@ -48,11 +48,11 @@ async def tree(client: AsyncClient, tops=("/",), revision=None, known=None) -> d
 
 
 class Witness:
-    """Notes the markers of a target, each with the revision that a reader saw there."""
+    """Samples the standby's markers, each with the revision that was visible to readers at the time."""
 
     def __init__(self, source: AsyncClient, target: AsyncClient, tops=("/",)) -> None:
         self._source, self._target, self._tops = source, target, tops
-        self.seen: set[tuple[int, int]] = set()  # revisions of source and target
+        self.seen: set[tuple[int, int]] = set()  # (source revision, standby revision)
         self.times_hidden = 0
 
     async def look(self) -> None:
@@ -66,7 +66,7 @@ class Witness:
         self.times_hidden += before.is_hidden
 
     async def check(self) -> None:
-        """The target was as the source at each of these markers."""
+        """Assert that the standby matched the source at every sampled marker."""
         assert self.seen
         there, here = {}, {}
         for theirs, own in sorted(self.seen):
@@ -78,7 +78,7 @@ class Witness:
 
 @asynccontextmanager
 async def following(sites, tops=("/",), **options) -> AsyncIterator[Witness]:
-    """Run a replicator and a witness. At the end, the target has all that was changed inside the block."""
+    """Run a replicator and a checker. On exit, the standby has every change made inside the block."""
     witness = Witness(*sites, tops)
 
     async def look() -> None:
@@ -92,7 +92,7 @@ async def following(sites, tops=("/",), **options) -> AsyncIterator[Witness]:
         await wait_for_status(sites[1], lambda _: any(theirs >= last for theirs, _ in witness.seen))
         for task in running:
             task.cancel()
-    for lease in await sites[1].lease_list():  # its answer was cut off
+    for lease in await sites[1].lease_list():  # cancellation may have cut off the response that granted it
         await sites[1].lease_release(lease.name)
     await witness.check()
 
@@ -111,7 +111,6 @@ async def catch_up(sites, tops=("/",), **options) -> None:
 
 
 async def changes(client: AsyncClient, since: int) -> list[tuple[str, str]]:
-    """Return the changes after a revision."""
     found, newest = [], await client.revision()
     async for event in client.watch(since=since):
         found += [(change.change, change.path) for change in event.changes]

@@ -1,5 +1,5 @@
-"""Every error of ``raftfs follow`` that reports a state leads out of it: each scenario provokes one, runs the commands
-from its message, and checks the result. A function in ``advice`` without a scenario fails the last test."""
+"""The commands suggested by each ``raftfs follow`` error resolve it. Each scenario provokes one error, runs the
+commands in its message, and checks the result. The last test fails if a function in ``advice`` has no scenario."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ SCENARIOS = defaultdict(list)
 
 
 def follows(function, *ways: tuple[int, ...]):
-    """Declare the scenario of an advice. Each way lists the commands that it runs, by their position in the message."""
+    """Register a scenario for an ``advice`` function. Each remedy lists commands to run, by index in the message."""
 
     def decorate(test):
         SCENARIOS[function].append(test)
@@ -47,7 +47,7 @@ class Operator:
         return code, self._capfd.readouterr().err
 
     async def fails(self, source, target, *words: str, saying: str) -> None:
-        """Run ``raftfs follow``, which has to fail, and then the commands that it suggests."""
+        """Run ``raftfs follow``, which must fail, and then the commands that it suggests."""
         sites = ["--from", source.options.endpoints[0]] if source else []
         to = target if isinstance(target, str) else target.options.endpoints[0]
         code, message = await self.run("follow", *sites, "--to", to, *words)
@@ -77,7 +77,7 @@ async def pair(clusters):
 
 
 async def assert_follows(source, target, *paths: str) -> None:
-    """The target is a working standby of the source, and has these files."""
+    """Assert that the target is a working standby of the source, and has exactly these files."""
     marker = (await read_status(target)).marker
     assert not marker.is_promoted
     assert marker.source == (await source.cluster_status()).cluster_id
@@ -251,7 +251,7 @@ async def test_promoted_later(operator, pair):
 
 
 async def make_space_after_deletion(clusters, site, path: str) -> None:
-    """The fake disk does not count bytes, so give it free space once a file is gone and no history is kept."""
+    """The fake disk does not count bytes, so free its space once the file is deleted and history is disabled."""
     while await site.exists(path) or (await site.cluster_settings()).history_age_s:  # noqa: ASYNC110
         await asyncio.sleep(0.01)
     clusters.set_full(site, False)

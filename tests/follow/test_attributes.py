@@ -1,4 +1,4 @@
-"""A standby has exactly the attributes of its source, whatever a file there would inherit."""
+"""A standby has exactly the file attributes of its source, regardless of what a file would inherit on the standby."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A bucket as the target. The provider is the S3 endpoint of another cluster."""
+"""Replication to a bucket. The provider is the S3 gateway of another cluster."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.follow.standby_checker import REFUSALS, add_any, tree
 from tests.s3.conftest import bucket, endpoint, s3  # noqa: F401
 
 CHUNK = limits.CHUNK_BYTES
-STUCK = [Rate(10)]  # one chunk goes at once, and a second one would have to wait for days
+STUCK = [Rate(10)]  # the first chunk is sent immediately; a second would wait for days
 
 
 @pytest.fixture
@@ -45,7 +45,7 @@ async def catch_up(source, target, tops=("/",), **options):
 
 
 async def objects(target: Bucket) -> dict:
-    """Return the objects as files and empty directories."""
+    """Return the bucket's objects as files and empty directories, by path."""
     found, keys = {}, [key async for page in target.keys(target.prefix) for key in page]
     for key in keys:
         path = "/" + key.removeprefix(target.prefix).rstrip("/")
@@ -79,7 +79,7 @@ async def test_random_changes_while_replicators_are_cut_off(source, target, seed
                 await source.commit(asked)
         with suppress(TimeoutError):
             await asyncio.wait_for(follow_to_bucket(source, target, tops), draw.uniform(0.05, 0.3))
-        await asyncio.sleep(0.2)  # the requests that its threads have begun
+        await asyncio.sleep(0.2)  # let the requests in its threads finish
         for lease in await source.lease_list():
             await source.lease_release(lease.name)
         await catch_up(source, target, tops)

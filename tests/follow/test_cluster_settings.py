@@ -1,4 +1,4 @@
-"""Snapshots, tokens, quotas and settings on their way to a target, and the rights that a replicator needs."""
+"""Replication of snapshots, tokens, quotas and settings, and the permissions that a replicator needs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``raftfs follow`` refuses options that do not go together, before it asks any server. The manual runs the others."""
+"""``raftfs follow`` rejects invalid option combinations before it contacts a server. The docs tests run valid ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The sites change their roles: a promotion, the way back, and a planned change."""
+"""Role changes between two clusters: promotion, failback and switchover."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ async def test_the_site_that_was_promoted_last_is_not_turned_back(sites):
     await catch_up(sites)
     await promote(b)
     await go_back(b, a)
-    await promote(a)  # before any replicator has run: it may still go back
+    await promote(a)  # no replicator has run yet, so it can still fail back
     with pytest.raises(errors.Conflict, match="b was promoted after a"):
         await go_back(a, b)
     await catch_up((b, a), await go_back(b, a))

@@ -1,4 +1,4 @@
-"""The nemesis of two sites catches replicators that are broken on purpose. It needs root: ``scripts/deep.sh sites``."""
+"""The two-site nemesis detects deliberately broken replicators. It needs root: run ``scripts/deep.sh sites``."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ WEAK = ["ignored", "rejected"]
 
 @pytest.fixture
 def provider(monkeypatch):
-    monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")  # boto3's own retries only take time
+    monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")  # boto3's own retries would only slow the tests down
     with running_provider() as provider:
         yield provider
 

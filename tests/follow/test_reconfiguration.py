@@ -1,4 +1,4 @@
-"""A standby can change its paths and its source, fail back to a restored cluster, and leave for good."""
+"""A standby can change its paths and its source, fail back to a restored cluster, and detach permanently."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.follow.standby_checker import catch_up, tree, wait_for_status
 
 @asynccontextmanager
 async def service(source, target, tops=("/",)):
-    """Run a replicator that holds the lease."""
+    """Run a replicator in the background, and wait until it holds the lease."""
     running = asyncio.create_task(follow(source, target, tops))
     while not await target.lease_list():
         assert not (await asyncio.wait([running], timeout=0.01))[0]
@@ -114,7 +114,7 @@ async def test_once_does_not_rely_on_a_replicator_with_other_work(clusters):
     source, target = await clusters.new("a", "/d/f", "/e/f"), await clusters.new("b")
     await catch_up((source, target), ["/d"])
     await source.snapshot_create("now")
-    await target.lease_acquire(LEASE, ttl_s=600)  # as a replicator that hangs
+    await target.lease_acquire(LEASE, ttl_s=600)  # simulates a hung replicator
     with pytest.raises(errors.Conflict, match="replicates /d, not /e"):
         await catch_up((source, target), ["/e"])
     await catch_up((source, target), ["/d"])
@@ -134,7 +134,7 @@ async def test_detaching_leaves_two_writable_clusters_without_remains(clusters):
 async def test_notifications_begin_at_the_promotion(clusters, was_waiting):
     source, target = await clusters.new("a", "/bucket/old"), await clusters.new("b")
     position = PositionFile(target, "hook")
-    if not was_waiting:  # then the source's position shows that the receiver is not new
+    if not was_waiting:  # the source's position then shows that the receiver is not new
         await PositionFile(source, "hook").open()
     await catch_up((source, target))
     if was_waiting:

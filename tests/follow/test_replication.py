@@ -1,4 +1,4 @@
-"""A target that follows: its readers always see the revision of the source that its marker names."""
+"""Replication to a standby, whose readers always see the source revision that its marker names."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CHUNK = limits.CHUNK_BYTES
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(2, 40))])
 async def test_random_changes(sites, tops, seed, caplog):
     source, draw = sites[0], random.Random(seed)
-    if seed % 2:  # then the versions of a file travel together
+    if seed % 2:  # several versions of a file then share a batch
         await sites[1].cluster_configure({"history_versions": 1})
 
     async def change(times: int, pause_s: float) -> None:
@@ -38,7 +38,7 @@ async def test_random_changes(sites, tops, seed, caplog):
         await change(60, 0)  # while no replicator runs
         async with following(sites, tops):
             await change(50, pause_s)
-            for top in ("/a", "/a/a"):  # ``following`` needs directories there
+            for top in ("/a", "/a/a"):  # ``replicating`` needs directories at these paths
                 with suppress(errors.NotFound, errors.IsADirectory, errors.NotADirectory):
                     await source.remove(top)
     assert "comparing the trees" not in caplog.text, "which would hide a change that was made wrongly"
@@ -85,10 +85,10 @@ async def test_only_missing_chunks_travel(sites):
     data = random.Random(1).randbytes(5 * CHUNK + 5)
     await source.write("/big", data)
     await catch_up(sites)
-    async with source.transaction() as asked:  # the one cannot be read at its path, the other is no use there
+    async with source.transaction() as asked:  # the new version is only at the new path, the old only at the old
         asked.compose("/big", [Slice("/big", 0, CHUNK), b"new", Slice("/big", CHUNK + 3)])
         asked.rename("/big", "/moved")
-    # One chunk goes at once, and a second one would have to wait for days.
+    # The first chunk is sent immediately; a second would wait for days.
     await catch_up(sites, rates=[Rate(10)])
     await source.append("/moved", b"more")
     await catch_up(sites, rates=[Rate(10)])

@@ -1,4 +1,4 @@
-"""A file that the source cannot deliver is skipped, listed and retried, with a cluster or a bucket as the target."""
+"""A file that the source cannot read is skipped, listed and retried, with a cluster or a bucket as the target."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ from tests.follow.test_providers import data, provider, target  # noqa: F401
 # ruff: noqa: F811
 
 CHUNK = limits.CHUNK_BYTES
-DEEP = "/".join(["d" * 250] * 16)  # leaves 80 bytes
+DEEP = "/".join(["d" * 250] * 16)  # 80 bytes short of the path limit
 LONG = "/" + "n" * 200
 
 
 @pytest.fixture
 async def impatient(sites) -> AsyncIterator[AsyncClient]:
-    """A client of the source that gives up on a lost chunk sooner."""
+    """A client of the source with a short deadline, which gives up on a lost chunk sooner."""
     async with AsyncClient(sites[0].options.endpoints[0], deadline_s=3.5) as client:
         yield client
 
 
 def lose(tmp_path: Path, chunk: bytes) -> tuple[Path, Path]:
-    """Take a chunk off the source's disk. Returns the arguments of the move that brings it back."""
+    """Move a chunk off the source's disk, and return the ``shutil.move`` arguments that restore it."""
     digest = blake3(chunk).hexdigest()
     (found,) = (path for path in (tmp_path / "a" / "n1" / "chunks").rglob(f"*{digest[-32:]}*"))
     return Path(shutil.move(found, tmp_path / digest)), found

@@ -1,4 +1,4 @@
-"""A standby follows only the cluster and the history that its marker names, in both data formats."""
+"""A standby replicates only from the cluster and the timeline that its marker names, in both data formats."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def test_another_cluster_of_the_same_name_changes_nothing(clusters, format
 async def test_a_source_without_files_is_told_from_its_namesake(clusters):
     source, other, target = [await clusters.new(name) for name in ("files", "files", "standby")]
     for site in (source, other):
-        await site.cluster_configure({"history_versions": 5})  # the first entry, as the switch is on a real cluster
+        await site.cluster_configure({"history_versions": 5})  # a first log entry, like a real cluster's format switch
     await catch_up((source, target))
     for work in (catch_up((other, target)), detach(target, other)):
         with pytest.raises(errors.Conflict, match="a different cluster with the same name"):

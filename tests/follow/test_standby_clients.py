@@ -1,4 +1,4 @@
-"""The other clients of a target: they cannot write there, and see no half of a change."""
+"""Ordinary clients of a standby cannot write to the replicated paths, and never see a partial change."""
 
 from __future__ import annotations
 
@@ -58,11 +58,11 @@ async def test_only_replicators_write_at_the_followed_paths_until_the_promotion(
 
 
 async def stuck_in_a_large_change(sites, tasks: asyncio.TaskGroup) -> asyncio.Task:
-    """Return a replicator that has made a part of a change, and waits for its rate."""
+    """Return the task of a replicator that has applied part of a change and is blocked by its rate limit."""
     source, target = sites
     await source.write("/team/a", b"kept", parents=True)
     await source.write("/team/b", bytes(100_000))
-    async with source.transaction() as asked:  # more bytes than one entry of the log takes, if they are brought back
+    async with source.transaction() as asked:  # undoing their removal takes more bytes than fit in one log entry
         for number in range(40):
             asked.write(f"/team/c/{number}", bytes(limits.INLINE_BYTES_MAX), parents=True)
     await catch_up(sites, ["/team"])

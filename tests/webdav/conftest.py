@@ -1,4 +1,4 @@
-"""A node that is a cluster of its own, with two WebDAV servers before it, and clients for all."""
+"""Fixtures: a single-node cluster behind two WebDAV servers, and clients for them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Answer(NamedTuple):
         return ElementTree.fromstring(self.body)
 
     def properties(self) -> dict[str, dict[str, str]]:
-        """Of a multistatus: href → name → text, of those that were found."""
+        """Parse a multistatus body into href → property name → text, for the properties with status 200."""
         found: dict[str, dict[str, str]] = {}
         for response in self.xml.iter("{DAV:}response"):
             mine = found.setdefault(response.findtext("{DAV:}href", ""), {})
@@ -46,7 +46,7 @@ class Answer(NamedTuple):
 
 
 class Drive:
-    """A client of a WebDAV server that says what it is told to, and nothing else."""
+    """A minimal WebDAV client that sends exactly the requests it is given."""
 
     def __init__(self, url: str, password: str | None = None, user: str = "anybody") -> None:
         self.url, self.headers = url, dict[str, str]()
@@ -56,7 +56,7 @@ class Drive:
     def __call__(
         self, method: str, path: str, body: bytes | str | Iterable[bytes] | None = None, **headers: str
     ) -> Answer:
-        """``path`` is quoted already if it has a ``%`` in it. Of headers, ``_`` stands for ``-``."""
+        """``path`` is URL-encoded unless it contains ``%``. In header names, ``_`` stands for ``-``."""
         sent = self.headers | {name.replace("_", "-"): value for name, value in headers.items()}
         host = urlsplit(self.url)
         with closing(http.client.HTTPConnection(host.hostname or "", host.port, timeout=60)) as connection:
@@ -67,7 +67,7 @@ class Drive:
             return Answer(answer.status, answer.headers, answer.read())
 
     def lock(self, path: str, body: str = "", **headers: str) -> str:
-        """Take an exclusive lock; returns its token."""
+        """Acquire an exclusive lock, and return its token."""
         answer = self("LOCK", path, body or LOCK.format(scope="exclusive"), **headers)
         assert answer.status in (200, 201), answer
         return answer.headers["Lock-Token"].strip("<>")
@@ -80,7 +80,7 @@ LOCK = (
 
 
 class Cluster(NamedTuple):
-    """``fs`` may do everything, with ``token``; ``urls``: of two servers that know nothing of each other."""
+    """``fs`` is a client with the root ``token``. ``urls`` belong to two independent WebDAV servers."""
 
     fs: Client
     token: str
@@ -126,7 +126,7 @@ def drive(cluster: Cluster) -> Drive:
 
 @pytest.fixture
 def other(cluster: Cluster) -> Drive:
-    """The same person at another server."""
+    """The same user on the second server."""
     return Drive(cluster.urls[1], cluster.token)
 
 

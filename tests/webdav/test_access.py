@@ -1,4 +1,4 @@
-"""The password is a token, and nodes decide what it may do."""
+"""The password is a token, and the nodes enforce its permissions."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_what_a_token_may(cluster: Cluster, folder: str) -> None:
 
 
 def test_many_at_once_have_each_their_own_rights(cluster: Cluster, folder: str) -> None:
-    """They share one client of the cluster."""
+    """The gateway uses one store client for all of them."""
     fs = cluster.fs
     drives = []
     for number in range(4):

@@ -1,4 +1,4 @@
-"""Programs that people use with WebDAV, each at its usual work, against one real cluster with access control."""
+"""Typical workloads of real WebDAV clients, against a real cluster with access control."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LARGE = b"".join(b"%08d" % number for number in range(1_200_000))
 
 
 class Server(NamedTuple):
-    """``process`` listens in the clear at ``url``, and ``secure`` over TLS at ``secure_url``."""
+    """``process`` serves plain HTTP at ``url``. A second process serves TLS at ``secure_url``."""
 
     cluster: LocalCluster
     process: subprocess.Popen[bytes]
@@ -35,7 +35,7 @@ class Server(NamedTuple):
 
 
 def serve(cluster: LocalCluster, *options: str) -> tuple[subprocess.Popen[bytes], str]:
-    """A server of its own, and the port on which it listens."""
+    """Start a WebDAV server process, and return it with its address."""
     (port,) = free_ports(1)
     address = f"127.0.0.1:{port}"
     process = subprocess.Popen(
@@ -71,7 +71,7 @@ def server() -> Iterator[Server]:
 
 @pytest.fixture
 def source(tmp_path: Path) -> Path:
-    """A tree with odd names, an empty file and one that is long."""
+    """A tree with unusual names, an empty file and a large file."""
     folder = tmp_path / "source"
     for name, data in {"a": b"a", "empty": b"", "odd näme/b c+d&e%20?#.txt": b"odd", "x/large": LARGE}.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
@@ -94,7 +94,7 @@ def run(command: str, folder: Path, **variables: str) -> str:
 
 
 def test_litmus(server: Server, tmp_path: Path) -> None:
-    """The test suite for servers, by the author of neon."""
+    """litmus is the WebDAV server test suite by the author of neon."""
     need("litmus")
     said = run(f"litmus --keep-going {server.url}/ anybody {server.password}", tmp_path)
     passed = [int(count) for count in re.findall(r"(\d+) passed, 0 failed", said)]
@@ -127,11 +127,10 @@ def test_curl(server: Server, source: Path, tmp_path: Path) -> None:
 
 
 def test_davfs2(server: Server, source: Path, tmp_path: Path) -> None:
-    """The drive as a folder of Linux."""
     need("mount.davfs")
     folder, settings = tmp_path / "drive", tmp_path / "davfs2.conf"
     folder.mkdir()
-    # Linux 6.16 and newer refuse to list directories through the buffer that it has otherwise.
+    # Linux 6.16 and newer fail to list directories with davfs2's default buffer size.
     settings.write_text(f"secrets {tmp_path}/secrets\nbuf_size 64\n")
     (tmp_path / "secrets").write_text(f"{server.url}/ me {server.password}\n")
     (tmp_path / "secrets").chmod(0o600)
@@ -143,7 +142,7 @@ def test_davfs2(server: Server, source: Path, tmp_path: Path) -> None:
         run("cp -r source drive/davfs && mv drive/davfs/x drive/davfs/y && rm drive/davfs/a", tmp_path)
         assert sorted(os.listdir(folder / "davfs")) == ["empty", "odd näme", "y"]
     finally:
-        run("umount drive", tmp_path)  # which sends what it still holds
+        run("umount drive", tmp_path)  # this flushes pending uploads
     with server.cluster.client() as fs:
         assert fs.read("/davfs/y/large") == LARGE
         assert not [lease for lease in fs.lease_list() if lease.name.startswith("/davfs")]
@@ -158,7 +157,7 @@ def test_much_in_little_memory(server: Server, tmp_path: Path) -> None:
 
 
 def test_leaders_die(server: Server) -> None:
-    """What is answered with success is there, also if it was long, and nobody has to send it twice."""
+    """Every acknowledged PUT, small or large, can be read back."""
     with server.cluster.killing_leaders(every_s=1.0) as killed:
         turn = 0
         while len(killed) < 3:

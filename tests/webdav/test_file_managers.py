@@ -1,7 +1,6 @@
-"""What Finder and Explorer send when people copy, edit and save, request by request.
+"""Replays the requests that Finder and Explorer send when users copy, edit and save files.
 
-As their makers and the notes of other servers have it: the source of Apple's webdavfs, [MS-WDV] and [MS-WDVME] by
-Microsoft, and sabre.io/dav/clients.
+The sequences follow the source of Apple's webdavfs, Microsoft's [MS-WDV] and [MS-WDVME], and sabre.io/dav/clients.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ EXPLORER_SETS_TIMES = (
 
 
 def test_finder(drive: Drive, folder: str, cluster: Cluster) -> None:
-    """Connects, copies a file with an umlaut into a new folder, opens it again, and throws the folder away."""
+    """Finder connects, copies a file with an umlaut into a new directory, reopens it, and deletes the directory."""
     drive.headers["User-Agent"] = "WebDAVFS/3.0.0 (03008000) Darwin/24.0.0 (arm64)"
     options = drive("OPTIONS", folder, Accept="*/*")
     assert options.status == 200
@@ -72,7 +71,7 @@ def test_finder(drive: Drive, folder: str, cluster: Cluster) -> None:
 
 
 def test_explorer(drive: Drive, folder: str, cluster: Cluster) -> None:
-    """Maps the drive, copies a document to it, and Word saves it by way of another name."""
+    """Explorer maps the drive and copies a document to it. Word then saves the document through a temporary file."""
     drive.headers["User-Agent"] = "Microsoft-WebDAV-MiniRedir/10.0.26100"
     options = drive("OPTIONS", "/", translate="f")
     assert (options.status, options.headers["MS-Author-Via"]) == (200, "DAV")

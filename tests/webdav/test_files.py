@@ -1,4 +1,4 @@
-"""Files and directories: what WebDAV does to them is what every other door sees."""
+"""File and directory operations over WebDAV, whose results are visible through every other interface."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def test_what_breaks_off_leaves_nothing(drive: Drive, folder: str, cluster: Clus
 
 def test_a_body_must_have_the_digests_that_are_named(drive: Drive, folder: str, cluster: Cluster) -> None:
     at = f"{folder}/f"
-    for body in (b"short", os.urandom(3_000_000)):  # a long one becomes an upload
+    for body in (b"short", os.urandom(3_000_000)):  # a large body becomes an upload
         md5, sha1, sha256 = (hashlib.new(name, body) for name in ("md5", "sha1", "sha256"))
         in_base64 = [base64.b64encode(found.digest()).decode() for found in (md5, sha1, sha256)]
         right = {

@@ -1,4 +1,4 @@
-"""Locks hold at every server, and are leases of the store."""
+"""WebDAV locks are leases in the store, and apply on every server."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_of_many_at_once_one_has_it(drive: Drive, other: Drive, folder: str) -> 
 def test_a_lock_is_a_lease(drive: Drive, folder: str, cluster: Cluster) -> None:
     path = f"{folder}/f"
     with cluster.fs.lease(path, ttl_s=60):
-        drive.lock(path)  # what somebody calls a lease of his own is not in the way
+        drive.lock(path)  # an unrelated lease with the file's name does not block the lock
     (lease,) = (one for one in cluster.fs.lease_list() if one.name.startswith(path))
     assert lease.name.startswith(f"{path}/webdav-lock-")
     with pytest.raises(LeaseHeld), cluster.fs.lease(lease.name, timeout=0):
@@ -69,7 +69,7 @@ def test_a_lock_is_a_lease(drive: Drive, folder: str, cluster: Cluster) -> None:
     cluster.fs.lease_release(lease.name)
     assert drive("PUT", path, "1").status == 204, "whoever may write there can end it"
     drive.lock(path, Timeout="Second-1")
-    while drive("PUT", path, "1").status == 423:  # it ends by itself
+    while drive("PUT", path, "1").status == 423:  # the lock expires
         time.sleep(0.1)
 
 

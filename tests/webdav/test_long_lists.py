@@ -1,4 +1,4 @@
-"""Lists in requests that are longer than any program needs, and those that take work for each pair of their items."""
+"""Limits on the length of lists in requests, and inputs that would cause quadratic work."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""PROPFIND and PROPPATCH: what the store knows, and what clients add."""
+"""PROPFIND and PROPPATCH, with live properties and with dead properties that clients set."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def ask(drive: Drive, path: str, names: str, depth: str = "0") -> dict[str, str]
 
 
 def test_a_file_keeps_etag_and_date_when_a_property_changes(drive: Drive, folder: str, cluster: Cluster) -> None:
-    """As davfs2 saves a program: PUT, PROPPATCH, and PUT with the ETag of the first answer."""
+    """This is how davfs2 saves an executable: PUT, PROPPATCH, then PUT with the ETag of the first response."""
     path = f"{folder}/run.sh"
     etag = drive("PUT", path, "1").headers["ETag"]
     before = drive("HEAD", path).headers
@@ -146,7 +146,7 @@ def test_what_clients_add(drive: Drive, other: Drive, folder: str, cluster: Clus
 
 
 def content_of(document: str | bytes, name: str = "") -> object:
-    """All that an element says, whatever its prefixes are."""
+    """Return an element's name, text, attributes and children, independent of namespace prefixes."""
     from xml.etree import ElementTree
 
     found = ElementTree.fromstring(document)

@@ -1,4 +1,4 @@
-"""Every method, called with a token that is limited to a directory or has been revoked, and with empty components."""
+"""Calls every method with a directory-scoped token and with a revoked one, and tests empty path components."""
 
 from __future__ import annotations
 

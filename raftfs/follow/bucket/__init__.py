@@ -1,7 +1,8 @@
-"""A bucket of S3 as the target: each file is an object, which any S3 client can read. This needs ``raftfs[s3]``.
+"""Replication to an S3 bucket, in which each file becomes an object that any S3 client can read. Needs ``raftfs[s3]``.
 
-A bucket has no transactions. So its marker is written after the objects, and says that the bucket has all changes up to
-its revision, and perhaps some later ones; every change is made in a way that can be repeated."""
+A bucket has no transactions. Every change is therefore idempotent, and the replication marker is written last: the
+bucket has all changes up to the marker's revision, and possibly later ones. Start reading at ``replicator``.
+"""
 
 from raftfs.follow.bucket.enrollment import verify_bucket
 from raftfs.follow.bucket.marker import Record, promote_bucket, read_record

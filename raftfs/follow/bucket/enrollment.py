@@ -1,4 +1,4 @@
-"""Decides what a bucket follows: its first marker, the check before each run, and changes of paths and source."""
+"""Attaches a bucket to a source: creates its marker, verifies it before each run, and changes the paths or source."""
 
 from __future__ import annotations
 
@@ -26,22 +26,22 @@ log = logging.getLogger(__name__)
 
 
 async def verify_bucket(source: AsyncClient, bucket: Bucket, marker: Marker) -> Marker:
-    """Return a bucket's marker, completed. Raises Conflict if it names another cluster, and Diverged if the source has
-    lost changes that the bucket has."""
+    """Verify a bucket's marker against the source, and return it with missing fields filled in. Raises Conflict if it
+    names another cluster, and Diverged if the source has lost changes that the bucket has."""
     return await BucketEnrollment(source, bucket, marker.paths).verify(marker)
 
 
 class BucketEnrollment:
-    """The request that ``bucket`` follows the paths ``tops`` of ``source``."""
+    """Sets up and verifies the replication of the paths ``roots`` from ``source`` to ``bucket``."""
 
     def __init__(self, source: AsyncClient, bucket: Bucket, tops: Sequence[str]) -> None:
         self._source, self._bucket, self._tops = source, bucket, [*tops]
         self.request = advice.Request.of(source, bucket.url, tops)
-        self._has_reseeded = False  # then the objects of another source are expected
+        self._has_reseeded = False  # if True, objects from another source are expected
 
     async def check(self, *, accepts_loss: bool = False) -> StoredRecord:
-        """Return the record, which is created for a new target, and completed for that of an older release. Raises
-        Conflict if the bucket must not be changed, and as ``verify_source``."""
+        """Return the bucket's record; create it for a new target, or complete one from an older release. Raises
+        Conflict if the bucket must not be changed, and the errors of ``verify_source``."""
         stored = await load(self._bucket) or await self._create()
         if stored.record.marker.is_promoted:
             old, name = stored.record.marker, (await read_status(self._source)).cluster_id
@@ -58,7 +58,7 @@ class BucketEnrollment:
         return stored
 
     async def verify(self, marker: Marker, *, accepts_loss: bool = False, any_paths: bool = False) -> Marker:
-        """Check a marker without changing anything, and return it completed."""
+        """Verify a marker without writing anything, and return it with missing fields filled in."""
         evidence = None if self._has_reseeded else partial(self._shares_a_file, marker.paths)
         marker = await verify_source(self._source, marker, self.request, evidence, accepts_loss=accepts_loss)
         if marker.paths != self._tops and not any_paths:
@@ -66,7 +66,7 @@ class BucketEnrollment:
         return marker
 
     async def change_paths(self) -> None:
-        """Follow ``tops`` from now on. Objects at dropped paths stay."""
+        """Replicate ``roots`` from now on. Objects at dropped paths remain."""
         if (stored := await load(self._bucket)) is None:
             return
         if stored.record.marker.is_promoted:
@@ -77,11 +77,11 @@ class BucketEnrollment:
             goal = marker.goal if marker.revision is None else marker.revision
             marker = marker.model_copy(update={"revision": None, "time_ms": None, "goal": goal})
         stored.record.marker = marker.model_copy(update={"paths": self._tops})
-        stored.record.set_failures(stored.record.failures())  # without those at dropped paths
+        stored.record.set_failures(stored.record.failures())  # drops failures outside the new roots
         await stored.save()
 
     async def reseed(self) -> None:
-        """Follow the source whatever the bucket has followed. Only objects that replication wrote are replaced."""
+        """Restart replication from this source, whatever the previous one was. Only replicated objects are replaced."""
         if (stored := await load(self._bucket)) is not None:
             await self._require_empty(self._tops, stored.record.marker.paths)
             await self._start_over(stored)
@@ -112,7 +112,7 @@ class BucketEnrollment:
             raise advice.bucket_not_empty(self.request, key)
 
     async def _find_own(self, tops: Sequence[str], followed: Sequence[str] = ()) -> str | None:
-        """Return a key inside ``tops`` that replication would overwrite, apart from those that are ``followed``."""
+        """Return a key inside ``roots`` but outside ``replicated``, which replication would overwrite."""
         async with aclosing(self._keys([top for top in tops if not is_followed(top, followed)])) as keys:
             async for key in keys:
                 if not is_followed(path_of(self._bucket, key), followed):
@@ -120,7 +120,7 @@ class BucketEnrollment:
         return None
 
     async def _keys(self, tops: Sequence[str]) -> AsyncGenerator[str, None]:
-        """Yield the keys at and below these paths, without the marker and the directories ``tops`` themselves."""
+        """Yield the keys at and below ``roots``, except the marker and the directory objects of the roots."""
         for top in tops:
             key = key_of(self._bucket, top)
             if top != paths.ROOT and await self._bucket.head(key) is not None:
@@ -132,7 +132,7 @@ class BucketEnrollment:
                         yield found
 
     async def _shares_a_file(self, tops: Sequence[str], source: Sequence[Side]) -> bool:
-        """The ``Evidence`` of a bucket: an object has the modification time of its file, to the millisecond."""
+        """An ``OriginCheck``: True if the bucket is empty, or an object has its file's exact modification time."""
         is_empty = True
         async with aclosing(self._keys(tops)) as keys:
             async for key in keys:

@@ -1,4 +1,4 @@
-"""The marker of a bucket: an object beside the files, which is replaced only under the condition of its last ETag."""
+"""A bucket's replication marker: an object next to the files that is only replaced conditionally, by its ETag."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from raftfs.follow.failures import FailureList
 from raftfs.models.replication import FailedPath, Marker
 
 NAME: Final = ".raftfs-follow.json"
-_LEGACY_LEFT_OUT_MAX: Final = 100  # earlier releases did not record further files
+_LEGACY_LEFT_OUT_MAX: Final = 100  # earlier releases recorded no more skipped files than this
 
 
 class Record(BaseModel):
-    """The content of the marker's object. ``left_out``: path at which files were skipped → why.
-    ``left_out_files``: those of these paths that stand for several files → how many; None in records of earlier
-    releases. ``must_verify``: a comparison has skipped files, so their retries check the bytes of existing objects.
-    ``uploads``: name of a version of a large file → the key and the id of its unfinished upload."""
+    """The JSON content of the marker object. ``left_out``: path of skipped files → reason. ``left_out_files``: path →
+    number of skipped files, if more than one; None in records of earlier releases. ``must_verify``: a comparison
+    skipped files, so retries must verify the bytes of existing objects. ``uploads``: hash of a large file's version →
+    the key and the ID of its unfinished multipart upload."""
 
     marker: Marker
     left_out: dict[str, str] = Field(default_factory=dict)
@@ -48,14 +48,14 @@ class Record(BaseModel):
 
 
 class StoredRecord:
-    """A record, and the ETag that its object has (None: there is none yet)."""
+    """A marker record together with the ETag of its object, which is None until the object exists."""
 
     def __init__(self, bucket: Bucket, record: Record, etag: str | None) -> None:
         self._bucket, self.record, self._etag = bucket, record, etag
         self._saving, self._checking, self._saved_s = asyncio.Lock(), asyncio.Lock(), -math.inf
 
     async def save(self, **changes: object) -> None:
-        """Write the record, with these changes of its marker. Raises PreconditionFailed if another process has."""
+        """Save the record with ``changes`` to its marker. Raises PreconditionFailed after a concurrent write."""
         async with self._saving:
             record = self.record.model_copy(update={"marker": self.record.marker.model_copy(update=changes)})
             condition = {"IfNoneMatch": "*"} if self._etag is None else {"IfMatch": self._etag}
@@ -67,26 +67,26 @@ class StoredRecord:
                     "put_object", Key=self._bucket.prefix + NAME, Body=body, ContentType="application/json", **condition
                 )
             except ProviderError as error:
-                raise error.kind(error.detail) from None  # it concerns the whole bucket, not one file
+                raise error.kind(error.detail) from None  # the error concerns the whole bucket, not one file
             self.record.marker, self._etag, self._saved_s = record.marker, answer["ETag"], begun_s
 
     async def check_provider(self, age_s: float = 0.0) -> None:
-        """Raise the provider's error unless it accepts writes, or did ``age_s`` ago. This tells an outage, revoked
-        credentials or a missing bucket from the failure of one key."""
+        """Raise the provider's error unless it accepts a write now, or did within ``age_s``. This distinguishes an
+        outage, revoked credentials or a missing bucket from the failure of a single key."""
         since_s = time.monotonic() - age_s
         async with self._checking:
             if self._saved_s < since_s:
                 await self.save()
 
     async def require_unchanged(self) -> None:
-        """Raise PreconditionFailed if another process has changed the object, as a promotion does."""
+        """Raise PreconditionFailed if another process has changed the marker object, for example by a promotion."""
         found = await self._bucket.head(self._bucket.prefix + NAME)
         if found is None or found["ETag"] != self._etag:
             raise PreconditionFailed(f"the replication marker of {self._bucket.url} was changed by another client")
 
 
 async def load(bucket: Bucket) -> StoredRecord | None:
-    """Return None if the bucket has never been a target."""
+    """Read the marker object. Return None if the bucket has never been a replication target."""
     try:
         answer = await bucket.call("get_object", Key=bucket.prefix + NAME)
         return StoredRecord(bucket, Record.model_validate_json(answer["Body"]), answer["ETag"])
@@ -105,14 +105,13 @@ async def _require(bucket: Bucket) -> StoredRecord:
 
 
 async def read_record(bucket: Bucket) -> Record:
-    """Return what a bucket has of its source. Raises NotFound if it has never followed one."""
+    """Return the bucket's replication state. Raises NotFound if it has never been a replication target."""
     return (await _require(bucket)).record
 
 
 async def promote_bucket(bucket: Bucket) -> Record:
-    """End the following, and return what the bucket has. A replicator that runs may finish the batch that it has
-    begun. Raises NotFound."""
+    """End replication and return the record. A running replicator may finish its current batch. Raises NotFound."""
     while not (stored := await _require(bucket)).record.marker.is_promoted:
-        with suppress(PreconditionFailed):  # a replicator was quicker
+        with suppress(PreconditionFailed):  # a replicator saved the marker first
             await stored.save(is_promoted=True)
     return stored.record

@@ -1,8 +1,8 @@
-"""Makes changed paths of a bucket as the source has them at one revision.
+"""Updates the changed paths of a bucket to match the source at one revision.
 
-A file is an object, and an empty directory one whose key ends with a slash. Objects that have to go are deleted last,
-as others may be copied from them; only those go first that are in the way, for providers that have real directories.
-A file that cannot be written or deleted is added to the record's failures.
+A file becomes an object, and an empty directory an object whose key ends with a slash. Obsolete objects are deleted
+last, because they may serve as copy sources. Only those that block a new key are deleted first, for providers with real
+directories. A file that cannot be written or deleted is added to the record's failures.
 """
 
 from __future__ import annotations
@@ -29,13 +29,12 @@ from raftfs.models import Change
 
 log = logging.getLogger(__name__)
 
-_GROUP: Final = 1000  # files that are written at the same time, as far as the jobs allow
-_CHECK_S: Final = 1.0  # while the provider rejects many files, its health is checked this often
+_GROUP: Final = 1000  # written concurrently, up to the job limit
+_CHECK_S: Final = 1.0  # interval between checks of a provider that rejects many files
 
 
 class Mirror:
-    """One pass for some ``changes``, which end at the revision of ``source``. ``verify``: check the bytes of
-    existing objects."""
+    """Applies ``changes`` up to the revision of ``source``. With ``verify``, checks the bytes of existing objects."""
 
     def __init__(
         self, source: Side, bucket: Bucket, objects: Objects, stored: StoredRecord, changes: Sequence[Change],
@@ -45,7 +44,7 @@ class Mirror:
         self._changes, self._verify = changes, verify
         # A copy, as the record may be saved before this pass has retried the entries that it removes.
         self._failures = stored.record.failures()
-        self._moves: dict[str, list[tuple[int, str]]] = {}  # path → when and from where something came there
+        self._moves: dict[str, list[tuple[int, str]]] = {}  # new path → (index of the change, old path)
         for number, change in enumerate(changes):
             if change.source is not None:
                 self._moves.setdefault(change.path, []).append((number, change.source))
@@ -74,9 +73,8 @@ class Mirror:
         self._stored.record.set_failures(self._failures)
 
     async def _isolated(self, path: str, work: Callable[[ProviderError | None], Awaitable[object]]) -> None:
-        """Do the work for one path, or record its failure. Raises the errors that concern the whole provider.
-
-        After an error that may be transient, ``work`` is called once more, with that error."""
+        """Run ``work`` for one path, and record a failure instead of raising it, unless it affects the whole provider.
+        After a possibly transient error, ``work`` is called once more, with that error as its argument."""
         previous = None
         while True:
             try:
@@ -94,8 +92,8 @@ class Mirror:
             return
 
     def _waves(self, trees: Sequence[str]) -> Iterator[list[str]]:
-        """Yield groups of trees that can be written at the same time. A tree is overwritten only after the trees that
-        are copied from it, as in a log rotation; in a cycle, a copy finds its origin changed and becomes an upload."""
+        """Yield groups of subtrees that can be written concurrently. A subtree is overwritten only after the copies
+        from it are done, as in a log rotation. In a cycle, a copy finds its source changed and becomes an upload."""
         tops, origins = set(trees), dict[str, set[str]]()
 
         def top_of(path: str) -> str:
@@ -110,7 +108,6 @@ class Mirror:
             waiting = [] if needed.issuperset(waiting) else [tree for tree in waiting if tree in needed]
 
     async def _list(self, db: sqlite3.Connection, path: str) -> None:
-        """Note the keys at and below a path."""
         key = key_of(self._bucket, path)
         reserved = (self._bucket.prefix + NAME, self._bucket.prefix)
 
@@ -129,7 +126,7 @@ class Mirror:
                 note(found)
 
     async def _mark_wanted(self, db: sqlite3.Connection, path: str) -> None:
-        """Mark the keys that the source has with 1, and those in the way of others with -1."""
+        """Set ``is_wanted`` to 1 for the keys that the source has, and to -1 for keys that block one of them."""
         if db.execute("SELECT 1 FROM key LIMIT 1").fetchone() is None:
             return
         async with aclosing(self._source._replace(data_since=None).entries(path)) as entries:
@@ -178,7 +175,7 @@ class Mirror:
         return await self._isolated(entry.path, lambda error: write(after=error))
 
     def _came_from(self, path: str) -> str:
-        """Return the path that a file had before the renames and copies."""
+        """Return the path that a file had before the renames and copies of this pass."""
         before = len(self._changes)
         while found := [
             (number, source + path.removeprefix(target))
@@ -190,7 +187,7 @@ class Mirror:
         return path
 
     async def _keep_directory(self, path: str) -> None:
-        """Give the directory of something that is gone an object, if it is empty now."""
+        """Create an object for the nearest existing directory at or above ``path`` if a removal has left it empty."""
         for above in (path, *paths.above(path)):
             if not is_followed(above, self._stored.record.marker.paths):
                 return
@@ -218,12 +215,12 @@ class Mirror:
             except InvalidRequest as error:
                 if not key.endswith("/"):
                     raise
-                # MinIO keeps these without versions, so object lock forbids deleting them. No file is affected.
+                # MinIO does not version directory objects, so object lock forbids deleting them. No file is affected.
                 log.warning("the empty directory %s remains in the bucket: %s", key, error.detail)
 
         await self._isolated(path_of(self._bucket, key), delete)
 
 
 def _unwanted(db: sqlite3.Connection, mark: int) -> Iterator[str]:
-    """Yield the keys with a mark, each before the directory that it is in."""
+    """Yield the keys whose ``is_wanted`` equals ``mark``, children before their directories."""
     return (key for (key,) in db.execute("SELECT key FROM key WHERE is_wanted = ? ORDER BY key DESC", (mark,)))

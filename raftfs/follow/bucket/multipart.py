@@ -1,4 +1,4 @@
-"""Multipart uploads. The marker's record lists the unfinished ones, so the next replicator resumes them."""
+"""Multipart uploads. The marker record lists unfinished uploads, so that the next replicator can resume them."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ from raftfs.follow.contents import Link
 log = logging.getLogger(__name__)
 
 PART_BYTES: Final = 2 * limits.CHUNK_BYTES
-PART_BYTES_MIN: Final = 5 * 1024**2  # S3 accepts no smaller part
+PART_BYTES_MIN: Final = 5 * 1024**2  # the smallest part that S3 accepts
 
 
 class Origin(NamedTuple):
-    """An object from which the provider can copy bytes, as it was when it was found."""
+    """An existing object from which the provider can copy bytes, with its headers and chunks at lookup time."""
 
     key: str
     head: Headers
@@ -41,7 +41,7 @@ class Origin(NamedTuple):
 
 
 class Version(NamedTuple):
-    """A file at a revision of the source. ``place``: the key of its object, and the conditions for writing it."""
+    """A version of a source file to be written. ``put_args`` holds the object's key and the write conditions."""
 
     entry: TreeEntry
     revision: int
@@ -49,7 +49,7 @@ class Version(NamedTuple):
 
 
 def part_bytes(size: int, least: int = PART_BYTES) -> int:
-    while least * limits.S3_PARTS_MAX < size:  # doubled, so that it seldom changes while a file grows
+    while least * limits.S3_PARTS_MAX < size:  # doubling keeps the part size stable while a file grows
         least *= 2
     return least
 
@@ -61,13 +61,12 @@ async def read_range(link: Link, version: Version, chunks: Sequence[Chunk], star
 
 
 def _overlapping(chunks: Sequence[Chunk], start: int, stop: int) -> Sequence[Chunk]:
-    """Return the chunks that have bytes from ``start`` up to ``stop``."""
     first = bisect_right(chunks, start, key=lambda chunk: chunk.start) - 1
     return chunks[first : bisect_left(chunks, stop, key=lambda chunk: chunk.start)]
 
 
 class MultipartUploads:
-    """``in_memory`` limits the parts in memory, of all files together."""
+    """Writes, resumes and aborts multipart uploads. ``in_memory`` limits the buffered parts across all files."""
 
     def __init__(
         self, link: Link, bucket: Bucket, stored: StoredRecord, lease: HeldLease, in_memory: asyncio.Semaphore
@@ -75,7 +74,7 @@ class MultipartUploads:
         self._link, self._bucket, self._stored, self._lease, self._in_memory = link, bucket, stored, lease, in_memory
 
     async def write(self, version: Version, origin: Origin | None, least_bytes: int, headers: Headers) -> None:
-        """Write an object in parts of ``least_bytes`` or more. The provider copies those that ``origin`` has."""
+        """Write an object in parts of at least ``least_bytes``. The provider copies the parts that ``origin`` has."""
         new, key, bucket = version.entry, version.place["Key"], self._bucket
         chunks, held = locate_chunks(new.chunks), set(origin.chunks if origin else ())
         size = part_bytes(new.size, least_bytes)
@@ -85,7 +84,7 @@ class MultipartUploads:
 
         async def send(number: int) -> None:
             start, stop = (number - 1) * size, min(number * size, new.size)
-            # Also if an earlier attempt has copied the part: it may have ended before it checked the origin.
+            # Copy even a part that an earlier attempt copied: that attempt may not have verified the copy source.
             if origin is not None and held.issuperset(_overlapping(chunks, start, stop)):
                 how = {"CopySourceRange": f"bytes={start}-{stop - 1}", **origin.arguments(bucket)}
                 answer = await bucket.call("upload_part_copy", PartNumber=number, **upload, **how)
@@ -110,13 +109,13 @@ class MultipartUploads:
         self._stored.record.uploads.pop(name, None)
 
     async def _require_unchanged(self, origin: Origin) -> None:
-        """Some providers ignore the condition of a copy. Its parts are invisible so far, so it can still be dropped."""
+        """Raise NotFound if the copy source has changed, which some providers ignore. The parts are not yet visible."""
         head = await self._bucket.head(origin.key)
         if head is None or (head["ETag"], stored_digest(head)) != (origin.head["ETag"], stored_digest(origin.head)):
             raise provider_error(NotFound, f"{origin.key} was replaced while it was being copied", "upload_part_copy")
 
     async def _begin(self, name: str, key: str, headers: Headers) -> tuple[Headers, dict[int, str]]:
-        """Return the upload of a version, and the ETags of the parts that it has."""
+        """Return the key and ID of the upload ``name``, and the ETags of the parts that it already has."""
         uploads, etags = self._stored.record.uploads, dict[int, str]()
         if name in uploads:
             upload = {"Key": key, "UploadId": uploads[name][1]}
@@ -133,7 +132,7 @@ class MultipartUploads:
         return {"Key": key, "UploadId": uploads[name][1]}, {}
 
     async def abort_unneeded(self, will_retry: Callable[[str], bool]) -> None:
-        """Delete unfinished uploads, as their parts cost money. The newest one of a key that will be retried stays."""
+        """Abort unfinished uploads, whose parts cost money, except the newest of each key that will be retried."""
         uploads = self._stored.record.uploads
         newest = {key: name for name, (key, _) in uploads.items() if will_retry(key)}
         for name in uploads.keys() - [*newest.values()][: limits.FAILED_PATHS_MAX]:

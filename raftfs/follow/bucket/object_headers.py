@@ -1,5 +1,4 @@
-"""The content type and metadata of a file as the headers of an object, in several forms: providers differ in how many
-bytes and which characters they accept."""
+"""Encodes a file's type and metadata as S3 headers, in several forms, as providers limit their size and characters."""
 
 from __future__ import annotations
 
@@ -15,7 +14,7 @@ from raftfs.client.export_pages import TreeEntry
 from raftfs.disk.file_attributes import MTIME, OWNERSHIP, S3_SUMS, time_text
 
 _DIGEST: Final = "raftfs-digest"
-_OTHERS: Final = "raftfs-metadata"  # JSON with the metadata that no header can carry
+_OTHERS: Final = "raftfs-metadata"  # holds, as JSON, the metadata that is not valid in a header
 _HEADER_NAME: Final = re.compile(r"(?!raftfs-)[a-z0-9][a-z0-9.-]*")
 _HEADER_VALUE: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
 _METADATA_BYTES_MAX: Final = 2048
@@ -25,7 +24,7 @@ _NATIVE: Final = {
     "s3:content-encoding": "ContentEncoding", "s3:content-language": "ContentLanguage", "s3:tags": "Tagging",
     "s3:x-amz-website-redirect-location": "WebsiteRedirectLocation",
 }  # fmt: skip
-"""Metadata key of the S3 gateway → the argument that carries its value without counting as metadata."""
+"""Metadata key of the S3 gateway → the boto3 argument that carries its value without counting as user metadata."""
 
 TOO_LARGE: Final = f"they exceed the {_METADATA_BYTES_MAX} bytes that S3 allows"
 
@@ -33,7 +32,7 @@ Headers = dict[str, Any]
 
 
 class Forms(NamedTuple):
-    """``complete``: the forms that lose nothing, the preferred one first. ``reduced``: only the date and ownership."""
+    """Encodings of a file's metadata: the lossless ones, best first, and a fallback with only mtime and ownership."""
 
     complete: list[Headers]
     reduced: Headers
@@ -44,8 +43,8 @@ def digest(entry: TreeEntry) -> str:
 
 
 def legacy_digest(entry: TreeEntry) -> str:
-    """Return the digest that earlier releases stored. At a provider that does not enforce the conditions of copies,
-    an object with it may have the bytes of another file."""
+    """Return the digest that earlier releases stored. If the provider does not enforce copy conditions, an object with
+    this digest may contain the bytes of another file."""
     return blake3(msgspec.msgpack.encode(entry.chunks)).hexdigest(16)
 
 
@@ -54,7 +53,7 @@ def stored_digest(head: Headers) -> str | None:
 
 
 def forms(entry: TreeEntry) -> Forms:
-    # The gateway's checksums describe the parts of an upload to the source, which the object does not have.
+    # The S3 gateway's checksums describe the parts of the upload to the source, which do not apply to this object.
     own = {name: text for name, text in entry.metadata.items() if name not in S3_SUMS}
     dated, kind, checksum = _date(entry) | own, entry.content_type or "", digest(entry)
     native = {name: text for name, text in own.items() if name in _NATIVE and _HEADER_VALUE.fullmatch(text)}
@@ -74,7 +73,7 @@ def legacy_form(entry: TreeEntry) -> Headers:
 
 
 def matches(head: Headers, form: Headers) -> bool:
-    """Return True if an object has these headers, and they identify its bytes."""
+    """Return True if an object has the headers in ``form``, including a digest that identifies its bytes."""
     is_equal = (head.get("ContentType"), _metadata(head)) == (form["ContentType"], form["Metadata"])
     return is_equal and stored_digest(head) is not None
 
@@ -86,7 +85,8 @@ def _date(entry: TreeEntry) -> dict[str, str]:
 def _encode(
     given: Mapping[str, str], kind: str, checksum: str | None, *, is_type_hidden: bool = False, is_compact: bool = False
 ) -> Headers:
-    """``is_compact``: names with underscores become headers too, although some proxies drop those."""
+    """Build one form. With ``is_compact``, names with underscores become headers too, although some proxies drop
+    them."""
     plain = {
         name: text
         for name, text in given.items()
@@ -95,7 +95,7 @@ def _encode(
     others = {name: text for name, text in given.items() if name not in plain}
     if is_type_hidden or not _HEADER_VALUE.fullmatch(kind):
         others["content-type"], kind = kind, _ANY_TYPE
-    if others:  # without two spaces in a row, which a provider may collapse
+    if others:  # spaces are escaped because a provider may collapse consecutive ones
         plain[_OTHERS] = json.dumps(others, separators=(",", ":"), sort_keys=True).replace(" ", "\\u0020")
     return {"ContentType": kind, "Metadata": plain | ({} if checksum is None else {_DIGEST: checksum})}
 

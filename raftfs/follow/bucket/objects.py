@@ -1,5 +1,5 @@
-"""Writes files as objects. An object stores the digest of its chunks, so a replicator can tell whether the bucket has
-the bytes, at this key or at the one from which the file was renamed or copied; the provider copies these."""
+"""Writes files as objects. Each object stores a digest of its file's chunks. If the digest shows that the bucket
+already has the bytes, at the same key or at the old key of a rename or copy, the provider copies them."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from raftfs.follow.contents import Link
 from raftfs.follow.tree_comparison import Side
 
 _KEY_BYTES_MAX: Final = 1024
-_COPY_BYTES_MAX: Final = 1024**3  # in one request
-_PUT_BYTES_MAX: Final = 128 * 1024**2  # in memory, for a provider that rejects multipart uploads
+_COPY_BYTES_MAX: Final = 1024**3  # per request
+_PUT_BYTES_MAX: Final = 128 * 1024**2  # buffered in memory, for a provider that rejects multipart uploads
 
 _Method = Callable[[Headers], Awaitable[object]]
 
@@ -39,12 +39,11 @@ def path_of(bucket: Bucket, key: str) -> str:
 
 
 def key_fits(key: str) -> bool:
-    """Return True if S3 accepts a key of this length."""
     return len(key.encode()) <= _KEY_BYTES_MAX
 
 
 class Objects:
-    """Writes to a bucket as long as ``lease`` is held."""
+    """Writes to a bucket while ``lease`` is held."""
 
     def __init__(self, link: Link, bucket: Bucket, stored: StoredRecord, lease: HeldLease) -> None:
         self._link, self._bucket, self._stored, self._lease = link, bucket, stored, lease
@@ -52,12 +51,12 @@ class Objects:
         self.uploads = MultipartUploads(link, bucket, stored, lease, self._in_memory)
 
     async def change(self, operation: str, **arguments: Any) -> Any:
-        """Make a request that changes what readers of the bucket see. Raises LeaseLost."""
+        """Send a request whose effect is visible to readers of the bucket. Raises LeaseLost."""
         self._lease.check()
         return await self._bucket.call(operation, **arguments)
 
     async def why_unusable(self, key: str) -> str | None:
-        """Return the reason why the replicator must not use a key; None if it can."""
+        """Return the reason why the replicator must not use a key, or None if the key is usable."""
         if key == self._bucket.prefix + NAME:
             return "this name is reserved for the replication marker: rename the file"
         if not key_fits(key):
@@ -72,12 +71,9 @@ class Objects:
     async def write(
         self, new: TreeEntry, revision: int, came_from: str, *, is_new: bool, verify: bool, after: ProviderError | None
     ) -> None:
-        """Write the object of a file, unless it is up to date. Raises ProviderError if no method works, or if the
-        object lacks the file's metadata.
-
-        ``came_from``: the path that the file had at the marker's revision. ``is_new``: probably there is no object.
-        ``verify``: check the bytes of an existing object. ``after``: the error of the previous attempt.
-        """
+        """Write a file's object unless it is up to date. Raises ProviderError if that fails or its metadata is lost.
+        ``old_path``: the file's path at the marker's revision. ``is_new``: the object probably does not exist.
+        ``verify``: check the bytes of an existing object. ``after``: the error of the previous attempt."""
         key, forms = key_of(self._bucket, new.path), object_headers.forms(new)
         if unusable := await self.why_unusable(key):
             raise provider_error(InvalidRequest, unusable)
@@ -86,7 +82,7 @@ class Objects:
                 return await self._put(Version(new, revision, {"Key": key, "IfNoneMatch": "*"}), forms.complete[0])
         head = await self._bucket.head(key)
         condition = {"IfNoneMatch": "*"} if head is None else {"IfMatch": head["ETag"]}
-        # The marker was unchanged after that error, so no other replicator caused it.
+        # The marker was still unchanged after a failed precondition, so the cause was not another replicator.
         version = Version(new, revision, {"Key": key} | ({} if isinstance(after, PreconditionFailed) else condition))
         if head is not None and not await self._is_intact(version, head, verify=verify):
             head = None
@@ -109,8 +105,7 @@ class Objects:
         raise provider_error(InvalidRequest, f"the file's contents were replicated, but not its metadata: {reason}")
 
     async def _is_intact(self, version: Version, head: Headers, *, verify: bool) -> bool:
-        """Return False if an object is known not to have the bytes that its digest promises. With ``verify``, only an
-        object with the file's present bytes counts as intact."""
+        """Return False if an object contradicts its stored digest or, with ``verify``, lacks the file's bytes."""
         new = version.entry
         if stored_digest(head) not in (digest(new), legacy_digest(new)):
             return not verify
@@ -122,7 +117,7 @@ class Objects:
             return await has_bytes(self._link, self._bucket, version, head["ETag"])
 
     async def _find_origin(self, new: TreeEntry, came_from: str, head: Headers | None) -> Origin | None:
-        """Return an object with the same bytes, or with the file's version at the marker's revision."""
+        """Return an object that has the same bytes as ``new``, or the file's version at the marker's revision."""
         key, since = key_of(self._bucket, came_from), self._stored.record.marker.revision
         if came_from != new.path:
             head = None
@@ -143,7 +138,7 @@ class Objects:
     async def _write_somehow(
         self, version: Version, origin: Origin | None, headers: Headers, *, is_last_attempt: bool
     ) -> None:
-        """Try the methods in turn, from the cheapest one."""
+        """Try each write method until one succeeds, starting with the cheapest."""
         size = version.entry.size
         for method in await self._copy_methods(version, origin):
             if await _attempt(method, headers, is_last_attempt=is_last_attempt) is None:
@@ -162,8 +157,8 @@ class Objects:
         raise error
 
     async def _copy_methods(self, version: Version, origin: Origin | None) -> list[_Method]:
-        """A copy in one request is visible at once, so it is safe only if the provider enforces its condition. A
-        multipart copy is checked before it is completed."""
+        """Return the usable server-side copy methods. A single-request copy is visible immediately, so it is safe only
+        if the provider enforces its condition. A multipart copy is verified before it is completed."""
         if origin is None:
             return []
         new, chunks = version.entry, locate_chunks(version.entry.chunks)
@@ -188,8 +183,8 @@ class Objects:
 
 
 async def _attempt(method: _Method, headers: Headers, *, is_last_attempt: bool) -> ProviderError | None:
-    """Return the error after which another method is worth trying. An error that may be transient is raised instead
-    until the last attempt, as the other methods cost more."""
+    """Return None on success, or an error that justifies trying another method. Before the last attempt, a possibly
+    transient error is raised instead, because the other methods cost more."""
     try:
         await method(headers)
     except ProviderError as error:

@@ -1,4 +1,4 @@
-"""The replicator from a cluster to a bucket. Its lease is at the source, as a bucket has none."""
+"""The replicator from a cluster to a bucket. It holds its lease on the source, because buckets have no leases."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ from raftfs.paths import StorePath
 
 log = logging.getLogger(__name__)
 
-_PAUSE_S: Final = 1.0  # between two writes of the marker, as each request costs money
-_IDLE_S: Final = 600.0  # while only other paths change, the marker moves on so often, or it would become too old
-_CHANGES_MAX: Final = 100_000  # with more, a comparison of all is quicker
-_LOOK_S: Final = 60.0  # a replicator with nothing to do looks so often whether the bucket was promoted
+_PAUSE_S: Final = 1.0  # between writes of the marker, because each request costs money
+_IDLE_S: Final = 600.0  # advance the marker even if only other paths change, or it gets too old
+_CHANGES_MAX: Final = 100_000  # above this, comparing the whole tree is faster
+_LOOK_S: Final = 60.0  # how often an idle replicator checks whether the bucket was promoted
 
 
 async def follow_to_bucket(
@@ -45,9 +45,9 @@ async def follow_to_bucket(
     jobs: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT, compare: bool = False, once: bool = False,
     change_paths: bool = False, reseed: bool = False,
 ) -> Record:  # fmt: skip
-    """Keep a bucket as the paths ``tops`` of ``source`` are, until it is promoted; then return its record. The other
-    arguments and the errors are those of ``follow``, but only the bucket's versioning keeps what ``reseed`` replaces.
-    The client needs ``reader:/`` and ``writer:/.raftfs-follow``."""
+    """Replicate the paths ``roots`` of ``source`` to a bucket until it is promoted, then return its record. The other
+    arguments and the errors are those of ``follow``, except that only bucket versioning preserves what ``reseed``
+    replaces. The client needs ``reader:/`` and ``writer:/.raftfs-follow``."""
     if compare + change_paths + reseed > 1:
         raise InvalidRequest("choose only one of compare, change_paths and reseed")
     replicator = _Replicator(Link(source, Pace(rates), jobs), bucket, choose_tops(tops), accepts_loss=compare)
@@ -92,7 +92,7 @@ class _Replicator:
         return self._stored.record
 
     async def run(self, lease: HeldLease, until: int | None) -> None:
-        """Follow until the bucket is promoted, or has the source's revision ``until``."""
+        """Replicate until the bucket is promoted or has reached the source revision ``until``."""
         source, url = self._link.source, self._bucket.url
         await self._bucket.drain()
         self._stored = await self.enrollment.check(accepts_loss=self.accepts_loss)
@@ -124,15 +124,15 @@ class _Replicator:
                     await self._skip()
 
     async def _skip(self) -> None:
-        """Make the bucket as the source is now, without the versions between: at the paths that the events name, or
-        else everywhere."""
+        """Bring the bucket to the source's current revision, without intermediate versions. Compare only the paths that
+        the events name, or the whole tree if the events cannot be used."""
         source, marker = self._link.source, self.record.marker
         if not self.accepts_loss and marker.revision is not None:
             await feed.require_kept(source, marker.revision, marker.time_ms, marker.timeline)
         begun_ms, changes, is_known = time.time_ns() // 10**6, list[Change](), False
         async with pinned_revision(source) as goal:
             bookmark = await source._bookmark_at(goal, None if self.accepts_loss else marker.bookmark)
-            # A goal that the source lacks was rolled back, so no event names the objects that were written for it.
+            # A goal beyond the source's revision was rolled back, so no event names the objects written for it.
             has_events = not self.accepts_loss and (marker.goal or 0) <= goal
             await self._stored.save(
                 goal=goal, timeline=bookmark.timeline if marker.revision is None else marker.timeline
@@ -147,7 +147,7 @@ class _Replicator:
             await self._mirror(changes, goal, verify=self.accepts_loss)
             if not is_known:
                 self._retries.postpone()
-            await source.bookmark(bookmark)  # so all was read from one history
+            await source.bookmark(bookmark)  # verifies that everything was read from one timeline
             await self._save(goal, await feed.time_of(source, goal) or begun_ms, bookmark.timeline)
         self.accepts_loss = False
         log.info("the bucket has caught up to revision %d of the source", goal)
@@ -159,7 +159,6 @@ class _Replicator:
         record.must_verify = (record.must_verify or verify) and bool(record.left_out)
 
     async def _retry(self) -> None:
-        """Compare the paths at which files were skipped."""
         record, before = self.record, self.record.model_copy()
         if not self._retries.is_due(record.left_out):
             return
@@ -181,7 +180,7 @@ class _Replicator:
         await self._stored.save(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
     async def _watch(self, until: int | None) -> None:
-        """Make the changes after the marker's revision."""
+        """Watch the source, and apply the changes after the marker's revision."""
         marker, saved_s, looked_s = self.record.marker, time.monotonic(), time.monotonic()
         reached = marker.revision or 0
         ahead = feed.events_after(self._link.source, reached, marker.time_ms, marker.timeline)
@@ -202,13 +201,13 @@ class _Replicator:
                 await asyncio.sleep(_PAUSE_S * bool(events))
 
     async def _follow_events(self, events: Sequence[WatchEvent]) -> bool:
-        """Make their changes, in batches that keep versions apart. Returns False if none is at the followed paths."""
+        """Apply events in batches that preserve versions. Return False if no event affects the replicated paths."""
         saved_s, is_changed = time.monotonic(), False
         for batch in make_batches(events, self._tops, limits.HISTORY_VERSIONS_DEFAULT, set()):
             if batch.changes and batch.last is not None:
                 if all(change.change in OF_ONE_ENTRY for change in batch.changes):
                     await self._stored.require_unchanged()
-                else:  # after these, earlier changes may be impossible, so the next replicator has to skip them
+                else:  # after a move, earlier changes may not be repeatable, so the next replicator must skip ahead
                     await self._stored.save(goal=batch.last.revision)
                 await self._mirror(batch.changes, batch.last.revision)
                 is_changed = True

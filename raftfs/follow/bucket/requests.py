@@ -1,4 +1,4 @@
-"""Requests to a bucket, by boto3 in threads, with the errors of raftfs."""
+"""An asynchronous S3 client that runs boto3 in threads and translates its errors into raftfs errors."""
 
 from __future__ import annotations
 
@@ -27,8 +27,7 @@ _TIMEOUT_S_MAX: Final = 900.0
 
 
 class ProviderError(errors.RaftfsError):
-    """Marks an error as the result of one request to the provider, so it may concern only one key. Each one is also an
-    instance of ``kind``, such as Forbidden."""
+    """An error from one S3 request, which may affect only one key. It is also an instance of the class ``kind``."""
 
     kind = errors.RaftfsError
     operation = provider_code = ""
@@ -63,11 +62,11 @@ def provider_error(kind: type[errors.RaftfsError], text: str, operation: str = "
 
 
 class Bucket:
-    """A bucket, or the keys below a prefix in it: ``s3://NAME/PREFIX``. Use it in ``with``.
+    """A client for a bucket, or for a prefix in it (``s3://NAME/PREFIX``). Use it as a context manager.
 
-    ``ca``: a PEM file with the authority of the provider's certificate. ``timeout_s``: how long a request may make
-    no progress at first; it doubles when a response takes longer. ``options``: arguments of boto3's ``client``, such as
-    ``endpoint_url``; all others are taken from where boto3 finds them. Raises ConfigError.
+    ``ca``: a PEM file with the CA of the provider's certificate. ``timeout_s``: the initial read timeout, which doubles
+    whenever it expires. ``options``: arguments for boto3's ``client``, such as ``endpoint_url``; everything else comes
+    from boto3's usual configuration. Raises ConfigError.
     """
 
     def __init__(self, url: str, *, ca: str | None = None, timeout_s: float = _TIMEOUT_S, **options: Any) -> None:
@@ -97,7 +96,7 @@ class Bucket:
     def _connect(self) -> Any:
         from botocore.config import Config
 
-        # Content-MD5 protects the bytes; many providers reject the newer checksums.
+        # Content-MD5 already protects the body, and many providers reject the newer checksums.
         config = Config(
             max_pool_connections=_THREADS, retries={"mode": "standard"}, read_timeout=self._timeout_s,
             request_checksum_calculation="when_required", response_checksum_validation="when_required",
@@ -112,19 +111,18 @@ class Bucket:
         self._client.close()
 
     async def call(self, operation: str, **arguments: Any) -> Any:
-        """Return the response to an operation of boto3, with the bytes of a ``Body``. Raises ConfigError, or a
+        """Call a boto3 operation and return its response, with any ``Body`` read into bytes. Raises ConfigError or a
         ProviderError: NotFound, PreconditionFailed, Forbidden, InvalidRequest, or Unavailable (transient)."""
         return await self._run(operation, partial(self._call, operation, arguments))
 
     async def head(self, key: str) -> dict[str, Any] | None:
-        """Return the attributes of an object; None if there is none."""
+        """Return the attributes of an object, or None if it does not exist."""
         try:
             return dict(await self.call("head_object", Key=key))
         except errors.NotFound:
             return None
 
     async def keys(self, prefix: str) -> AsyncIterator[list[str]]:
-        """Yield the keys that begin with a prefix, page by page."""
         place: dict[str, str] = {}
         while True:
             page = await self.call("list_objects_v2", Prefix=prefix, **place)
@@ -134,7 +132,7 @@ class Bucket:
             place = {"ContinuationToken": page["NextContinuationToken"]}
 
     async def download(self, key: str, lengths: Iterable[int]) -> AsyncGenerator[bytes, None]:
-        """Yield the bytes of an object in pieces of these lengths; shorter ones if it ends early."""
+        """Yield an object's bytes in pieces of the given lengths. Pieces are shorter if the object ends early."""
         body = (await self._run("get_object", lambda: self._client.get_object(Bucket=self.name, Key=key)))["Body"]
 
         def read(length: int) -> bytes:
@@ -148,9 +146,8 @@ class Bucket:
                 yield await self._run("get_object", partial(read, length))
 
     async def guards_copies(self, name: str) -> bool:
-        """Return True if the provider rejects a copy whose source has changed. ``name``: an object below the prefix.
-
-        Some providers silently ignore the condition, so this is tested once, in an upload that is never completed."""
+        """Return True if the provider rejects a copy whose source has changed. Some silently ignore the condition, so
+        this is probed once, in a never-completed upload that copies ``name``, an existing object below the prefix."""
         async with self._probing:
             if self._guards_copies is None:
                 self._guards_copies = await self._probe(self.prefix + name)
@@ -172,8 +169,8 @@ class Bucket:
         return is_enforced
 
     async def alters(self, key: str, name: str) -> bool:
-        """Return True if the provider would store this key as another one: some turn backslashes into slashes.
-        ``name``: an object below the prefix."""
+        """Return True if the provider would store ``key`` under another name, as some turn backslashes into slashes.
+        ``name`` is an existing object below the prefix, which is used to probe for this."""
         if "\\" in key and self._alters_backslashes is None:
             try:
                 self._alters_backslashes = await self.head(f"{self.prefix}\\{name}") is not None
@@ -182,7 +179,7 @@ class Bucket:
         return "\\" in key and bool(self._alters_backslashes)
 
     async def drain(self) -> None:
-        """Wait for the requests of cancelled tasks, which could otherwise overwrite what is written next."""
+        """Wait for the requests of cancelled tasks, which could otherwise overwrite later writes."""
         if running := [asyncio.wrap_future(one) for one in self._running.copy()]:
             await asyncio.gather(*running, return_exceptions=True)
 
@@ -199,11 +196,11 @@ class Bucket:
             answer = getattr(self._client, operation)(Bucket=self.name, **given)
             return {**answer, "Body": answer["Body"].read()} if "Body" in answer else answer
 
-        if "Body" in arguments:  # a bucket with object lock requires it
+        if "Body" in arguments:  # buckets with object lock require Content-MD5
             md5 = hashlib.md5(arguments["Body"], usedforsecurity=False)
             arguments = {**arguments, "ContentMD5": base64.b64encode(md5.digest()).decode()}
         plain = {name: value for name, value in arguments.items() if name not in _CONDITIONS}
-        if len(plain) == len(arguments) or operation == "copy_object":  # nothing else protects such a copy
+        if len(plain) == len(arguments) or operation == "copy_object":  # only its condition protects such a copy
             return send(arguments)
         if operation in self._unconditional:
             return send(plain)
@@ -243,8 +240,8 @@ class Bucket:
             raise provider_error(errors.Unavailable, f"{self.url}: {error}", operation) from None
 
     def _extend_timeout(self, expired_s: float) -> None:
-        """The timeout applies to each read and write of a socket, so it follows progress. But no progress shows while
-        buffers drain into a slow link, or while the provider copies: these need a longer one."""
+        """Double the timeout. It applies to each socket operation, so progress normally resets it. But no progress is
+        visible while buffers drain into a slow network link, or while the provider copies an object."""
         with self._replacing:
             if self._timeout_s == expired_s < _TIMEOUT_S_MAX:
                 self._timeout_s *= 2
@@ -264,7 +261,7 @@ def _translate(status: int, code: str, text: str, operation: str) -> errors.Raft
     elif status == 412 or code == "ConditionalRequestConflict":
         kind = errors.PreconditionFailed
     elif (status >= 500 and status != 501) or status in (200, 408, 429) or code in ("RequestTimeout", "BadDigest"):
-        kind = errors.Unavailable  # a copy that fails after its response has begun has the status 200
+        kind = errors.Unavailable  # a copy that fails after its response has started reports status 200
     else:
         kind = {401: errors.Forbidden, 403: errors.Forbidden, 404: errors.NotFound}.get(status, errors.InvalidRequest)
     return provider_error(kind, text, operation, "EntityTooLarge" if status == 413 else code)

@@ -1,4 +1,4 @@
-"""Checks the bytes of an object against its file, without trusting the object's metadata."""
+"""Verifies an object's bytes against its file, without trusting the object's metadata."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from raftfs.follow.bucket.multipart import Version, part_bytes, read_range
 from raftfs.follow.bucket.requests import Bucket, ProviderError
 from raftfs.follow.contents import UNREADABLE, Link
 
-_DOWNLOADED_BYTES_MAX: Final = 1024**2  # a larger object is downloaded only if its ETag proves nothing
+_DOWNLOADED_BYTES_MAX: Final = 1024**2  # a larger object is downloaded only if its ETag is inconclusive
 
 
 async def has_bytes(link: Link, bucket: Bucket, version: Version, etag: str) -> bool:
-    """Return True if the object, which has the file's size, also has its bytes."""
+    """Return True if an object, already known to have the file's size, also has the file's bytes."""
     is_small = version.entry.size <= _DOWNLOADED_BYTES_MAX
     if not is_small and await _has_etag(link, version, etag):
         return True
     try:
         return await _has_chunks(link, bucket, version)
-    except ProviderError as error:  # such as an object in an archive tier
+    except ProviderError as error:  # for example, the object is in an archive tier
         if isinstance(error, Unavailable):
             raise
         return is_small and await _has_etag(link, version, etag)
@@ -43,8 +43,7 @@ async def _has_chunks(link: Link, bucket: Bucket, version: Version) -> bool:
 
 
 async def _has_etag(link: Link, version: Version, etag: str) -> bool:
-    """Return True if the ETag is the MD5 of the file, or of the MD5s of its parts. With some kinds of encryption, and
-    at some providers, it is neither."""
+    """Return True if the ETag is the file's MD5 or multipart MD5. With some encryption or providers, it is neither."""
     new, chunks, etag = version.entry, locate_chunks(version.entry.chunks), etag.strip('"')
     size, is_multipart = part_bytes(new.size), "-" in etag
     starts, total = range(0, new.size, size), hashlib.md5(usedforsecurity=False)

@@ -1,4 +1,4 @@
-"""A replicator that goes back without the last changes of the old source."""
+"""A deliberately broken replicator that fails back without merging the old source's last changes."""
 
 from __future__ import annotations
 

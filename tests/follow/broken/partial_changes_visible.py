@@ -1,4 +1,4 @@
-"""A replicator that lets readers see a change that takes several transactions while it is made."""
+"""A deliberately broken replicator that lets readers see the intermediate states of a multi-transaction step."""
 
 from __future__ import annotations
 
